@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use super::{Journal, Run};
 use crate::{
-    output::{for_terminal, wrapped},
+    output::{command_line, for_terminal, wrapped},
     request::Request,
 };
 
@@ -69,7 +69,7 @@ impl Run<'_> {
         let word = match journal.map(|it| it.goal) {
             Some(Goal::Rejoin) => "REJOINED: ",
             Some(_) if losses.is_empty() => "RESTORED: ",
-            Some(_) => "RESTORED WITH LOSS OR DOUBT: ",
+            Some(_) => "RESTORED WITH LOSS OR POSSIBLE LOSS: ",
             None => "STARTED: ",
         };
         let mut text = match self.served {
@@ -78,12 +78,12 @@ impl Run<'_> {
                 wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
             }
             None if self.plan.is_stop => format!(
-                "STOPPED: {name} stays stopped, also after a boot, until:\n{}\n",
-                host.request.sibling("node start")
+                "STOPPED: {name} stays stopped, even after a reboot, until you run:\n{}",
+                command_line("  ", &host.request.sibling("node start").to_string())
             ),
             None => wrapped(
                 "STARTED: ",
-                &format!("{name} waits for a majority; start the other members"),
+                &format!("{name} is waiting for quorum. Start the other members"),
             ),
         };
         if let Some(journal) =
@@ -119,8 +119,11 @@ impl Run<'_> {
             (self.host.request.line.resuming(journal), self.back(), String::new());
         if request.has("--others-stopped") {
             text += &format!(
-                "on each other node of etcd, one at a time: {}\n",
-                request.sibling("node rejoin").without(&["--endpoints"])
+                "run this on the other etcd nodes, one at a time:\n{}",
+                command_line(
+                    "  ",
+                    &request.sibling("node rejoin").without(&["--endpoints"]).to_string()
+                )
             );
         }
         if !journal.vanishing_nodes.is_empty() {
@@ -133,12 +136,13 @@ impl Run<'_> {
             );
         }
         if back.is_some() && request.has("--node-files") {
-            text +=
-                "the old data may need the files that were set aside as .NAME.etcdsnap-old-TIME\n";
+            text += "the old data may need the replaced files, which were renamed to .NAME.etcdsnap-old-TIME\n";
         }
         text += "check that the cluster works, and take a new backup\n";
         text + &match (back, self.aside()) {
-            (Some(back), _) => format!("to go back:\n{back}\n"),
+            (Some(back), _) => {
+                format!("to go back to the old data:\n{}", command_line("  ", &back.to_string()))
+            }
             (None, Some(aside)) => format!(
                 "the old data stays in {}\n",
                 for_terminal(aside.as_os_str().as_encoded_bytes())

@@ -27,7 +27,7 @@ impl<'c> Console<'c> {
     pub fn new(context: &'c Context, has_agreed: bool, is_dry_run: bool) -> Result<Self> {
         ensure!(
             has_agreed || is_dry_run || io::stdin().is_terminal(),
-            "there is no terminal to ask on: read the plan with --dry-run, and agree with --yes"
+            "there is no terminal to ask for confirmation: review the plan with --dry-run, then confirm it with --yes"
         );
         Ok(Self { context, has_agreed, is_dry_run })
     }
@@ -47,7 +47,7 @@ impl<'c> Console<'c> {
         if self.has_agreed {
             return Ok(());
         }
-        io::stderr().write_all(b"Go on? [y/N] ")?;
+        io::stderr().write_all(b"Continue? [y/N] ")?;
         // A plain read would go on after Ctrl-C.
         let (input, moment) = (io::stdin(), Timespec { tv_sec: 0, tv_nsec: 100_000_000 });
         while poll(&mut [PollFd::new(&input, PollFlags::IN)], Some(&moment)).unwrap_or(0) == 0 {

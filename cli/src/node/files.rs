@@ -27,7 +27,7 @@ impl<'n> Staging<'n> {
                 |input: &PathBuf| input.canonicalize().is_ok_and(|it| it.starts_with(&staged));
             ensure!(
                 !inputs.iter().any(is_inside),
-                "the next data goes to {}: rename that input",
+                "etcdsnap needs {} for the new data, but an input is stored there: move that input",
                 staged.display()
             );
         }
@@ -117,7 +117,10 @@ pub(super) fn require_unused(node: &Node) -> Result<()> {
     let locked =
         File::open(&db).map_or(Ok(()), |file| flock(&file, FlockOperation::NonBlockingLockShared));
     locked.map_err(|_| {
-        anyhow!("a process still has {} open: find it with `fuser`, and end it", db.display())
+        anyhow!(
+            "a process still has {} open: find the process with `fuser`, and stop it",
+            db.display()
+        )
     })
 }
 

@@ -72,7 +72,10 @@ impl Journal {
     pub fn read(node: &Node) -> Result<Option<Self>> {
         let path = path(node);
         let unreadable = || {
-            format!("{}: cannot tell whether an exchange of the data is unfinished", path.display())
+            format!(
+                "{}: cannot tell whether an earlier command has finished swapping the data",
+                path.display()
+            )
         };
         let text = match fs::read(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -81,7 +84,7 @@ impl Journal {
         let journal: Self = serde_json::from_slice(&text).with_context(unreadable)?;
         ensure!(
             journal.version == VERSION,
-            "{}: use the later etcdsnap that wrote it",
+            "{}: use the newer version of etcdsnap that wrote this file",
             unreadable()
         );
         Ok(Some(journal))

@@ -78,8 +78,9 @@ impl Host<'_> {
                 Ok((cluster.status.cluster, learner.id))
             },
         );
-        let (cluster, member) =
-            added.context(obstacle.unwrap_or("the cluster adds no member").to_owned())?;
+        let (cluster, member) = added.context(
+            obstacle.unwrap_or("the cluster did not add this node as a member").to_owned(),
+        )?;
         files::discard_staged(&self.node)?;
         files::private_directory(&self.node.data_dir, self.node.owner)?;
         write_joining(&journal.source, cluster, member)?;
@@ -96,7 +97,7 @@ impl Host<'_> {
                     .ask("/etcdserverpb.Cluster/MemberPromote", OfMember { id: id.0 })?;
             }
             let disarmed = if disarm_removed(cluster, &members)? {
-                ", and ended the alarm CORRUPT of a removed member"
+                ", and disarmed the CORRUPT alarm of a removed member"
             } else {
                 ""
             };

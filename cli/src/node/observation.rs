@@ -453,11 +453,8 @@ impl Peer {
     /// Why it could not be asked, although it runs.
     pub fn unasked(&self) -> Option<String> {
         let is_hidden = self.is_listening && self.reply.is_closed();
-        self.reply
-            .refused_certificates()
-            .map(str::to_owned)
-            .or(is_hidden
-                .then(|| format!("{} runs, but does not listen at {}", self.name, self.url)))
+        self.reply.refused_certificates().map(str::to_owned).or(is_hidden
+            .then(|| format!("{} is running, but is not listening at {}", self.name, self.url)))
     }
 }
 

@@ -65,7 +65,7 @@ impl Walk {
         let opened = self.open(directory, target.as_ref())?;
         ensure!(
             !is_users || opened.metadata()?.uid() == self.user,
-            "etcd's user owns the link {}, but not its target {}. If the link is yours, give it to root with `chown -h`; otherwise remove it",
+            "etcd's user owns the link {}, but not its target {}. If the link is yours, make root its owner with `chown -h`. Otherwise, remove it",
             name.display(),
             target.display()
         );
@@ -83,7 +83,7 @@ fn unless_planted(file: File, directory: &File, name: &OsStr, user: u32) -> Resu
     let is_foreign_link = user != 0 && !found.is_dir() && found.nlink() > 1 && found.uid() != user;
     ensure!(
         !is_foreign_link || !may_write(&directory.metadata()?, user),
-        "{} is a hard link to a file of another user. If it is etcd's data, give it to etcd's user with `chown`; otherwise remove it",
+        "{} is a hard link to a file of another user. If it is etcd's data, make etcd's user its owner with `chown`. Otherwise, remove it",
         name.display()
     );
     Ok(file)

@@ -55,14 +55,14 @@ impl Host<'_> {
                 }
                 // A server that ends during a handshake looks the same once.
                 Err(ProbeError::Certificates(why)) if refusals > 2 => {
-                    bail!("etcd runs, but cannot be checked: {why}")
+                    bail!("etcd is running, but cannot be checked: {why}")
                 }
                 Err(ProbeError::Certificates(_)) => refusals += 1,
                 _ => {}
             }
             match (&self.node.unit, self.etcd_pod()) {
                 (Some(unit), _) if systemd::has_ended(unit)? => {
-                    bail!("etcd has ended: {}", reason(&systemd::log(unit)?))
+                    bail!("etcd has exited: {}", reason(&systemd::log(unit)?))
                 }
                 (_, Some(pod)) => self.require_alive(pod, old, waited, 1)?,
                 _ => {}
@@ -140,7 +140,7 @@ impl Host<'_> {
         });
         match new.last() {
             Some((_, last)) if new.len() >= failures && pods.has_failed(last) => {
-                bail!("{name} has ended: {}", reason(&pods.log(last)?))
+                bail!("{name} has exited: {}", reason(&pods.log(last)?))
             }
             None if waited > FIRST_PULL => {
                 let log = systemd::log("kubelet")?;
@@ -152,7 +152,7 @@ impl Host<'_> {
                     && pods.lacks_image(image)
                 {
                     bail!(
-                        "{name} needs the image {image}, which this node lacks and the kubelet could not pull: pull or import it"
+                        "{name} needs the image {image}, which is not on this node and which the kubelet could not pull: pull or import it"
                     );
                 }
                 if waited > CREATION || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) {

@@ -62,7 +62,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     if let Some((given, needed)) = owner.zip(host.node.owner.filter(|it| it.uid != 0)) {
         ensure!(
             given.uid == needed.uid,
-            "etcd runs as user {}, who must own the data: leave out --owner",
+            "etcd runs as user {}, who must own the data: omit --owner",
             needed.uid
         );
     }
@@ -123,7 +123,7 @@ impl Applying<'_> {
         let Some((next, verdict)) = next.zip(verdict).filter(|(next, _)| !next.is_partial) else {
             self.console.say(
                 "new data: ",
-                "the best state once etcd has stopped; etcd writes too often for a preview",
+                "will be recovered after etcd has stopped, because etcd writes too often for a preview",
             );
             return Ok(());
         };
@@ -131,11 +131,12 @@ impl Applying<'_> {
         if self.order.goes_back || (request.verb == Verb::Restore && !seen.inputs.has_own) {
             going_back::show(self.host, self.console, seen, &next.staged, &mut self.run);
         } else if !uses_own && seen.data.has_log {
-            self.console.say("sets aside: ", "the cluster that etcd founded when it had no data");
+            self.console
+                .say("moves away: ", "the cluster that etcd bootstrapped when it had no data");
         }
         if staged::rescues_deleted_db(seen, request) {
             self.console
-                .say("later writes: ", "they are read from etcd's deleted db once it has stopped");
+                .say("later writes: ", "will be read from the deleted db after etcd has stopped");
         }
         self.run.plan.warnings.extend(next.warnings.iter().chain(&verdict.warnings).cloned());
         verdict.require_accepted(request).inspect_err(|_| {
@@ -179,7 +180,8 @@ impl Applying<'_> {
                 None => {
                     Staging::begin(&host.node, &[])?.keep();
                     self.order.restore.dry_run = false;
-                    self.stage(&seen, uses_own, rescued)?.context("the data still changes")?
+                    self.stage(&seen, uses_own, rescued)?
+                        .context("this node's data is still changing")?
                 }
             };
             let mut verdict = staged::judge(&seen, &host.request, &next.facts)?;
@@ -229,8 +231,11 @@ impl Applying<'_> {
         );
         console.say(
             "new cluster: ",
-            &format!("this node alone, with a new id, from revision {}", restored.revision),
+            &format!(
+                "only this node, with a new cluster id, starting at revision {}",
+                restored.revision
+            ),
         );
-        verdict.losses.iter().for_each(|loss| console.say("loss or doubt: ", &loss.text));
+        verdict.losses.iter().for_each(|loss| console.say("loss or possible loss: ", &loss.text));
     }
 }

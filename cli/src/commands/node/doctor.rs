@@ -26,10 +26,12 @@ use crate::{
 
 /// How long a usual start takes to find a leader.
 const START: Duration = Duration::from_secs(12);
-const BY_HAND: [&str; 3] = [
-    "1. if doctor says HEALTHY on another node, only mend the network. Otherwise, on every node: etcdsnap node stop",
-    "2. copy their data dirs to one node, and there: etcdsnap recover COPY… BACKUP --apply --others-stopped",
-    "3. on each other node, one at a time: etcdsnap node rejoin",
+const BY_HAND: [&str; 5] = [
+    "1. run doctor on the other nodes. If one of them is HEALTHY, you only need to fix the network",
+    "2. otherwise, stop every node with `etcdsnap node stop`",
+    "3. copy the data dirs of all nodes to one node",
+    "4. recover on that node with `etcdsnap recover COPY… BACKUP --apply --others-stopped`",
+    "5. rejoin the other nodes, one at a time, with `etcdsnap node rejoin`",
 ];
 
 struct Report<'r> {
@@ -48,7 +50,7 @@ pub fn doctor(
 ) -> Result<Answer> {
     ensure!(
         args.evidence.wal_dir.is_empty(),
-        "--wal-dir needs a path; without one, the node's settings name it"
+        "--wal-dir only works if you also pass a data dir. Without a path, doctor takes the WAL dir from this node's settings"
     );
     let host = &match Host::find(
         context,
@@ -62,7 +64,7 @@ pub fn doctor(
                 .ok_or_else(|| error.context("without a path, doctor examines this node"))?;
             ensure!(
                 managed.data_dir.join("member").exists(),
-                "{} has no data of etcd in {}. It may use another datastore; if that data is lost and other servers run, see `etcdsnap node rejoin`",
+                "{} has no etcd data in {}. It may use another datastore. If its etcd data is lost and other servers are running, see `etcdsnap node rejoin`",
                 managed.program,
                 managed.data_dir.display()
             );
@@ -110,14 +112,12 @@ impl Report<'_> {
         let Self { seen, advice, .. } = self;
         let tone = if advice.state == State::Healthy { Tone::Good } else { Tone::Bad };
         let mut text = wrapped(
-            &format!("{}: ", output::coloured(&advice.state.name().to_uppercase(), tone)),
+            &format!("{}: ", output::coloured(&advice.state.title(), tone)),
             &short(&advice.cause),
         );
         let safe = |text: &str| for_terminal(text.as_bytes());
         text += &match (&advice.step, self.silent().join(", ")) {
-            (Step::Person(task), _) => {
-                wrapped("to do: ", &format!("only a person can help: {}", safe(task)))
-            }
+            (Step::Person(task), _) => wrapped("to do by hand: ", &safe(task)),
             (Step::Nothing, silent) if !silent.is_empty() => wrapped(
                 "to do: ",
                 &format!(
@@ -125,15 +125,13 @@ impl Report<'_> {
                     safe(&silent)
                 ),
             ),
-            (step, _) => {
-                format!("next: {}\n", safe(step.command().as_deref().unwrap_or("nothing")))
-            }
+            (step, _) => output::next_line(&safe(step.command().as_deref().unwrap_or("nothing"))),
         };
         text.extend(advice.question.map(|question| wrapped("first: ", question)));
         if matches!(advice.step, Step::Playbook(_)) {
             text += &wrapped(
                 "where: ",
-                "on a machine that has Ansible and etcdsnap's package, and reaches every node by ssh. Give it your backups in etcd_backups, and credentials in etcd_environment",
+                "run that command on a machine that has Ansible, the etcdsnap package and SSH access to every node. Pass your backups in etcd_backups, and credentials in etcd_environment",
             );
             text.extend(
                 BY_HAND
@@ -149,8 +147,8 @@ impl Report<'_> {
                 own.revision,
                 if own.has_leader { "with a" } else { "no" }
             ),
-            None if seen.local.is_closed() => "does not listen".to_owned(),
-            None => "listens, but gives no answer".to_owned(),
+            None if seen.local.is_closed() => "is not listening".to_owned(),
+            None => "is listening, but does not answer".to_owned(),
         };
         let files = self.diagnosis.0.as_ref().map_or_else(String::clone, |files| {
             let own = files.members.first();
@@ -166,7 +164,10 @@ impl Report<'_> {
         let others = match seen.peers.len() {
             0 => "none known".to_owned(),
             asked => {
-                format!("{} of {asked} answer with a leader", seen.members_with_leader().count())
+                format!(
+                    "{} of {asked} answer and have a leader",
+                    seen.members_with_leader().count()
+                )
             }
         };
         let mut facts = vec![
@@ -213,7 +214,7 @@ impl Report<'_> {
 
     fn warnings(&self) -> Vec<String> {
         let (seen, is_healthy) = (&self.seen, self.advice.state == State::Healthy);
-        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd calls this node, and hides its members. If it is this node's cluster, add --endpoints {url}")));
+        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd connects to this node, but does not show its member list. If it belongs to this node's cluster, add --endpoints {url}")));
         all.extend(seen.dirs_beside_present().into_iter().map(|(_, text)| text));
         if is_healthy {
             let latent = seen
@@ -222,7 +223,9 @@ impl Report<'_> {
                 .filter(|it| matches!(it.kind, FaultKind::Unstartable | FaultKind::Manifest));
             all.extend(latent.map(|it| &it.cause).chain(&seen.control_plane.unchecked).cloned());
             all.extend(
-                seen.unasked().into_iter().map(|(_, why)| format!("a member was not asked: {why}")),
+                seen.unasked()
+                    .into_iter()
+                    .map(|(_, why)| format!("a member could not be queried: {why}")),
             );
             let rivals = seen
                 .members_with_leader()
@@ -289,12 +292,12 @@ fn describe(check: &Check) -> String {
     }
 }
 
-/// The beginning of a text, for a line of at most 200 characters. The JSON has all of it.
+/// The first words of a text, for a line of at most 200 characters. The JSON has all of it.
 fn short(text: &str) -> String {
     const LONGEST: usize = 180;
     let text = for_terminal(text.as_bytes());
     match text.char_indices().nth(LONGEST) {
-        Some((end, _)) => format!("{}…", &text[..end]),
+        Some((end, _)) => format!("{}…", &text[..text[..end].rfind(' ').unwrap_or(end)]),
         None => text,
     }
 }

@@ -58,7 +58,7 @@ pub(super) fn show(
     };
     let sides = match &run.going_back {
         Some(found) => {
-            for (lead, objects) in [("vanish: ", &found.vanishing), ("return: ", &found.returning), ("change back: ", &found.changing)] {
+            for (lead, objects) in [("objects that vanish: ", &found.vanishing), ("objects that return: ", &found.returning), ("objects that revert: ", &found.changing)] {
                 let mut counts = Vec::from_iter(&objects.counts);
                 // Controllers make these again.
                 counts.sort_by_key(|(kind, count)| (matches!(kind.as_str(), "pods" | "replicasets" | "endpoints" | "endpointslices"), std::cmp::Reverse(**count)));
@@ -67,7 +67,7 @@ pub(super) fn show(
             Some((found.vanishing.clone(), found.returning.clone()))
         }
         None => listed().map(|present| {
-            console.say("not counted: ", "the other objects, because etcd keeps writing; `etcdsnap kube diff` compares a new backup with this one");
+            console.say("not counted: ", "objects other than Nodes and volumes, because etcd keeps writing. To see them, compare a new backup with this one using `etcdsnap kube diff`");
             (only(&present, &next.landmarks), only(&next.landmarks, &present))
         }),
     };
@@ -91,7 +91,7 @@ pub(super) fn show(
     if seen.data.has_db || seen.data.has_log {
         run.newer_writes = host.node.newer_writes(next.revision, &host.reading, &host.context.ui);
         console.say(
-            "sets aside: ",
+            "moves away: ",
             &set_aside(run.newer_writes.as_ref(), seen.revision(), next.revision),
         );
     }
@@ -134,10 +134,10 @@ fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String
             if newer.keys.len() > NAMED { " …" } else { "" }
         ),
         (None, Some(own)) => format!(
-            "this node's data at revision {own} or later; its newer writes could not be counted"
+            "this node's data at revision {own} or later. Its newer writes could not be counted"
         ),
         (None, None) => {
-            "this node's data, which is damaged; `recover --apply` may keep its newer writes"
+            "this node's data, which is damaged. `recover --apply` may be able to keep its newer writes"
                 .to_owned()
         }
     }

@@ -13,8 +13,7 @@ use crate::{
     node::{self, Console},
 };
 
-const RECIPE: &str =
-    "Nothing was changed. docs/lost-machine.md has the steps with --files-only and kubeadm, under";
+const RECIPE: &str = "Nothing was changed. To use --files-only and kubeadm instead, follow docs/lost-machine.md, section";
 
 pub(super) fn read(
     context: &Context,
@@ -24,9 +23,9 @@ pub(super) fn read(
     let unpacking = input::options(context, &args.reading())?.unpacking;
     let required = args.machine.node_files_sha256.as_deref();
     let (files, digest) = NodeFiles::beside(&args.path, required, &unpacking, &context.ui)?;
-    console.say("node files: ", &format!("sha256 {digest}"));
+    console.say("certificates and configuration: ", &format!("SHA-256 checksum {digest}"));
     if required.is_none() {
-        console.say("warning: ", "whoever can write beside the backup can forge them, and their manifests run as root. Compare the digest with the one that `save` printed");
+        console.say("warning: ", "anyone who can write to the backup's location can forge the certificates and configuration, and their manifests run as root. Compare this checksum with the one that `save` printed");
     }
     Ok(files.into())
 }
@@ -36,13 +35,13 @@ pub(super) fn require_usable(files: &NodeFiles) -> Result<()> {
     let own = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
     if let Some(name) = files.host_name().filter(|name| *name != own) {
         bail!(
-            "the node was called {name:?}, and this machine is {own:?}: rename it if you can. {RECIPE} \"Another name or address\""
+            "the node was called {name:?}, but this machine is called {own:?}: rename this machine if you can. {RECIPE} \"Another name or address\""
         );
     }
     for address in files.addresses() {
         ensure!(
             !node::lacks_address(address),
-            "the node had the address {address}, which this machine lacks: add it if you can. {RECIPE} \"Another name or address\""
+            "the node had the address {address}, which this machine does not have: add the address if you can. {RECIPE} \"Another name or address\""
         );
     }
     let expired = files.expired(SystemTime::now().into());

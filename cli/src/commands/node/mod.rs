@@ -61,7 +61,7 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     staging.into_iter().for_each(Staging::keep);
     if run.begin()? {
         let outcome = plan_again(host, &run.plan);
-        run.go_on(outcome.map(|_| "the plan holds".to_owned()))?;
+        run.go_on(outcome.map(|_| "the plan is still valid".to_owned()))?;
     }
     run.finish()
 }
@@ -88,7 +88,7 @@ fn by_manager(Managed { program, unit, rejoin, .. }: &Managed, command: &Node) -
         Node::Stop(_) => Next { message, command: format!("systemctl stop {unit}") },
         Node::Start(_) => Next { message, command: format!("systemctl start {unit}") },
         Node::Rejoin(_) => Next {
-            message: format!("{message}. If the other servers have a majority, {}", rejoin.why),
+            message: format!("{message}. If the other servers have quorum, {}", rejoin.why),
             command: rejoin.command.clone(),
         },
     }

@@ -125,11 +125,11 @@ impl<'a> Source<'a> {
                     .require_space(Some(size_bytes(&host.node.member_dir().join("snap/db"))))?;
                 let mut order = order.clone();
                 order.restore.dry_run = true;
-                Ok(recovered(host, args, order, paths, false).context("etcd keeps changing this node's data, so run `etcdsnap node stop` first; the other inputs alone fail")?
+                Ok(recovered(host, args, order, paths, false).context("etcd keeps changing this node's data, so run `etcdsnap node stop` first. Recovery from the other inputs alone failed")?
                     .map(|next| NextData { is_partial: true, ..next }))
             }
             Ok(None) => bail!(
-                "{} has no data: name a backup, an archive or the copies of other members",
+                "{} has no data: pass a backup, a continuous archive, or copies of the other members' data dirs",
                 host.node.data_dir.display()
             ),
             next => next,
@@ -142,7 +142,7 @@ pub(super) fn misfits(fit: &[Finding], with_node_files: bool) -> Result<Vec<&Fin
     let all = Vec::from_iter(fit.iter().filter(|it| it.severity == Severity::Damage));
     if let Some(other) = all.iter().find(|it| with_node_files && it.code == Code::NodeAuthority) {
         bail!(
-            "the node files do not belong to this backup, so nothing was changed: {}",
+            "the certificates and configuration do not belong to this backup, so nothing was changed: {}",
             other.message
         );
     }
@@ -274,26 +274,26 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         .map(|it| format!("{} at revision {}", it.paths.join(" with "), it.revision));
     let (what, command) = match (Vec::from_iter(choices).as_slice(), given.as_slice()) {
         ([], []) if answer.salvage.is_some() => (
-            "Name a backup too. If you have none, --salvage --dry-run shows what you would lose"
+            "Pass a backup too. If you have none, --salvage --dry-run shows what you would lose"
                 .to_owned(),
             command("recover", &["BACKUP".to_owned()], None),
         ),
         ([], _) if answer.salvage.is_some() => (
-            "Without another backup, only a state with holes is left".to_owned(),
+            "Without another backup, only incomplete data can be salvaged".to_owned(),
             command("recover", &given, Some("--salvage")),
         ),
         ([], []) => {
-            ("Name a backup too".to_owned(), command("recover", &["BACKUP".to_owned()], None))
+            ("Pass a backup too".to_owned(), command("recover", &["BACKUP".to_owned()], None))
         }
         (choices @ [_, ..], [_]) => (
-            format!("Choose {}; restore sets this node's data aside", choices.join(" or ")),
+            format!("Choose {}. A restore moves this node's data away", choices.join(" or ")),
             command("restore", &given, None),
         ),
         _ => {
             let own = Some(&host.node.data_dir).filter(|_| host.node.member_dir().exists());
             let doctor = Request::new("doctor", own.into_iter().chain(&args.evidence.paths));
             (
-                "doctor says more".to_owned(),
+                "Run doctor for details".to_owned(),
                 doctor
                     .keeping(
                         &host.request.line,
@@ -304,7 +304,10 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         }
     };
     Next {
-        message: format!("the inputs give no state to recover: {}. {what}", answer.summary),
+        message: format!(
+            "the data cannot be recovered from these inputs: {}. {what}",
+            answer.summary
+        ),
         command,
     }
     .into()

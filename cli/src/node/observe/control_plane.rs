@@ -60,7 +60,7 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
     note(
         "the kubelet",
         systemd::has_ended("kubelet").map(|has_ended| {
-            has_ended.then(|| trouble(TroubleKind::Down, "the kubelet does not run".to_owned()))
+            has_ended.then(|| trouble(TroubleKind::Down, "the kubelet is not running".to_owned()))
         }),
     );
     let mut wrong = of_manifests(host, kubelet);
@@ -76,7 +76,7 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
             found.revision = Some(cached);
             // In this order, a busy cluster never looks as if etcd were behind.
             let stored = host.local_member().ok().filter(|it| it.status.has_leader).context("etcd does not answer")?.status.revision;
-            let cause = format!("the API server has seen revision {cached}, and etcd has only {stored}, as after a restore without a bump: no new Pod starts");
+            let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, as after a restore without a bump, so no new Pod starts");
             Ok((cached > stored).then(|| trouble(TroubleKind::Ahead, cause)))
         });
         note("the revision of the API server", ahead);
@@ -104,7 +104,7 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
         if let Some(pod) = kubelet.clients.iter().find(|pod| pod.program == Some(program)) {
             let cause = |file: &PathBuf| {
                 format!(
-                    "{} names {}, which does not exist: correct the flag, or bring the file back",
+                    "{} refers to {}, which does not exist: correct the flag, or put the file back",
                     pod.file.display(),
                     file.display()
                 )
@@ -124,7 +124,7 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
                 program,
                 trouble(
                     TroubleKind::Manifest,
-                    format!("the kubelet cannot read {}: {why}; correct that", file.display()),
+                    format!("the kubelet cannot read {}: {why}. Correct that file", file.display()),
                 ),
             ));
         } else if is_expected && !is_running(program) {
@@ -178,7 +178,7 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
         own.iter().find(|it| it.runs()),
         kubelet.api_server.as_ref().filter(|_| pod.is_api_server),
     ) {
-        (None, _) => "does not run".to_owned(),
+        (None, _) => "is not running".to_owned(),
         (Some(_), Some(server)) => match readiness(host, server) {
             Ok((200, _)) => return Ok(None),
             Ok((401 | 403, _)) => anyhow::bail!("it refuses to say whether it is ready"),
@@ -234,7 +234,7 @@ fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
     ];
     anyhow::ensure!(
         host.node.kubernetes_prefix.is_some(),
-        "its --etcd-servers do not name this etcd"
+        "its --etcd-servers flag does not list this etcd"
     );
     for file in ["admin.conf", "controller-manager.conf", "super-admin.conf"] {
         let Some(client) = Credential::in_kubeconfig(&Path::new(HOME).join(file)) else { continue };
@@ -256,5 +256,5 @@ fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
             return Ok(highest);
         }
     }
-    anyhow::bail!("it lists nothing for the kubeconfigs in {HOME}")
+    anyhow::bail!("no list request succeeded with the kubeconfigs in {HOME}")
 }

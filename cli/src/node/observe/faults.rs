@@ -40,7 +40,8 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     if request.verb == Verb::Doctor && Host::is_busy() {
         add(
             FaultKind::Busy,
-            "another etcdsnap is changing this node; ask again when it has ended".to_owned(),
+            "another etcdsnap is changing this node. Run doctor again when it has finished"
+                .to_owned(),
             Some(request.sibling("doctor").to_string()),
         );
     }
@@ -133,7 +134,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         add(
             FaultKind::Unstartable,
             format!(
-                "{file} lets etcd listen on {address}, which this machine no longer has: give it that address back, or replace the address there and in the certificates, as docs/lost-machine.md shows"
+                "{file} tells etcd to listen on {address}, which this machine no longer has: add that address again, or replace it in that file and in the certificates, as docs/lost-machine.md shows"
             ),
             None,
         );
@@ -214,7 +215,7 @@ fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
             .ok()?;
         let said = String::from_utf8_lossy(&ran.stderr);
         let flag = said.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
-        Some(format!("unknown flag: {flag}, in a file that `systemctl cat kubelet` names"))
+        Some(format!("unknown flag: {flag}, in a file that `systemctl cat kubelet` lists"))
     };
     kubelet
         .start

@@ -30,8 +30,7 @@ pub const PLAYBOOK: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml"
 /// The snapshot of an etcd that serves from deleted files.
 pub const RESCUED: &str = "rescued.db";
 
-const COPY_ELSEWHERE: &str = "is there a copy of this data dir elsewhere, or did the cluster have other members? Such data may be newer than your \
-    backup: give it to `etcdsnap recover --apply` instead";
+const COPY_ELSEWHERE: &str = "is there a copy of this data dir elsewhere, or did the cluster have other members? That data may be newer than your backup. If so, pass it to `etcdsnap recover --apply` instead";
 
 /// The playbook of 0.1.4 rejoins a node in any state that it does not list, so none may be added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -81,6 +80,11 @@ pub struct Advice {
 impl State {
     pub fn name(self) -> String {
         serde_json::json!(self).as_str().unwrap_or_default().to_owned()
+    }
+
+    /// The verdict for people. The released names stay in the JSON.
+    pub fn title(self) -> String {
+        if self == Self::NoMajority { "NO-QUORUM".to_owned() } else { self.name().to_uppercase() }
     }
 }
 
@@ -132,7 +136,7 @@ impl Adviser<'_> {
             || (plan.obstacle.is_some() && plan.removals.is_empty());
         let step = match self.seen.last_failure.as_ref().filter(|_| repeats) {
             Some(why) => Step::Person(format!(
-                "the last attempt failed: {why}. Mend that, and then run `{request}`"
+                "the last attempt failed: {why}. Fix that, and then run `{request}`"
             )),
             None => Step::Run(request),
         };
@@ -154,11 +158,11 @@ impl Adviser<'_> {
         let again = refused.sibling("doctor");
         match next {
             Some(Step::Shell(line)) => {
-                Advice::new(state, format!("{message}; {cause}"), Step::Shell(line))
+                Advice::new(state, format!("{message}. Also, {cause}"), Step::Shell(line))
             }
             Some(Step::Run(next)) if guard == Guard::NeedsUser => Advice::new(
                 state,
-                format!("{cause}; the cluster has passwords"),
+                format!("{cause}. The cluster has authentication enabled"),
                 Step::Run(next.sibling("doctor")),
             ),
             // A caller gets the password only once the user has named it.
@@ -186,9 +190,9 @@ impl Adviser<'_> {
             let why = self.seen.local.refused_certificates()?;
             let step = match self.seen.client.has_exported_certificates {
                 true => Step::Shell(format!("unset ETCDCTL_CACERT ETCDCTL_CERT ETCDCTL_KEY; {}", self.request.sibling("doctor"))),
-                false => Step::Person("give doctor a --cacert, --cert and --key that work. If you have renewed etcd's certificates, restart it".to_owned()),
+                false => Step::Person("pass a valid --cacert, --cert and --key to doctor. If you have renewed etcd's certificates, restart etcd".to_owned()),
             };
-            Some(Advice::new(State::Certificate, format!("etcd cannot be asked: {why}"), step))
+            Some(Advice::new(State::Certificate, format!("etcd cannot be queried: {why}"), step))
         })
     }
 
@@ -207,7 +211,7 @@ impl Adviser<'_> {
         }
         Some(self.offer(
             State::Unfinished,
-            &format!("a command of {} has not finished", last.began),
+            &format!("the command that was started at {} has not finished", last.began),
             continuation(self.seen, last, self.request),
         ))
     }
@@ -242,12 +246,10 @@ impl Adviser<'_> {
                 (State::LeftBehind, "this node's member was removed, or belongs to another cluster")
             }
         };
-        Some(
-            self.rejoin(
-                state,
-                &format!("{what}, and the others go on at revision {}", other.revision),
-            ),
-        )
+        Some(self.rejoin(
+            state,
+            &format!("{what}, and the other members are running at revision {}", other.revision),
+        ))
     }
 
     fn rejoin(&self, state: State, cause: &str) -> Advice {
@@ -299,7 +301,7 @@ impl Adviser<'_> {
     pub(super) fn of_leader(&self) -> Option<Advice> {
         let local = &self.seen.local;
         if local.is_learner() && self.clusters().next().is_some() {
-            let cause = "this member is a learner, which nobody has promoted";
+            let cause = "this member is a learner that has not been promoted";
             Some(self.rejoin(State::Learner, cause))
         } else if local.is_learner() || local.with_leader().is_none() {
             Some(self.without_leader())
@@ -314,7 +316,7 @@ impl Adviser<'_> {
             self.rejoin(State::NoData, cause)
         } else if let Some(dir) = seen.old_dirs.iter().find(|it| it.is_running) {
             let cause = format!(
-                "etcd still serves from {}, where its next start will not look; stop it, and run doctor again",
+                "etcd still serves from {}, but will not use that directory after a restart. Stop etcd, and run doctor again",
                 dir.path.display()
             );
             self.offer(State::NoData, &cause, self.request.sibling("node stop"))
@@ -334,7 +336,7 @@ impl Adviser<'_> {
             let save = Step::Shell(format!("{} etcdsnap save {RESCUED}", seen.client.variables));
             Advice::new(
                 State::NoData,
-                format!("{cause}; save its data before anything stops it"),
+                format!("{cause}. Save its data before anything stops it"),
                 save,
             )
         }
@@ -345,7 +347,7 @@ impl Adviser<'_> {
         if seen.lacks_kubelet() {
             let stopped = Advice::new(
                 State::Down,
-                "etcd serves, but the kubelet does not run",
+                "etcd serves, but the kubelet is not running",
                 Step::Shell("systemctl start kubelet".to_owned()),
             );
             return Some(
@@ -388,7 +390,10 @@ impl Adviser<'_> {
                 if silent.len() == 1 { "is" } else { "are" },
                 if spare == 0 { "no".to_owned() } else { spare.to_string() },
             );
-            cause = format!("{} {verb} silent, and {more} more may fail; {cause}", names(&silent));
+            cause = format!(
+                "{} {verb} unreachable, and {more} more can fail without losing quorum. On this node, {cause}",
+                names(&silent)
+            );
         }
         Advice::new(State::Healthy, cause, Step::Nothing)
     }
@@ -399,7 +404,7 @@ impl Adviser<'_> {
         if let Some((file, word)) =
             log.and_then(|it| it.refused.as_ref()).filter(|_| !seen.data.is_running)
         {
-            let cause = format!("etcd refuses {word} in {}", file.display());
+            let cause = format!("etcd rejects {word} in {}", file.display());
             return Advice::new(
                 State::Down,
                 cause,
@@ -421,8 +426,10 @@ impl Adviser<'_> {
             Some(damage) => Some((State::Damaged, damage.as_str())),
             None if !seen.data.has_log => Some((State::Damaged, "this member has lost its WAL")),
             None if outdated.is_some() => outdated.as_deref().map(|cause| (State::Damaged, cause)),
-            None => lacks_entries
-                .then_some((State::Damaged, "this member lacks entries that it has acknowledged")),
+            None => lacks_entries.then_some((
+                State::Damaged,
+                "this member is missing entries that it has acknowledged",
+            )),
         };
         // Sound data needs no exchange.
         if let (Some((State::Damaged, _)), Some(fault)) = (broken, seen.fault(FaultKind::Owner))
@@ -445,24 +452,28 @@ impl Adviser<'_> {
                 self.recover(state, cause, inputs)
             }
             None if has_others && !has_leader && seen.members_with_leader().next().is_some() => {
-                self.of_others(State::Down, "one has founded an empty cluster")
+                self.of_others(State::Down, "one member has bootstrapped an empty cluster")
             }
             None if seen.is_held => {
                 self.start(State::Stopped, "`node stop` keeps this node stopped")
             }
             None if !seen.data.is_running && !seen.old_dirs.iter().any(|dir| dir.is_running) => {
-                self.start(State::Down, "etcd does not run")
+                self.start(State::Down, "etcd is not running")
             }
-            None if seen.lacks_kubelet() => self.start(State::Down, "the kubelet does not run"),
+            None if seen.lacks_kubelet() => self.start(State::Down, "the kubelet is not running"),
             None if has_others && !has_leader => {
-                self.of_others(State::Starting, "etcd runs on this node")
+                self.of_others(State::Starting, "etcd is running on this node")
             }
             None => {
                 let task = format!(
-                    "a large db takes minutes to load. Otherwise check the way between {} and the other members, and their peer certificates",
+                    "wait if the db is large, because loading it takes minutes. Otherwise, check the network between {} and the other members, and their peer certificates",
                     names(&seen.settings.peer_urls)
                 );
-                Advice::new(State::Starting, "etcd runs, and has no leader yet", Step::Person(task))
+                Advice::new(
+                    State::Starting,
+                    "etcd is running, but has no leader yet",
+                    Step::Person(task),
+                )
             }
         }
     }
@@ -473,7 +484,7 @@ impl Adviser<'_> {
         if let Err(refusal) = require_asked(seen.peers.iter()) {
             return self.instead(
                 own_state,
-                &format!("another member could not be asked, and {cause}"),
+                &format!("another member could not be queried, and {cause}"),
                 &self.request.line,
                 refusal,
             );
@@ -492,8 +503,8 @@ impl Adviser<'_> {
         ]);
         // From here, a majority behind a broken network looks like one that is down.
         let others = match seen.peers.iter().any(Peer::runs) {
-            true => "no other member shows a leader",
-            false => "the others are down or cut off from this node",
+            true => "no other member reports a leader",
+            false => "the other members are down or cut off from this node",
         };
         Advice::new(State::NoMajority, format!("{others}, and {cause}"), Step::Playbook(line))
     }
@@ -504,7 +515,7 @@ impl Adviser<'_> {
         // A restore beside this node's running cluster would give two.
         if let Some(url) = seen.unidentified.first() {
             let cause = format!(
-                "{cause}; go on only if {url} is a member of its cluster, and otherwise restore your newest backup"
+                "{cause}. Continue only if {url} belongs to this node's cluster. Otherwise, restore your newest backup"
             );
             return Advice::new(
                 State::NoData,
@@ -522,7 +533,7 @@ impl Adviser<'_> {
         let mut inputs = self.better_inputs();
         if inputs.is_empty() {
             let cause = format!(
-                "{cause}; name your newest backup. If other members still run, give one to `doctor --endpoints` instead"
+                "{cause}. Pass your newest backup as BACKUP. If other members are still running, use `doctor --endpoints URL` instead"
             );
             let advice = self.offer(
                 State::NoData,
@@ -533,7 +544,7 @@ impl Adviser<'_> {
         }
         inputs.insert(0, "BACKUP".into());
         let cause = format!(
-            "{cause}, but its old data is still here; name your newest backup too, or leave BACKUP out"
+            "{cause}, but its old data is still here. Pass your newest backup as BACKUP, or omit BACKUP if you have none"
         );
         self.recover(State::NoData, &cause, inputs)
     }

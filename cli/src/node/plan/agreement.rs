@@ -49,7 +49,7 @@ impl Adviser<'_> {
             } else {
                 (
                     format!(
-                        "{nodes} answer with the same member id {id}, so one has a copy of another's data dir"
+                        "{nodes} answer with the same member id {id}, so one node has a copy of another node's data dir"
                     ),
                     "run `etcdsnap node stop` and then `etcdsnap node rejoin` on the node that got the copy",
                 )
@@ -86,7 +86,7 @@ impl Adviser<'_> {
         Outcome::Failed(match right {
             Right::Quorum => self.replace(
                 State::Alarm,
-                &format!("this member's data differs from that of a quorum ({nodes}), and it does not lag"),
+                &format!("this member's data differs from that of a quorum ({nodes}), and lag is not the cause"),
             ),
             Right::ThisMember => Advice::new(
                 State::Alarm,
@@ -173,7 +173,7 @@ impl Adviser<'_> {
         });
         let unread = Vec::from_iter(running.map(|peer| &peer.name).filter(|it| !has_answered(it)));
         if !last.is_empty() && !has_answered(&seen.settings.name) {
-            Outcome::NotChecked("etcd does not tell this user; add --user root".to_owned())
+            Outcome::NotChecked("this user is not allowed to see that. Add --user root".to_owned())
         } else if !unread.is_empty() {
             Outcome::NotChecked(format!("there is no answer from {}", names(unread)))
         } else if last.len() < 2 {

@@ -13,7 +13,7 @@ impl Adviser<'_> {
         }
         let cause = details
             .has_no_space
-            .then_some("a db has reached its quota, and the alarm NOSPACE stops all writes")?;
+            .then_some("a db has reached its quota, and the NOSPACE alarm blocks all writes")?;
         if self.seen.is_alone() {
             return Some(self.replace(State::Alarm, cause));
         }
@@ -21,7 +21,7 @@ impl Adviser<'_> {
         let is_compact = details.hash.is_some_and(|(compacted, _)| compacted >= local.revision - 3);
         if is_compact && details.used_bytes > self.seen.settings.quota_bytes / 10 * 9 {
             let task = format!(
-                "the keys themselves fill the quota: delete some, or raise --quota-backend-bytes on every member, here in {}",
+                "the keys themselves fill the quota: delete some, or raise --quota-backend-bytes on every member (on this node, in {})",
                 self.seen.settings.manifest.display()
             );
             return Some(Advice::new(State::Alarm, cause, Step::Person(task)));
@@ -32,7 +32,7 @@ impl Adviser<'_> {
         );
         Some(Advice::new(
             State::Alarm,
-            format!("{cause}; the command drops the history, and keeps every key"),
+            format!("{cause}. The next command compacts the history, and keeps every key"),
             self.with_etcdctl(&compact),
         ))
     }
@@ -50,7 +50,7 @@ impl Adviser<'_> {
                 .count()
         };
         let voters = self.seen.voters().unwrap_or(usize::MAX);
-        let cause = "the alarm CORRUPT stops all requests";
+        let cause = "the CORRUPT alarm blocks all requests";
         // A leader that is the odd one names the others, so the hashes count more than the alarm.
         let is_outvoted =
             others.iter().any(|(_, it)| 2 * sharing(it) > voters) && 2 * sharing(local) <= voters;
@@ -69,7 +69,7 @@ impl Adviser<'_> {
         }
         let task = match others.iter().find(|(_, it)| hash(it) != hash(local)).filter(|_| 2 * sharing(local) > voters) {
             Some((odd, _)) => format!("run `etcdsnap doctor` on {}, whose data differs", odd.name),
-            None => "not every member answers, or no majority agrees: run `etcdsnap doctor` on the others, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
+            None => "not every member answers, or no quorum has the same data: run `etcdsnap doctor` on the others, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
         };
         Advice::new(State::Alarm, cause, Step::Person(task))
     }
@@ -87,7 +87,7 @@ impl Adviser<'_> {
                 shell::quote(program)
             )),
             None => Step::Person(format!(
-                "install etcdctl, or run this where it is: {}",
+                "install etcdctl, or run this on a machine that has it: {}",
                 commands.replace("$e", "etcdctl")
             )),
         }

@@ -23,15 +23,15 @@ pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     let mut plan = exchange(seen, journal);
     plan.warnings.extend(repeated.map(|last| {
         format!(
-            "the same command of {} has put its data in place; this one exchanges the data again",
+            "the same command was started at {} and already put its data in place. This run swaps the data again",
             last.began
         )
     }));
     if seen.data.others.is_none() && seen.local.status().is_none() && !request.are_others_stopped {
-        plan.warnings.push("this node's files do not show whether it had other members. If any still run, use `etcdsnap node rejoin` instead".to_owned());
+        plan.warnings.push("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead".to_owned());
     }
     if seen.settings.release.is_none() {
-        plan.warnings.push("the settings show no release of etcd from 3.4 to 3.7, so it is unknown whether it starts on this data".to_owned());
+        plan.warnings.push("the settings do not show an etcd version from 3.4 to 3.7, so it is unknown whether etcd will start with this data".to_owned());
     }
     Ok(plan)
 }
@@ -46,10 +46,10 @@ pub fn confirm(
     if seen.data.revision >= Some(journal.revision) {
         return Err(Refusal::new(
             Guard::Loss,
-            "this node has got other data since the plan was made",
+            "this node's data has changed since the plan was made",
         ));
     }
-    Ok(format!("the plan holds: the new cluster begins at revision {}", journal.revision))
+    Ok(format!("the plan is still valid: the new cluster starts at revision {}", journal.revision))
 }
 
 /// Notes the others in `journal`, because the node's files no longer show them afterwards.
@@ -90,8 +90,8 @@ pub(super) fn require_silence(seen: &Observation, is_exchanged: bool) -> Result<
     };
     if let Some(peer) = seen.peers.iter().find(|it| runs(it) && !has_rejoined(it)) {
         let message = format!(
-            "another member answers at {}, and this command would make a second cluster. Run `etcdsnap node stop` on every other \
-             node; or, if they have the right data and a majority, `etcdsnap node rejoin` here",
+            "another member answers at {}, and this command would create a second cluster. Run `etcdsnap node stop` on every other \
+             node. Or, if the other nodes have the right data and quorum, run `etcdsnap node rejoin` here",
             peer.peer_urls.first().unwrap_or(&peer.url)
         );
         return Err(Refusal::new(Guard::SecondCluster, message));
@@ -112,13 +112,13 @@ pub(super) fn require_word(
     let others = names(others);
     let message = if seen.has_lost_data() && seen.counting_dirs().next().is_none() {
         format!(
-            "{lister} lists other voters ({others}). Their data dirs may have later writes, and this node has none. Run `etcdsnap doctor` \
+            "{lister} lists other voting members ({others}). Their data dirs may have later writes, and this node has no data. Run `etcdsnap doctor` \
              on those nodes first. Only if their data is lost too, or is among the inputs, stop them and add --others-stopped"
         )
     } else {
         format!(
-            "{lister} lists other voters ({others}), and the new cluster has this node alone. Run `etcdsnap node stop` on each that still \
-             exists, and add --others-stopped"
+            "{lister} lists other voting members ({others}), but this node will be the only member of the new cluster. Run `etcdsnap node stop` \
+             on each of those nodes that still exists, and add --others-stopped"
         )
     };
     Err(Refusal::new(Guard::Unvouched, message))

@@ -47,17 +47,17 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "membership",
-        claim: "no other cluster has gone on without this node",
+        claim: "the cluster has not continued without this node",
         test: Test::Always(|it| it.of_other_cluster().into()),
     },
     Item {
         name: "leader",
-        claim: "etcd is a voter and has a leader",
+        claim: "etcd is a voting member and has a leader",
         test: Test::Always(|it| it.of_leader().into()),
     },
     Item {
         name: "data-dir",
-        claim: "etcd uses the data dir that its settings name",
+        claim: "etcd uses the data dir that is in its settings",
         test: Test::OfServing(|it, local| it.check_data_dir(local)),
     },
     Item {
@@ -136,7 +136,7 @@ impl Adviser<'_> {
         match (&item.test, self.seen.local.with_leader()) {
             (Test::Always(test), _) => test(self),
             (Test::OfServing(test), Some(local)) => test(self, local),
-            (Test::OfServing(_), None) => Outcome::NotChecked("etcd does not serve".to_owned()),
+            (Test::OfServing(_), None) => Outcome::NotChecked("etcd is not serving".to_owned()),
         }
     }
 
@@ -174,7 +174,7 @@ impl Adviser<'_> {
             (
                 State::Alarm,
                 format!(
-                    "etcd serves from {used}, but its settings name {named}, which its next start would use"
+                    "etcd serves from {used}, but after a restart it would use {named}, which is in its settings"
                 ),
                 format!(
                     "do not restart etcd yet. Set its data dir back to {used} in its settings. To move the data, copy it again while etcd is stopped"
@@ -184,7 +184,7 @@ impl Adviser<'_> {
             (
                 State::Alarm,
                 format!(
-                    "etcd serves from a deleted db, and its next start would use other data in {named}"
+                    "etcd serves from a deleted db, and after a restart it would use other data in {named}"
                 ),
                 format!(
                     "do not restart etcd yet. Move {named}/member to another place, and run doctor again"
@@ -194,7 +194,7 @@ impl Adviser<'_> {
             (
                 State::Down,
                 format!("the etcd that answers does not serve {named}"),
-                "another etcd has the port, or this one still runs with earlier settings: stop that process if you do not need its data".to_owned(),
+                "another etcd is using the port, or this etcd is still running with earlier settings: stop that process if you do not need its data".to_owned(),
             )
         } else if data.is_running {
             return Outcome::Passed;
@@ -213,13 +213,15 @@ impl Adviser<'_> {
             (None, Probed::Unknown(why)) => {
                 Outcome::NotChecked(why.trim_start_matches("not checked, because ").to_owned())
             }
-            (None, Probed::Skipped) => Outcome::NotChecked("they were not read".to_owned()),
+            (None, Probed::Skipped) => Outcome::NotChecked("the files were not read".to_owned()),
         }
     }
 
     fn check_alarms(&self, local: &MemberStatus) -> Outcome {
         if local.details.is_none() {
-            return Outcome::NotChecked("etcd does not tell this user; add --user root".to_owned());
+            return Outcome::NotChecked(
+                "this user is not allowed to see that. Add --user root".to_owned(),
+            );
         }
         self.of_alarms(local).into()
     }
@@ -228,7 +230,9 @@ impl Adviser<'_> {
         if !self.seen.has_founded_by_itself() {
             return Outcome::Passed;
         }
-        Outcome::Failed(self.of_lost_data("etcd found no data, and has founded an empty cluster"))
+        Outcome::Failed(
+            self.of_lost_data("etcd found no data, and has bootstrapped an empty cluster"),
+        )
     }
 
     fn check_started(&self) -> Outcome {
@@ -271,7 +275,7 @@ impl Adviser<'_> {
             ),
             Probed::Known(_) => Outcome::Passed,
             Probed::Unknown(why) => Outcome::NotChecked(why.clone()),
-            Probed::Skipped => Outcome::NotChecked("the kubelet does not run".to_owned()),
+            Probed::Skipped => Outcome::NotChecked("the kubelet is not running".to_owned()),
         }
     }
 }

@@ -165,17 +165,18 @@ fn resume(seen: &Observation, journal: &Journal) -> Result<Plan, Refusal> {
     }
     let mut plan = Plan { is_resumed: true, ..exchange(seen, journal.clone()) };
     let what = if is_exchanged {
-        "has put the new data in place. That stays, with all writes since"
+        "has already put the new data in place. That data is kept, with all later writes"
     } else {
-        "has written the new data. No input is read again"
+        "has already written the new data. The inputs are not read again"
     };
-    plan.notes.extend(journal.losses.iter().map(|loss| ("accepted: ", loss.clone())));
-    plan.notes.push(("resuming: ", format!("the command of {} {what}", journal.began)));
+    plan.notes.extend(journal.losses.iter().map(|loss| ("accepted earlier: ", loss.clone())));
+    plan.notes
+        .push(("resuming: ", format!("the command that was started at {} {what}", journal.began)));
     if let Some(local) =
         seen.local.status().filter(|it| !is_exchanged && Some(it.cluster) != journal.cluster_id)
     {
         plan.warnings.push(format!(
-            "etcd serves revision {} meanwhile, and that data is set aside",
+            "etcd is now serving revision {}, and that data will be moved away",
             local.revision
         ));
     }
@@ -218,7 +219,7 @@ fn require_machine(seen: &Observation, plan: &Plan) -> Result<(), Refusal> {
 fn refused_certificates(why: &str) -> Refusal {
     Refusal::new(
         Guard::Fault(FaultKind::Certificate),
-        format!("{why}; give --cacert, --cert and --key that work, or --insecure-skip-tls-verify"),
+        format!("{why}. Pass a valid --cacert, --cert and --key, or --insecure-skip-tls-verify"),
     )
 }
 

@@ -101,15 +101,15 @@ impl Observation {
                 _ if dir.is_unused => return None,
                 _ if self.has_lost_data() => "may have writes that no backup has",
                 Relation::Behind => return None,
-                Relation::Ahead => "has later writes than the present data",
+                Relation::Ahead => "has later writes than the current data",
                 Relation::Forked => {
-                    "has writes that the present data lacks, and lacks some of its writes"
+                    "has diverged from the current data: each has writes that the other does not have"
                 }
                 _ if self.was_recovered_from(dir) => return None,
                 Relation::Replaced => {
-                    "may have writes that were dropped when the present cluster replaced it"
+                    "may have writes that were dropped when the current cluster replaced it"
                 }
-                _ => "may have writes that the present data lacks",
+                _ => "may have writes that are missing from the current data",
             };
             Some(format!("{}, and {what}", introduce(dir)))
         };
@@ -177,14 +177,19 @@ fn lack(found: Option<&Comparison>, result: &Destination<'_>) -> Option<String> 
     let keys = |count| counted(count, "key", "keys");
     if found.lacking > 0 {
         let (count, first) = (keys(found.lacking), found.keys.join(" "));
-        return Some(format!("has writes to at least {count} that {name} lacks: {first}"));
+        return Some(format!(
+            "has writes to at least {count} that are missing from {name}: {first}"
+        ));
     }
     if let Some(revision) = found.revision.filter(|revision| *revision > result.revision) {
-        return Some(format!("has revision {revision}, while {name} has only {}", result.revision));
+        return Some(format!(
+            "has revision {revision}, while {name} is only at revision {}",
+            result.revision
+        ));
     }
     if found.hidden > 0 && !matches!(found.origin, Origin::Same | Origin::Recovered) {
         let (count, first) = (keys(found.hidden), found.hidden_keys.join(" "));
-        return Some(format!("may have writes to {count} that {name} lacks: {first}"));
+        return Some(format!("may have writes to {count} that are missing from {name}: {first}"));
     }
     None
 }
@@ -222,17 +227,19 @@ impl Adviser<'_> {
             };
         };
         let (old, present) = (data_dir_of(dir), seen.settings.data_dir.display());
-        let cause =
-            format!("etcd serves from {present}, which lacks writes that {} has", old.display());
+        let cause = format!(
+            "etcd serves from {present}, which is missing writes that {} has",
+            old.display()
+        );
         if dir.relation == Relation::Ahead && seen.is_alone() {
             return Outcome::Failed(self.recover(State::Alarm, &cause, vec![PathBuf::from(old)]));
         }
         let why = match dir.relation {
-            Relation::Ahead => "the cluster goes on without those writes",
-            _ => "each has writes of its own",
+            Relation::Ahead => "the cluster is running without those writes",
+            _ => "each data dir has writes of its own",
         };
         let task = format!(
-            "{why}. Save a snapshot, compare it with {} by `etcdsnap diff`, and write the missing keys again. Then run `{}`",
+            "{why}. Save a snapshot, compare it with {} using `etcdsnap diff`, and write the missing keys again. Then run `{}`",
             old.display(),
             self.request.sibling("node start").switched("--accept-loss")
         );

@@ -31,7 +31,7 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
         .map(|(_, it)| it.url.clone())
         .collect();
     let mut plan = exchange(seen, journal);
-    plan.notes.extend([("joins: ", cluster.describe()), ("sets aside: ", seen.describe())]);
+    plan.notes.extend([("joins: ", cluster.describe()), ("moves away: ", seen.describe())]);
     let serves = seen.local.with_leader().is_some_and(|it| it.is_with(cluster));
     let mut losses = Vec::new();
     if !serves {
@@ -53,16 +53,16 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
     if 2 * answering.len() <= voters {
         require_asked(seen.peers.iter())?;
         let message = format!(
-            "the others have no majority without this node: {} of {} would be left. Bring another one back first",
+            "the other members have no quorum without this node: {} of {} would be left. Bring another member back first",
             answering.len(),
-            counted(voters as u64, "voter", "voters")
+            counted(voters as u64, "voting member", "voting members")
         );
         return Err(Refusal::new(Guard::NoMajority, message));
     }
     require_release(seen, cluster)?;
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
-            "etcd adds no member beside a silent one or a learner, and the cluster lists {}: run `etcdsnap doctor` there first. If that machine is gone for good, run `{}` here",
+            "etcd does not add a member while another one is unreachable or is a learner, and that applies to {}: run `etcdsnap doctor` there first. If that machine is permanently gone, run `{}` here",
             names(&Vec::from_iter(absent.iter().map(|it| it.describe()))),
             request.retyped().with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
         )
@@ -104,7 +104,7 @@ fn running_cluster<'o>(
         );
     }
     if asked.is_empty() {
-        let message = "this node's data and settings list no other member: name one on another node with --endpoints URL. Without one, use `etcdsnap recover --apply`";
+        let message = "this node's data and settings list no other member: pass a member on another node with --endpoints URL. If there is none, use `etcdsnap recover --apply`";
         return Err(Refusal::new(Guard::NoMajority, message));
     }
     let mut led =
@@ -112,14 +112,14 @@ fn running_cluster<'o>(
     let Some((peer, cluster)) = led.next() else {
         require_asked(asked.iter().copied())?;
         let message = format!(
-            "the others have no majority: no member at {} has a leader",
+            "the other members have no quorum: no member at {} has a leader",
             names(asked.iter().map(|it| &it.url))
         );
         return Err(Refusal::new(Guard::NoMajority, message).then(request.sibling("doctor")));
     };
     if let Some((_, other)) = led.find(|(_, other)| !other.is_with(cluster)) {
         let message = format!(
-            "the others serve different clusters, {}, and {}: choose one with --endpoints",
+            "the other members serve different clusters ({}, and {}): choose one with --endpoints",
             cluster.describe(),
             other.describe()
         );
@@ -132,7 +132,7 @@ fn running_cluster<'o>(
 pub(super) fn require_asked<'p>(mut peers: impl Iterator<Item = &'p Peer>) -> Result<(), Refusal> {
     if let Some((peer, why)) = peers.find_map(|peer| Some((peer, peer.unasked()?))) {
         let unlisted =
-            || Refusal::new(Guard::Unasked, format!("{why}: name its client URL with --endpoints"));
+            || Refusal::new(Guard::Unasked, format!("{why}: pass its client URL with --endpoints"));
         return Err(peer.reply.refused_certificates().map_or_else(unlisted, refused_certificates));
     }
     Ok(())
@@ -195,8 +195,8 @@ fn removals<'m>(
                 continue;
             }
             [] => format!("the cluster lists only {}", names(members.iter().map(|it| &it.name))),
-            [_] => "that member still runs: stop it, or rejoin on its own node".to_owned(),
-            _ => "several members have that name: give the id".to_owned(),
+            [_] => "that member is still running: stop it, or run `etcdsnap node rejoin` on its own node".to_owned(),
+            _ => "several members have that name: pass the member id".to_owned(),
         };
         return Err(Refusal::new(Guard::Obstacle, format!("--replace {name}: {problem}")));
     }
@@ -213,7 +213,7 @@ fn require_release(seen: &Observation, cluster: &MemberStatus) -> Result<(), Ref
         return Err(Refusal::new(
             Guard::Release,
             format!(
-                "the others run etcd {oldest}, which has no learners: use etcdctl's `member remove` and `member add`"
+                "the other members run etcd {oldest}, which has no learners: use etcdctl's `member remove` and `member add`"
             ),
         ));
     }
@@ -227,7 +227,7 @@ fn require_release(seen: &Observation, cluster: &MemberStatus) -> Result<(), Ref
         return Err(Refusal::new(
             Guard::Release,
             format!(
-                "the others run etcd {oldest}, and this node an earlier release: upgrade it first"
+                "the other members run etcd {oldest}, but this node has an earlier release: upgrade this node first"
             ),
         ));
     }
@@ -246,7 +246,7 @@ fn present_losses(
     if (has_content || seen.data.has_log)
         && peer.comparison.known().is_some_and(|it| it.lacks_history)
     {
-        plan.warnings.push("this node's files show no readable write, so rejoin cannot tell whether the cluster lacks any".to_owned());
+        plan.warnings.push("this node's files show no readable write, so rejoin cannot tell whether the cluster is missing any of its writes".to_owned());
     }
     if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
         return Ok(Vec::new());
@@ -266,7 +266,7 @@ fn present_losses(
             found.keys.join(" ")
         );
         if found.origin == Origin::Restored {
-            plan.warnings.push(text + "; a restore has dropped them on request");
+            plan.warnings.push(text + ". A restore has dropped these writes on purpose");
         } else {
             losses.push(text);
         }
@@ -277,13 +277,13 @@ fn present_losses(
         .filter(|_| seen.has_founded_by_itself() && !found.shares_writes && losses.is_empty())
     {
         losses.push(format!(
-            "clients have written to the cluster that etcd founded on this node: {}",
+            "clients have written to the cluster that etcd bootstrapped on this node: {}",
             founding.keys.join(" ")
         ));
     }
     if let Some(own) = found.revision.filter(|own| *own > cluster.revision) {
         losses.push(format!(
-            "this node has revision {own}, and the cluster only {}",
+            "this node is at revision {own}, but the cluster is only at revision {}",
             cluster.revision
         ));
     }
@@ -299,12 +299,12 @@ fn present_losses(
         let keys = counted(found.hidden, "key", "keys");
         if matches!(found.origin, Origin::Same | Origin::Recovered | Origin::Restored) {
             let text = format!(
-                "a compaction hides whether the cluster ever had this node's last write to {keys}"
+                "because of a compaction, it is unknown whether the cluster ever had this node's last write to {keys}"
             );
             plan.notes.push(("note: ", text));
         } else {
             let first = found.hidden_keys.join(" ");
-            losses.push(format!("the cluster has another history, and may lack this node's last write to {keys}: {first}"));
+            losses.push(format!("the cluster is on a diverged timeline, and may be missing this node's last write to {keys}: {first}"));
         }
     }
     Ok(losses)
@@ -341,9 +341,9 @@ fn require_accepted(
     }
     if !losses.is_empty() && !request.accepts_loss {
         let message = format!(
-            "{}; so this node may have the better data. It has {}; the others serve {}. To keep only this node's data, stop the others, and recover here. \
-             To keep only theirs, run `{}`",
-            losses.join("; "),
+            "{}. So this node may have the better data. It has {}. The other members serve {}. To keep only this node's data, stop the \
+             other members, and recover here. To keep only their data, run `{}`",
+            losses.join(". Also, "),
             seen.describe(),
             cluster.describe(),
             request.retyped().switched("--accept-loss")

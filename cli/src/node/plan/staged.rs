@@ -11,7 +11,7 @@ use super::{
 };
 use crate::node::{DroppedDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
-pub const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed: bring back the right ones, as `restore --node-files` does from a backup that has them, or add --accept-loss";
+pub const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed: put the right ones back, or add --accept-loss. `restore --node-files` puts them back from a backup that includes them";
 
 /// What the next data holds.
 #[derive(Clone, Debug, Default)]
@@ -89,7 +89,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
     if !next.has_kubernetes && (seen.settings.serves_kubernetes || next.replaces_kubernetes) {
         lose(
             LossKind::NoKubernetes,
-            "this etcd is the store of Kubernetes, and the new data holds no Kubernetes cluster"
+            "Kubernetes uses this etcd, but the new data does not contain a Kubernetes cluster"
                 .to_owned(),
         );
     } else {
@@ -111,8 +111,8 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::Unsaved,
             format!(
-                "etcd serves revision {} from a db that is not in {}: if that was deleted, its stop ends the writes after revision {}. \
-             `etcdsnap save --endpoints` still gets them",
+                "etcd serves revision {} from a db that is not in {}: if that db was deleted, stopping etcd loses the writes after \
+             revision {}. `etcdsnap save --endpoints` can still save them",
                 local.revision,
                 seen.settings.data_dir.display(),
                 next.revision
@@ -126,7 +126,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::Founded,
             format!(
-                "clients have written to the cluster that etcd founded by itself, which is set aside: {}",
+                "clients have written to the cluster that etcd bootstrapped by itself, which will be moved away: {}",
                 founding.keys.join(" ")
             ),
         );
@@ -186,8 +186,8 @@ impl Verdict {
             let mut with_dirs = request.retyped();
             with_dirs.operands.extend(dirs);
             if with_dirs.operands.len() > request.inputs.len() {
-                let message = "an old data dir may have writes that the new data lacks, so nothing was changed: give it to `recover` too. \
-                    If it is of another cluster, --accept-loss gives up its writes";
+                let message = "an old data dir may have writes that are missing from the new data, so nothing was changed: pass it to \
+             `recover` too. If it belongs to another cluster, add --accept-loss to give up its writes";
                 return Err(Refusal::new(Guard::Loss, message).then(with_dirs));
             }
             let message = if has(LossKind::NoKubernetes) {
@@ -195,12 +195,12 @@ impl Verdict {
             } else if has(LossKind::Misfit) {
                 MISFIT
             } else if has(LossKind::ForkedDir) {
-                "an old data dir and the present one each have writes of their own, and no recovery can join them, so nothing was changed. \
-                 Add --accept-loss to keep the present data; the old data dir stays, and `etcdsnap diff` shows what only it has"
+                "an old data dir and the current one each have writes of their own, and no recovery can merge them, so nothing was changed. \
+             Add --accept-loss to keep the current data. The old data dir is not deleted, and `etcdsnap diff` shows the differences"
             } else if has(LossKind::V2) {
-                "the new data lacks the v2 keys, so nothing was changed: save them with `etcdsnap export-v2`, and add --accept-loss"
+                "the new data does not contain the v2 keys, so nothing was changed: save them with `etcdsnap export-v2`, and add --accept-loss"
             } else {
-                "the new data has a loss or a doubt, so nothing was changed: name more inputs, or add --accept-loss"
+                "the new data has known or possible data loss, so nothing was changed: pass more inputs, or add --accept-loss"
             };
             return Err(Refusal::new(Guard::Loss, message));
         }
@@ -216,7 +216,7 @@ impl Verdict {
         if is_worse && request.has_agreed && !(request.accepts_loss && shown.is_none_or(is_alike)) {
             return Err(Refusal::new(
                 Guard::Loss,
-                "the stopped node shows a loss or a doubt that the plan did not name",
+                "after the node was stopped, etcdsnap found data loss or possible data loss that the plan did not list",
             ));
         }
         Ok(is_worse)

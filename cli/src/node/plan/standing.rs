@@ -74,7 +74,7 @@ impl<'o> Standing<'o> {
         };
         if !resumes && last.is_half_moved() && !matches!(verb, Verb::Stop | Verb::Doctor) {
             let message = format!(
-                "a command of {} has exchanged only half of the data: finish it first",
+                "the command that was started at {} has swapped only part of the data: finish that command first",
                 last.began
             );
             return Err(

@@ -18,14 +18,15 @@ pub(super) fn stop(seen: &Observation, request: &NodeRequest) -> Result<Plan, Re
         && seen.local.status().is_some()
         && !matches!(seen.files, Probed::Unknown(_))
     {
-        let loss = "etcd serves from a db that was deleted, so a stop ends this copy of the data";
+        let loss =
+            "etcd serves from a db that was deleted, so stopping it destroys this copy of the data";
         if seen.is_alone() {
             let message = format!(
-                "{loss}, and no other member has one. Save it, and restore that with --apply"
+                "{loss}, and no other member has one. Save a snapshot, and restore it with --apply"
             );
             return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
         }
-        plan.warnings.push(format!("{loss}; `etcdsnap save --endpoints` still gets it"));
+        plan.warnings.push(format!("{loss}. `etcdsnap save --endpoints` can still save it"));
     }
     plan.warnings.extend(taken_majority(seen));
     Ok(plan)
@@ -37,12 +38,12 @@ pub(super) fn taken_majority(seen: &Observation) -> Option<String> {
         .silent_voters()
         .filter(|(_, spare)| *spare == 0 && !seen.is_alone() && !seen.local.is_learner())?;
     let why = if silent.is_empty() {
-        "needs every voter".to_owned()
+        "needs every voting member".to_owned()
     } else {
-        format!("already lacks {}", names(&silent))
+        format!("is already running without {}", names(&silent))
     };
     Some(format!(
-        "this takes the majority: this member's cluster {why}, so all of it stops serving"
+        "stopping this member breaks quorum: its cluster {why}, so the whole cluster stops serving"
     ))
 }
 
@@ -68,7 +69,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
         led.first().filter(|_| !led.iter().any(|(_, it)| it.has_member(data.cluster, data.member)))
     {
         let message = format!(
-            "{} serves a cluster without this member, and a start could give you two. If that one has the wrong data, stop it first",
+            "{} serves a cluster without this member, so starting this member could give you two clusters. If the running cluster has the wrong data, stop it first",
             other.url
         );
         return Err(
@@ -77,7 +78,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     }
     if let Some(dir) = seen.dir_ahead().filter(|_| !runs && !request.accepts_loss) {
         let message = format!(
-            "{} was in use after {}, and has later writes. A start would leave them behind; --accept-loss gives them up",
+            "{} was in use after {}, and has later writes. etcd would start without them. Add --accept-loss to give them up",
             data_dir_of(dir).display(),
             seen.settings.data_dir.display()
         );
@@ -110,8 +111,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
 
 pub(super) fn start_from(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
     if !seen.is_held {
-        let message =
-            "this node is not stopped: stop every node of the cluster before any gets other data";
+        let message = "this node is not stopped: stop every node of the cluster before you replace the data on any of them";
         return Err(Refusal::new(Guard::NotStopped, message).then(request.sibling("node stop")));
     }
     let from = request.from.clone().unwrap_or_default();
@@ -137,11 +137,11 @@ pub(super) fn start_from(seen: &Observation, request: &NodeRequest) -> Result<Pl
     for (dir, _) in seen.dirs_beside_present() {
         if !dir.path.starts_with(&from) {
             let path = dir.path.display();
-            plan.warnings.push(format!("{path} is an old data dir of this member, and may have writes that the new data lacks"));
+            plan.warnings.push(format!("{path} is an old data dir of this member, and may have writes that are missing from the new data"));
         }
     }
     if let Some(own) = seen.data.revision.filter(|own| *own > revision) {
-        plan.warnings.push(format!("the revision falls from {own} to {revision}, so restart every client, also each kubelet"));
+        plan.warnings.push(format!("the revision goes backwards from {own} to {revision}, so restart every client, including each kubelet"));
     }
     Ok(plan)
 }

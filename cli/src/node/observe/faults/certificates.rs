@@ -36,7 +36,7 @@ pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
             request.sibling("node stop"),
             request.sibling("node start").switched("--yes")
         );
-        (format!("{problem}; renew it first"), can_renew.then_some(renew))
+        (format!("{problem}. Renew it first"), can_renew.then_some(renew))
     };
     Some(Fault { kind: FaultKind::Certificate, cause, remedy })
 }
@@ -54,7 +54,10 @@ pub(super) fn of_kubelet(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
         // `node start` starts a kubelet that is held.
         Some(_) if seen.is_held => {}
         Some(command) => command.push_str(" && systemctl restart kubelet"),
-        None => cause += ". Give it a new one, and run `systemctl restart kubelet`",
+        None => {
+            cause +=
+                ". Issue a new certificate for the kubelet, and run `systemctl restart kubelet`"
+        }
     }
     Some(Fault { kind: FaultKind::Unstartable, cause, remedy })
 }
