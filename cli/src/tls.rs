@@ -54,7 +54,8 @@ pub fn signing_key(
 ) -> Result<Arc<dyn tokio_rustls::rustls::sign::SigningKey>> {
     provider().key_provider.load_private_key(private_key(path)?).map_err(|_| {
         let why = chain.first().and_then(|first| unusable_key(first));
-        let why = why.unwrap_or_else(|| "is damaged, or is not that of the certificate".to_owned());
+        let why =
+            why.unwrap_or_else(|| "is damaged, or does not belong to the certificate".to_owned());
         anyhow::anyhow!("{}: no usable private key: it {why}", path.display())
     })
 }

@@ -349,7 +349,7 @@ fn failure(status: &Status) -> anyhow::Error {
 pub fn failure_of(status: &Status, needs: &str) -> anyhow::Error {
     let message = status.message();
     if Denial::of(message) == Some(Denial::NeedsUser) {
-        return anyhow!("{message}; {needs}: name one with --user");
+        return anyhow!("{message}; {needs}: pass one with --user");
     }
     match status.code() {
         // Any change to users or roles outdates a token.

@@ -30,7 +30,7 @@ impl Endpoint {
     /// Parses a URL or `HOST:PORT`. `prefers_tls` decides if the scheme does not.
     pub fn parse(given: &str, prefers_tls: bool) -> Result<Self> {
         let has_user = given.contains('@') && !given.starts_with("unix");
-        ensure!(!has_user, "an endpoint cannot contain a user or a password: give --user");
+        ensure!(!has_user, "an endpoint cannot contain a user or a password: pass --user");
         let (scheme, address) = match given.split_once(':') {
             Some((scheme @ ("unix" | "unixs"), path)) => {
                 (scheme, path.strip_prefix("//").unwrap_or(path))

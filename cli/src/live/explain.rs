@@ -44,14 +44,14 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
                 described(ca)
             )
         }
-        _ => "was signed by an unknown CA: give that CA with --cacert".to_owned(),
+        _ => "was signed by an unknown CA: pass that CA with --cacert".to_owned(),
     };
     let (issuers, is_trusted) = issuers(trust, presented, &server);
     let of_issuer = |(der, is_root): &(&[u8], bool)| {
         let (issuer, traits) = (Certificate::from_der(der)?, Traits::of(der));
         let reason = outdated(&issuer).or_else(|| unusable_key(der));
         let reason = reason.or_else(|| {
-            (!traits.may_sign).then(|| "lacks CA:TRUE or the usage keyCertSign".to_owned())
+            (!traits.may_sign).then(|| "is missing CA:TRUE or the usage keyCertSign".to_owned())
         });
         // Nobody checks the signature and the extensions of a trusted certificate.
         let reason = reason.or_else(|| refused_form(&traits).filter(|_| !is_root))?;
@@ -72,7 +72,7 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
             format!("does not have the name {name} in its SANs: use one of them in the endpoint")
         }
         _ if server.is_ca => {
-            "has CA:TRUE, so this program only accepts it if it is trusted itself: give this certificate with --cacert, or issue it with CA:FALSE".to_owned()
+            "has CA:TRUE, so etcdsnap only accepts it if it is trusted itself: pass this certificate with --cacert, or issue it with CA:FALSE".to_owned()
         }
         other => format!("is refused ({}): `openssl verify` may say more", in_words(other)),
     });
@@ -107,14 +107,14 @@ fn refused_form(traits: &Traits) -> Option<String> {
     Some(match traits {
         Traits { critical: Some(name), .. } => {
             format!(
-                "has the critical extension {name}, which this program cannot check: issue it without the mark `critical`"
+                "has the critical extension {name}, which etcdsnap cannot check: issue it without the mark `critical`"
             )
         }
         Traits { has_weak_signature: true, .. } => {
             "is signed with SHA-1 or MD5: issue it with SHA-256".to_owned()
         }
         Traits { is_not_for_servers: true, .. } => {
-            "lacks the usage serverAuth: issue it with that usage".to_owned()
+            "is missing the usage serverAuth: issue it with that usage".to_owned()
         }
         _ => return None,
     })
@@ -138,21 +138,20 @@ fn of_client(trust: &Trust) -> Option<String> {
     let Some(own) = &trust.own else {
         let server = described(trust.presented.get()?.first()?);
         return Some(format!(
-            "the server demands a client certificate: give --cert and --key; the server presented: {server}"
+            "the server demands a client certificate: pass --cert and --key; the server presented: {server}"
         ));
     };
     let first = own.cert.first()?;
     let is_accepted = |name: &Vec<u8>| own.cert.iter().any(|one| contains(one, name));
     let reason = outdated(&Certificate::from_der(first)?).unwrap_or_else(|| {
         match accepted.is_empty() || accepted.iter().any(is_accepted) {
-            true => {
-                "may lack the usage clientAuth, or come from another CA of the same name".to_owned()
-            }
+            true => "may be missing the usage clientAuth, or come from another CA of the same name"
+                .to_owned(),
             false => "comes from the wrong CA: the server does not trust its issuer".to_owned(),
         }
     });
     Some(format!(
-        "the server closed the connection after the client certificate, which {reason}; it is: {}",
+        "the server closed the connection after the client certificate, which {reason}; the client presented: {}",
         described(first)
     ))
 }

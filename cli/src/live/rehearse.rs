@@ -54,7 +54,7 @@ impl Server {
             .map_or_else(|| std::path::absolute(given), std::path::absolute)?;
         let wrong = || {
             format!(
-                "--rehearse {}: give the program of an etcd server, such as /usr/bin/etcd",
+                "--rehearse {}: pass an etcd server binary, such as /usr/bin/etcd",
                 given.display()
             )
         };
@@ -92,7 +92,9 @@ impl Server {
                 in_memory.is_some(),
                 progress,
             )
-            .context("the data dir of a rehearsal goes to TMPDIR, which can name a tmpfs")?;
+            .context(
+                "the test restore writes its data dir to TMPDIR, which you can point at a tmpfs",
+            )?;
         let mut command = enclosure.command(&self.path);
         let settings = Settings::with_token(admit_root(&mut command, enclosure.path())?);
         // The path of a socket has at most 107 bytes, and TMPDIR may be longer.
@@ -156,8 +158,15 @@ impl Running<'_> {
         if served > revision {
             found = self.ask(HASH, &HashKvRequest { revision })?;
         }
-        ensure!(served >= revision, "the server has revision {served}, and the backup {revision}");
-        ensure!(found.hash == hash, "the server has HashKV {}, and the backup {hash}", found.hash);
+        ensure!(
+            served >= revision,
+            "the server has revision {served}, but the backup has revision {revision}"
+        );
+        ensure!(
+            found.hash == hash,
+            "the server has HashKV {}, but the backup has {hash}",
+            found.hash
+        );
         let put = PutRequest { key: b"etcdsnap-rehearsal".into(), ..PutRequest::default() };
         self.ask("/etcdserverpb.KV/Put", &put).map(|Nothing {}| ())
     }

@@ -47,7 +47,7 @@ pub fn save(
     let endpoints = settings.parsed_endpoints()?;
     ensure!(
         endpoints.len() == 1 || args.any,
-        "a snapshot comes from one member, but there are several endpoints ({}): name one, or add --any to ask the healthiest",
+        "a snapshot comes from one member, but there are several endpoints ({}): pass only one, or add --any to use the healthiest member",
         settings.endpoints.join(", ")
     );
     // Like etcdctl, refuse unusable files even if no endpoint needs them.
@@ -168,7 +168,7 @@ impl Cluster<'_> {
             client.snapshot(|part| Ok(transfer.push(part)?)).await?;
             ensure!(
                 transfer.is_complete(),
-                Failure::Broken("the snapshot does not match its SHA-256".to_owned())
+                Failure::Broken("the snapshot does not match its SHA-256 checksum".to_owned())
             );
             Ok(())
         };

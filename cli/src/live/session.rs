@@ -48,7 +48,7 @@ pub struct Session<'s> {
 impl<'s> Session<'s> {
     /// Reads the flags. Unlike etcdctl, it assumes no endpoint.
     pub fn new(context: &'s Context, connection: &Connection) -> Result<Self> {
-        ensure!(connection.has_endpoint(), "name the server with --endpoints URL");
+        ensure!(connection.has_endpoint(), "pass the server with --endpoints URL");
         let settings = Settings::new(connection, |line| context.warn(line))?;
         let endpoints = settings.parsed_endpoints()?;
         let runtime =
@@ -124,7 +124,7 @@ impl<'s> Session<'s> {
                             learners += 1;
                             ensure!(
                                 learners < self.endpoints.len() * (failed as usize + 1),
-                                "{}: {}; name a voting member that runs with --endpoints",
+                                "{}: {}; pass a running voting member with --endpoints",
                                 client.endpoint.given,
                                 status.message()
                             );

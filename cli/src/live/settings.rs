@@ -74,7 +74,7 @@ impl Settings {
         let client = match (given.file("--cert")?, given.file("--key")?) {
             (None, None) => None,
             (certificate, key) => {
-                Some(certificate.zip(key).context("give both --cert and --key, or neither")?)
+                Some(certificate.zip(key).context("pass both --cert and --key, or neither")?)
             }
         };
         let skips_verification = given.switch("--insecure-skip-tls-verify")?.unwrap_or(false);
@@ -175,7 +175,7 @@ impl Given<'_> {
             }
             (None, None) => {
                 let line = std::io::stdin().lines().next();
-                (user, line.context("--user needs a password: give NAME:PASSWORD or --password")??)
+                (user, line.context("--user needs a password: pass NAME:PASSWORD or --password")??)
             }
         };
         Ok(Some(AuthenticateRequest { name, password }))

@@ -32,7 +32,7 @@ pub fn command(root: &Path, address: &str, typed: Request) -> (String, String) {
         let [[_, dir, ca, client], ..] = KNOWN;
         let dir = root.join(dir);
         (
-            "on a control plane node of kubeadm".to_owned(),
+            "on a control plane node of a kubeadm cluster".to_owned(),
             dir.join(ca),
             dir.join(client).with_extension("crt"),
         )

@@ -36,7 +36,10 @@ impl Enclosure {
             .permissions(fs::Permissions::from_mode(0o700))
             .tempdir_in(parent);
         let dir = dir.with_context(|| {
-            format!("create a directory in {}; TMPDIR chooses another place", parent.display())
+            format!(
+                "create a directory in {}; set TMPDIR to use another directory",
+                parent.display()
+            )
         })?;
         let mut guard = Command::new(OWN);
         guard.arg0(GUARD).current_dir(&dir).process_group(0);
@@ -80,7 +83,7 @@ pub fn take_role() -> Option<ExitCode> {
 fn guard() -> Result<()> {
     let dir = env::current_dir()?;
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    ensure!(name.starts_with(PREFIX), "this is not the directory of a rehearsal");
+    ensure!(name.starts_with(PREFIX), "this is not the directory of a test restore");
     io::copy(&mut io::stdin(), &mut io::sink())?;
     // The server may create a file until it is dead.
     let _is_removed = (0..10).any(|_| fs::remove_dir_all(&dir).is_ok());
@@ -90,7 +93,7 @@ fn guard() -> Result<()> {
 fn tether() -> Result<()> {
     let mut args = env::args_os().skip(1);
     set_parent_process_death_signal(Some(Signal::KILL))?;
-    ensure!(args.next() == Some(parent_id().to_string().into()), "the parent has ended");
+    ensure!(args.next() == Some(parent_id().to_string().into()), "the parent process has exited");
     let program = args.next().context("no program")?;
     Err(Command::new(&program).args(args).exec())
         .with_context(|| format!("run {}", program.display()))

@@ -152,7 +152,7 @@ impl Profile {
         if found.is_empty() && name != "default" {
             let (config, credentials) = (config.display(), credentials.display());
             return Err(io::Error::other(format!(
-                "AWS_PROFILE names the profile {name}, which is neither in {config} nor in {credentials}"
+                "AWS_PROFILE selects the profile {name}, which is neither in {config} nor in {credentials}"
             )));
         }
         Ok(Self { keys: found.into_iter().flatten().collect(), name: chosen })
@@ -170,7 +170,7 @@ impl Profile {
         let name = self.name.as_deref().unwrap_or("default");
         if let Some(key) = FETCHED.into_iter().find(is_used) {
             return Err(io::Error::other(format!(
-                "the profile {name} (AWS_PROFILE) uses {key}, which this program does not support: run `eval \"$(aws configure export-credentials --profile {name} --format env)\"` first"
+                "the profile {name} (AWS_PROFILE) uses {key}, which etcdsnap does not support: run `eval \"$(aws configure export-credentials --profile {name} --format env)\"` first"
             )));
         }
         Ok(CREDENTIALS
@@ -183,7 +183,7 @@ impl Profile {
         match self.get("services") {
             // Without its endpoint, the request would go to Amazon.
             Some(_) => Err(io::Error::other(
-                "the profile (AWS_PROFILE) uses `services`, which this program does not read: set AWS_ENDPOINT_URL",
+                "the profile (AWS_PROFILE) uses `services`, which etcdsnap does not read: set AWS_ENDPOINT_URL",
             )),
             None => Ok(self.get("endpoint_url")),
         }

@@ -128,9 +128,9 @@ impl Bucket {
         }
         let advice = match &self.kind {
             Kind::S3(_) if root.contains("UnknownIssuer") => {
-                "; give the CA of the store with AWS_CA_BUNDLE"
+                "; pass the CA of the store with AWS_CA_BUNDLE"
             }
-            _ if root.contains("UnknownIssuer") => "; give the CA of the store with SSL_CERT_FILE",
+            _ if root.contains("UnknownIssuer") => "; pass the CA of the store with SSL_CERT_FILE",
             Kind::S3(_) if text.contains("/latest/api/token") => aws::NO_CREDENTIALS,
             _ if is_unanswered => "; check the endpoint, and that this machine reaches it",
             _ => "",

@@ -152,13 +152,13 @@ impl Writing {
             Ok(Some(_)) => Err(taken("")),
             Err(_) if self.bucket.has_stopped() => {
                 (self.bucket.user.warn)(&format!(
-                    "warning: the store may still complete {}",
+                    "warning: the store may still complete the upload of {}",
                     self.key
                 ));
                 Err(error)
             }
             Err(_) if is_taken => Err(taken(
-                "; these credentials cannot tell whether a repeated request of this run created it",
+                "; with these credentials, etcdsnap cannot tell whether its own retry created the object",
             )),
             _ => Err(error),
         }
@@ -176,7 +176,7 @@ impl Writing {
         };
         if !aborted && !matches!(self.bucket.kind, Kind::Files) {
             (self.bucket.user.warn)(
-                "warning: the parts of the upload could not be removed: give the bucket a rule that aborts incomplete uploads",
+                "warning: the parts of the upload could not be removed: add a lifecycle rule to the bucket that aborts incomplete uploads",
             );
         }
     }
