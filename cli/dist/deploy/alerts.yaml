@@ -35,7 +35,7 @@ groups:
         for: 26h
         labels: {severity: critical}
         annotations:
-          summary: No etcd backup reports. It does not start, or the node exporter does not read its folder.
+          summary: No etcd backup reports metrics. Either the backup does not start, or the node exporter does not read its metrics directory.
 
       # These backups stay until somebody removes them, so the next two rules fire for two days after their number has risen.
       - alert: EtcdBackupRevisionFell
@@ -44,7 +44,7 @@ groups:
           unless etcdsnap_save_revision_falls <= last_over_time(etcdsnap_save_revision_falls[7d] offset 2d)
         labels: {severity: critical}
         annotations:
-          summary: The revision in the etcd backup {{ $labels.backup }} fell, as after an empty start. Its log names the last backup before that.
+          summary: The revision in the etcd backup {{ $labels.backup }} went backwards, as when etcd starts empty. The backup's log shows the last backup before that.
 
       - alert: EtcdBackupUncounted
         expr: |
@@ -52,14 +52,14 @@ groups:
           unless etcdsnap_save_uncounted_backups <= last_over_time(etcdsnap_save_uncounted_backups[7d] offset 2d)
         labels: {severity: warning}
         annotations:
-          summary: The etcd backup {{ $labels.backup }} has new files that it does not prune. Its log names them, and says why.
+          summary: The etcd backup {{ $labels.backup }} has new files that it does not prune. Its log lists them, and says why.
 
-      # Each node has its own shelf, so a later run on another node does not end this alert.
+      # Each node has its own backup directory, so a later run on another node does not end this alert.
       - alert: EtcdBackupDamaged
         expr: etcdsnap_verify_damaged_backups > 0
         labels: {severity: critical}
         annotations:
-          summary: The etcd backup {{ $labels.backup }} has damaged files. `etcdsnap verify` names them.
+          summary: The etcd backup {{ $labels.backup }} has damaged files. `etcdsnap verify` lists them.
 
       - alert: EtcdBackupCheckFailed
         expr: |
@@ -75,7 +75,7 @@ groups:
         annotations:
           summary: Nothing has verified the etcd backup {{ $labels.backup }} for two days.
 
-      # A dead archiver leaves a file with a small lag, so the rule goes by the newest moment.
+      # A dead archiver leaves a file with a small lag, so the rule goes by the newest point in time.
       - alert: EtcdArchiveLagging
         expr: |
           count by (cluster, backup) (last_over_time(etcdsnap_archive_writer[7d]))
@@ -83,13 +83,13 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: The etcd archive {{ $labels.backup }} lacks the last five minutes or more.
+          summary: The continuous etcd archive {{ $labels.backup }} is missing the last five minutes or more.
 
       - alert: EtcdArchiveMismatch
         expr: etcdsnap_archive_mismatches > 0
         labels: {severity: critical}
         annotations:
-          summary: The etcd archive {{ $labels.backup }} gave another HashKV than its member.
+          summary: The HashKV of the continuous etcd archive {{ $labels.backup }} differs from that of its member.
 
       - alert: EtcdArchiveGap
         expr: |
@@ -97,10 +97,10 @@ groups:
           > max by (cluster, backup) (last_over_time(etcdsnap_archive_gaps[7d] offset 6h))
         labels: {severity: warning}
         annotations:
-          summary: The etcd archive {{ $labels.backup }} could not go on, and began anew. `etcdsnap info` shows where.
+          summary: The continuous etcd archive {{ $labels.backup }} has a gap, because the archiver had to start over. `etcdsnap info` shows where.
 
       - alert: EtcdArchiveClockStepped
         expr: etcdsnap_archive_clock_steps > 0 unless etcdsnap_archive_clock_steps == etcdsnap_archive_clock_steps offset 6h
         labels: {severity: warning}
         annotations:
-          summary: The clock of {{ $labels.instance }} has jumped, so some times in the etcd archive are doubtful.
+          summary: The clock of {{ $labels.instance }} has jumped, so some times in the continuous etcd archive may be wrong.

@@ -21,8 +21,8 @@
   vars:
     fetched_tar: "{{ transit }}/{{ inventory_hostname }}.tar"
   block:
-    # Two histories must not mix in one directory, so the copies of an earlier attempt go first.
-    - name: Pack it
+    # Diverged timelines must not mix in one directory, so the copies of an earlier attempt go first.
+    - name: Create a tar file of the data
       ansible.builtin.shell:
         chdir: "{{ work }}"
         cmd: |
@@ -41,30 +41,30 @@
           {% endif %}
       register: packed
 
-    - name: Fetch it
+    - name: Fetch the tar file
       ansible.builtin.fetch: &fetch {src: "{{ outbox }}/data.tar", dest: "{{ fetched_tar }}", flat: true}
       vars: {ansible_become: false}
       when: parts | length > 0 and packed.rc | default(1) == 0 and login.stdout != ''
       register: fetched
 
-    - name: Fetch it slowly, from a directory that is closed to that user
+    - name: Fetch the tar file as root (slow), because the login user cannot reach it
       ansible.builtin.fetch: *fetch
       when: parts | length > 0 and packed.rc | default(1) == 0 and login.stdout == ''
       register: fetched_as_root
 
-    - name: Unpack it
+    - name: Extract the tar file on the first node
       ansible.builtin.unarchive: {src: "{{ fetched_tar }}", dest: "{{ copies }}", extra_opts: [--no-same-owner]}
       delegate_to: "{{ first }}"
       when: "[fetched, fetched_as_root] | select('changed') | reject('failed') | list | length > 0"
       register: unpacked
 
-- name: Remove it from this machine
+- name: Remove the tar files from this machine
   ansible.builtin.set_fact:
     transit: "{{ lookup('pipe', 'rm -r ' + transit | quote) }}"
   run_once: true
 
-- name: Require every copy
+- name: Require that all data was copied
   ansible.builtin.assert:
     that: packed.rc | default(1) == 0 and (parts | length == 0 or (unpacked is changed and unpacked is not failed))
-    fail_msg: The data of {{ inventory_hostname }} was not copied. No data has changed; mend the error above, and repeat the run.
+    fail_msg: The data of {{ inventory_hostname }} was not copied. No data has changed. Fix the error above, and repeat the run.
     quiet: true

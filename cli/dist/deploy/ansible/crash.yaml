@@ -1,4 +1,4 @@
-# Stops every node and compares their data. Starts an intact majority, and otherwise recovers on the first node.
+# Stops every node and compares their data. Starts the intact members if they have quorum, and otherwise recovers on the first node.
 - name: Stop every node
   ansible.builtin.command:
     argv: "{{ etcdsnap_command + ['node', 'stop', '--yes', '-w', 'json'] + node_flags }}"
@@ -11,12 +11,12 @@
   loop: "{{ places | dict2items }}"
   register: found
   vars:
-    # If the node has lost its data, what an admin has moved away may still hold writes.
+    # If the node has lost its data, what an admin has moved away may still contain writes.
     places:
       snap: "{{ node.oldDirs[0] | default(node.dataDir + '/member') }}/snap"
       wal: "{{ node.oldDirs[0] + '/wal' if node.oldDirs else node.walDir }}"
 
-- name: Name its place on the first node
+- name: Choose the paths of the copies on the first node
   ansible.builtin.set_fact:
     parts: "{{ existing | items2dict if inventory_hostname != first else {} }}"
     evidence: "{{ [node.oldDirs[0] | default(node.dataDir) if inventory_hostname == first else copied] if existing else [] }}"
@@ -57,24 +57,24 @@
       > intact | map(attribute='revision') | select | max | default(1)) }}
     has_majority: "{{ judged.quorum is mapping and judged.quorum.majority and intact | length >= judged.quorum.needed and not is_behind }}"
   block:
-    - name: Require the nodes of all voters, and stop at a loss
+    - name: Require the nodes of all voting members, and no data loss
       ansible.builtin.assert:
         that:
           - (judged.quorum or {}).voters | default(0) <= (nodes + absent) | length
           - not has_majority or judged.verdict in ['healthy', 'recoverable'] or loss_flags | length > 0
         fail_msg: >-
           {{ judged.summary }}. Every node is stopped, with its data unchanged. On {{ first }}, read
-          `etcdsnap doctor {{ inputs | map('quote') | join(' ') }}`; etcd_accept_loss=true accepts a loss.
+          `etcdsnap doctor {{ inputs | map('quote') | join(' ') }}`. To accept data loss, set etcd_accept_loss=true.
         quiet: true
       run_once: true
 
-    - name: Start the intact majority
+    - name: Start the intact members, which have quorum
       ansible.builtin.command:
         argv: "{{ etcdsnap_command + ['node', 'start', '--yes', '-w', 'json'] + node_flags }}"
       when: has_majority and intact | selectattr('path', 'in', evidence) | list | length > 0
       register: started
 
-    - name: Recover on the first node; a loss needs etcd_accept_loss=true
+    - name: Recover on the first node (data loss needs etcd_accept_loss=true)
       ansible.builtin.command:
         argv: "{{ etcdsnap_command + ['recover', '--apply', '--yes', '--others-stopped', '-w', 'json'] + inputs + loss_flags + node_flags }}"
       when: not has_majority and inventory_hostname == first

@@ -9,7 +9,7 @@
 
 - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ examined }}"}}
 
-- name: Keep its answer
+- name: Keep doctor's answer
   ansible.builtin.set_fact:
     node: >-
       {{ {'unasked': [], 'silentVoters': [], 'oldDirs': []} | combine(said, {

@@ -1,12 +1,12 @@
 # Brings a whole etcd cluster back, after a crash or from a chosen backup. ../README.md lists the variables.
 #
 #   ansible-playbook -i cp1,cp2,cp3 -e etcd_hosts=all recover.yaml
-- name: Account for every node
+- name: Check that every node is reachable or powered off
   hosts: "{{ etcd_hosts | mandatory('name the nodes of etcd with -e etcd_hosts=GROUP') }}"
   gather_facts: false
   tasks:
     # `-e NAME=VALUE` always gives a string. Commas separate its names or paths, and spaces its flags.
-    - name: Read the lists
+    - name: Read the list variables
       ansible.builtin.set_fact:
         "etcdsnap_{{ item.key }}": >-
           {{ (given or []) if given is not string else given | from_yaml if given.startswith('[')
@@ -17,7 +17,7 @@
       loop_control: {label: "etcd_{{ item.key }}"}
       any_errors_fatal: true
 
-    - name: Require that each is a list
+    - name: Require that each list variable is a list
       ansible.builtin.fail:
         msg: etcd_{{ item.key }} must be a list or a string. Nothing was changed.
       when: value is string or value is mapping or value is not sequence
@@ -27,7 +27,7 @@
       loop_control: {label: "etcd_{{ item.key }}"}
       any_errors_fatal: true
 
-    - name: Call the nodes
+    - name: Ping the nodes
       ansible.builtin.ping:
       ignore_unreachable: true
       ignore_errors: true
@@ -39,7 +39,7 @@
         that: (inventory_hostname in etcdsnap_powered_off) | ternary(called is unreachable, called.ping is defined)
         fail_msg: >-
           {{ inventory_hostname }} {{ 'answers, so it is not powered off' if inventory_hostname in etcdsnap_powered_off
-          else 'does not answer. Power it off, and name it in etcd_powered_off' if called is unreachable
+          else 'does not answer. Power it off, and list it in etcd_powered_off' if called is unreachable
           else 'answers, but Ansible cannot work there: see the error above, and check sudo and the version of Python' }}. Nothing was changed.
         quiet: true
       any_errors_fatal: true
@@ -58,7 +58,7 @@
   hosts: etcdsnap_up
   gather_facts: false
   any_errors_fatal: true
-  # The variables hold secrets, so they go through standard input. Ansible would put an `environment` on the command lines of ssh, sudo and sh.
+  # The variables contain secrets, so they go through standard input. Ansible would put an `environment` on the command lines of ssh, sudo and sh.
   module_defaults:
     ansible.builtin.command:
       stdin: >-
@@ -79,7 +79,7 @@
     input_flags: "{{ etcdsnap_input_flags }}"
     loss_flags: "{{ ['--accept-loss'] if etcd_accept_loss | default(false) | bool else [] }}"
     states: "{{ nodes | map('extract', hostvars, 'node') | list }}"
-    # A lone member counts only if etcdsnap made its cluster. Otherwise a node that lost its data may have founded it.
+    # A lone member counts only if etcdsnap made its cluster. Otherwise a node that lost its data may have bootstrapped it.
     running: "{{ states | selectattr('hasLeader') | selectattr('isTrusted') | list }}"
     starts: >-
       {{ node.state in ['stopped', 'down', 'starting'] or (node.state in ['api-server', 'unfinished'] and node.wantsStart)
@@ -96,11 +96,11 @@
       ansible.builtin.import_tasks: examine.yaml
       when: not (ansible_check_mode and installed is changed)
 
-    - name: Examine those that lack the program
+    - name: Examine the nodes that do not have etcdsnap yet
       ansible.builtin.include_tasks: borrow.yaml
       when: ansible_check_mode and installed is changed
 
-    - name: Require an answer for every voter, and one cluster at most
+    - name: Require an answer for every voting member, and one cluster at most
       ansible.builtin.fail:
         msg: "Nothing was changed. {{ obstacles | trim }} doctor says: {{ node.cause }}"
       when: (obstacles or '') | trim != ''
@@ -109,14 +109,14 @@
         answered: "{{ (states | selectattr('hasLeader') | list + states | rejectattr('unasked') | list) | map(attribute='clientUrl') | list }}"
         strangers: "{{ node.silentVoters | difference(states | map(attribute='name') | list) }}"
         obstacles: >-
-          {% if first not in nodes %}etcd_first names no node that answers. {% endif -%}
+          {% if first not in nodes %}etcd_first is not a node that answers. {% endif -%}
           {% if (node.voters or 0) > (nodes + absent) | length -%}
-          {{ inventory_hostname }} lists {{ node.voters }} voters, and etcd_hosts has {{ (nodes + absent) | length }} nodes.
+          {{ inventory_hostname }} lists {{ node.voters }} voting members, but etcd_hosts has {{ (nodes + absent) | length }} nodes.
           {% elif node.silentVoters and strangers | length > absent | length and (etcd_restore is defined or not running) -%}
-          {{ strangers | join(' and ') }} may still run: name each machine in etcd_hosts, and in etcd_powered_off if it is off.
+          {{ strangers | join(' and ') }} may still be running: list each machine in etcd_hosts, and in etcd_powered_off if it is off.
           {% endif -%}
           {% for member in node.unasked if member.url not in answered -%}
-          {{ member.url }} runs, but could not be asked: {{ member.why }}. Give credentials in etcd_node_flags or etcd_environment.
+          {{ member.url }} is running, but could not be queried: {{ member.why }}. Pass credentials in etcd_node_flags or etcd_environment.
           {% endfor -%}
           {% if etcd_restore is not defined and (running | map(attribute='clusterId') | unique | length > 1
           or (node.state == 'two-clusters' and not loss_flags)) -%}
@@ -127,18 +127,18 @@
     - name: Say what a run would do
       ansible.builtin.debug:
         msg: >-
-          {{ node.state | upper }}: {{ node.cause }}. A run would
+          {{ node.state | replace('majority', 'quorum') | upper }}: {{ node.cause }}. A run would
           {{ 'finish that command first' if node.state == 'unfinished'
           else 'stop every node, and restore ' + etcd_restore if etcd_restore is defined
           else 'stop every node, and start or recover a cluster' if not running
           else 'start this node' if starts else 'let this node rejoin' if rejoins or not node.isTrusted else 'leave this node alone' }}.
       when: ansible_check_mode
 
-    - name: End a check
+    - name: Stop here in check mode
       ansible.builtin.meta: end_play
       when: ansible_check_mode
 
-    - name: Finish an interrupted exchange
+    - name: Finish an interrupted command
       ansible.builtin.command:
         argv: "{{ etcdsnap_command + request + ['--yes', '-w', 'json'] + node_flags }}"
       vars:
@@ -151,7 +151,7 @@
 
     - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ finished }}"}}
 
-    - name: Examine it again
+    - name: Examine the node again
       ansible.builtin.include_tasks: examine.yaml
       when: finished is not skipped
 
@@ -202,7 +202,7 @@
 
     - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ rejoined }}"}}
 
-    # etcd adds no member while another one is down, and the first round has removed those.
+    # etcd does not add a member while another one is down. The first round has removed the members that were down.
     - name: Repeat each rejoin that etcd refused
       ansible.builtin.command: *rejoin
       when: rejoined.rc | default(0) != 0
@@ -226,7 +226,7 @@
 
     - {ansible.builtin.import_tasks: warn.yaml, vars: {result: "{{ checked }}"}}
 
-    - name: Require that
+    - name: Require that every node is healthy, in one cluster
       ansible.builtin.fail:
         msg: >-
           The cluster serves at {{ endpoint }}, but without {{ inventory_hostname }}, where doctor says: {{ said.cause }}.
@@ -243,7 +243,7 @@
         msg: >-
           Cluster {{ running[0].clusterId }} runs on {{ nodes | join(', ') }}.
           {% if absent | length > nodes | length %}
-          {{ absent | join(' and ') }} must NEVER boot with their old data: they are a majority of the old cluster, and would take writes.
+          {{ absent | join(' and ') }} must NEVER boot with their old data: they form a quorum of the old cluster, and would accept writes.
           Move their data dirs away before they reach the network.
           {% elif absent %}
           When {{ absent | join(' or ') }} returns, run `etcdsnap doctor` there.

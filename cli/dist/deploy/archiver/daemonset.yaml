@@ -54,7 +54,7 @@ spec:
           securityContext:
             readOnlyRootFilesystem: true
             allowPrivilegeEscalation: false
-            # The data dir and the folder of the metrics may belong to other users.
+            # The data dir and the directory of the metrics may belong to other users.
             capabilities: {drop: [ALL], add: [DAC_OVERRIDE]}
           volumeMounts:
             - {name: data, mountPath: /var/lib/etcd, readOnly: true}
@@ -66,7 +66,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
       volumes:
         - {name: data, hostPath: {path: /var/lib/etcd, type: Directory}}
-        # Single files, because their folder also has the key of the CA.
+        # Single files, because their directory also has the key of the CA.
         - {name: ca, hostPath: {path: /etc/kubernetes/pki/etcd/ca.crt, type: File}}
         - {name: cert, hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.crt, type: File}}
         - {name: key, hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.key, type: File}}

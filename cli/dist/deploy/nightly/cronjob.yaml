@@ -14,7 +14,7 @@ spec:
       backoffLimit: 3
       podFailurePolicy:
         rules:
-          # Another backup does not mend an older one.
+          # Another backup does not repair an older one.
           - action: FailJob
             onExitCodes: {containerName: verify, operator: In, values: [1, 2]}
       template:
@@ -55,7 +55,7 @@ spec:
               securityContext:
                 readOnlyRootFilesystem: true
                 allowPrivilegeEscalation: false
-                # The folder of the metrics may belong to the exporter's user.
+                # The directory of the metrics may belong to the exporter's user.
                 capabilities: {drop: [ALL], add: [DAC_OVERRIDE]}
               volumeMounts:
                 - {name: ca, mountPath: /pki/ca.crt, readOnly: true}
@@ -86,7 +86,7 @@ spec:
                 - {name: metrics, mountPath: /metrics}
                 - {name: tmp, mountPath: /tmp}
           volumes:
-            # Single files, because their folder also has the key of the CA.
+            # Single files, because their directory also has the key of the CA.
             - {name: ca, hostPath: {path: /etc/kubernetes/pki/etcd/ca.crt, type: File}}
             - {name: cert, hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.crt, type: File}}
             - {name: key, hostPath: {path: /etc/kubernetes/pki/etcd/healthcheck-client.key, type: File}}
