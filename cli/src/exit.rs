@@ -135,7 +135,9 @@ pub fn engine_sentence(error: &Error) -> String {
 pub fn with_hint(text: String, error: Option<&Error>) -> String {
     match hint::of_system(&text).map(str::to_owned).or_else(|| error?.next().map(hint::said)) {
         Some(hint) => format!("{text}; {hint}"),
-        None if text.contains("changed while it was read") => text + "; stop what writes to it",
+        None if text.contains("changed while it was read") => {
+            text + "; stop the process that writes to it"
+        }
         None => text,
     }
 }

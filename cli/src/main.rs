@@ -57,7 +57,7 @@ fn main() -> ExitCode {
                 let code = exit::fail(&error, quiet);
                 exit::offer_explanation(quiet);
                 if let Some(line) = suggest::command(&error) {
-                    exit::say_whole(&format!("next: {}", output::for_terminal(line.as_bytes())));
+                    exit::say_next(&line);
                 }
                 code
             }

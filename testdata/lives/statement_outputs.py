@@ -144,15 +144,17 @@ def checks(answer: Answer) -> list[Check]:
     marks = {"ok": "passed", "WARN": "warning", "BAD": "failed", "skip": "skipped"}
     row = rf"^ +([a-z-]+) +({'|'.join(marks)})\b *(.*)"
     rows = re.findall(row, answer.text, re.MULTILINE)
-    found = [(name, marks[mark], detail) for name, mark, detail in rows]
+    names = {"checksum": "trailer", "compression": "archive", "unused": "strays"}
+    found = [(names.get(it, it), marks[mark], detail) for it, mark, detail in rows]
     for it in answer.json.get("checks", []):
         result = it.get("status") or ("passed" if it["sound"] else "failed")
         found.append((it["name"], result, it["detail"]))
     for row in html_section(answer, "checks").split("<tr>")[1:]:
-        results = "|".join(marks.values())
-        cells = re.search(rf"<code>(.*?)</code>.*?>({results})<(.*)", row)
+        results = "OK|warning|failed|skipped"
+        cells = re.search(rf'data-check="(.*?)".*?>({results})<(.*)', row)
         assert cells, f"a row of the report's checks cannot be read: {row}"
-        found.append((cells[1], cells[2], plain("<" + cells[3])))
+        result = "passed" if cells[2] == "OK" else cells[2]
+        found.append((cells[1], result, plain("<" + cells[3])))
     return [
         Check(name, "skipped" if detail.startswith("not checked") else result, detail)
         for name, result, detail in found
@@ -257,7 +259,7 @@ def moves(answer: Answer) -> tuple[tuple[str, ...], ...]:
 
 
 def verified_line(answer: Answer) -> str:
-    lines = (it for it in unwrapped(answer.text) if it.startswith("verified:"))
+    lines = (it for it in unwrapped(answer.text) if it.lstrip().startswith("verified:"))
     return answer.json.get("verified") or next(lines, "").partition(":")[2].strip()
 
 

@@ -62,11 +62,10 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     let found = find(paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
-        let text =
-            doctor::render(context.global.format, &found.answer, crate::output::is_verbose())?;
+        let text = doctor::render(context.global.format, &found.answer, output::is_verbose())?;
         return Ok(Answer::new(text, Exit::Damage));
     };
-    let mut warnings = found.warnings(crate::output::is_verbose());
+    let mut warnings = found.warnings(output::is_verbose());
     if let Some((chosen, time)) = chosen(context, args, &found)? {
         cluster.contents.revision = Some(chosen.revision);
         warnings.extend(

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot},
     context::Context,
-    exit::{Answer, say_whole},
+    exit::{Answer, say_next},
     input, output, suggest,
     ui::Ui,
 };
@@ -48,7 +48,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     if context.has_skipped_db()
         && let Some(line) = suggest::with_salvage()
     {
-        say_whole(&format!("next: {}", output::for_terminal(line.as_bytes())));
+        say_next(&line);
     }
     if !is_search {
         answer.exit = context.exit(answer.exit);

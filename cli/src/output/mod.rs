@@ -22,7 +22,7 @@ pub use layout::{
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};
-pub use table::Table;
+pub use table::{Listing, Table};
 pub use terminal::{Tone, coloured, columns, escape};
 pub use times::{interval, short_interval};
 pub use wrap::{error_line, finding_line, within, wrapped};

@@ -59,11 +59,7 @@ fn every_flipped_byte_is_detected_and_located_if_possible() {
                 || verification.findings.iter().any(|finding| finding.code == Code::TornMeta);
             if !placed {
                 let digest = found.first().unwrap();
-                assert!(
-                    digest.message.contains("digest differs, structure intact"),
-                    "{}",
-                    digest.message
-                );
+                assert!(digest.message.contains("The structure is intact"), "{}", digest.message);
             }
             if placed { (1, 0) } else { (0, 1) }
         })

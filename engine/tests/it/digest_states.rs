@@ -219,7 +219,10 @@ fn a_snapshot_with_a_wrong_digest_leaves_no_compressed_file() {
         let (path, target) = (pair.file(&changed), out.path().join("s.zst"));
         let converted = convert::convert(&path, &target, &Default::default(), &Silent);
         for refused in [converted, save::save(&path, &target, &Default::default(), &Silent)] {
-            assert!(format!("{:?}", refused.unwrap_err().cause()).contains("sha256 differs"));
+            assert!(
+                format!("{:?}", refused.unwrap_err().cause())
+                    .contains("SHA-256 checksum does not match")
+            );
         }
         assert_eq!(fs::read_dir(&out).unwrap().count(), 0);
     }

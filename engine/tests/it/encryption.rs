@@ -186,7 +186,7 @@ fn errors_in_a_configuration_name_the_field_but_no_key() {
     let key = line.split_once("secret: ").unwrap().1;
     assert_eq!(found(key, "c2hvcnQ="), field(secret, "a key of 16, 24 or 32 bytes"));
     assert_eq!(found(key, "a-b"), field(secret, "a key in base64"));
-    assert_eq!(found("name: one", "name:"), field(&secret.replace("secret", "name"), "a text"));
+    assert_eq!(found("name: one", "name:"), field(&secret.replace("secret", "name"), "a string"));
     let providers = "one of identity, aescbc, aesgcm, secretbox, kms";
     assert_eq!(found("aescbc:", "aescbb:"), field("resources[0].providers[0]", providers));
     assert_eq!(

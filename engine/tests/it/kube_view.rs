@@ -259,5 +259,5 @@ fn a_path_that_selects_too_many_values_is_an_error() {
     let wide = Value::from(vec![deep; 2000]);
     let template = Template::parse("{..a..a..a..a}").unwrap();
     let error = template.write(&wide, &mut std::io::sink()).unwrap_err();
-    assert!(error.to_string().contains("name fields instead of `..`"), "{error}");
+    assert!(error.to_string().contains("use field names instead of `..`"), "{error}");
 }

@@ -192,7 +192,7 @@ fn a_length_word_beyond_the_segment_is_damage_if_records_follow() {
     let log = read(&bytes);
     let LogEnd::Damaged(at, damage) = &log.end else { panic!("{:?}", log.end) };
     assert_eq!((at.offset, log.last_index()), (0x5f0, Some(14)));
-    let message = "the length word says 268435504 bytes, but the segment has only 63998472 left; \
+    let message = "a record's length field says 268435504 bytes, but the segment has only 63998472 left; \
         42 whole records with entries 15 to 35 follow";
     assert_eq!(damage.to_string(), message);
     let behind = log.behind.as_ref().unwrap();

@@ -210,7 +210,7 @@ fn unconditional(bucket: &Bucket) -> Result<()> {
     })?;
     for file in BOTH {
         let said = bucket.saves(&program, file)?;
-        ensure!(said.contains("a replacement could not be ruled out"), "{said}");
+        ensure!(said.contains("an overwrite could not be ruled out"), "{said}");
         bucket.desk.expect(
             &format!("{program} save {file} s3://bucket/{file}"),
             2,
@@ -353,7 +353,7 @@ fn mistakes(bucket: &Bucket) -> Result<()> {
         let command = format!(
             "ETCDSNAP_PASSPHRASE=word timeout 120 $PROGRAM {words} s3://bucket/a.db --no-plaintext-temp"
         );
-        desk.expect(&command, 2, &["always passes through a temporary file"])?;
+        desk.expect(&command, 2, &["always passes through an unencrypted temporary file"])?;
     }
     Ok(())
 }

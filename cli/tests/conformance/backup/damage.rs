@@ -143,7 +143,7 @@ fn cut_at_the_trailer(dir: &Path) -> Result<()> {
     let ran = ours::etcdsnap(&ours::words(&["verify"], &path, &[]))?;
     ensure!(ran.code == Some(0), "{ran}");
     let said = (ran.stdout_text() + &ran.stderr_text()).to_lowercase();
-    ensure!(said.contains("no digest"), "the missing digest is not named: {ran}");
+    ensure!(said.contains("no sha-256 checksum"), "the missing digest is not named: {ran}");
     Ok(())
 }
 
@@ -170,7 +170,7 @@ fn flipped_value(dir: &Path) -> Result<()> {
             // Only the digest shows this damage, so its place is unknown.
             ensure!(damage.len() == 1 && damage[0].code == "digest", "{damage:?}");
             let said = &damage[0].message;
-            ensure!(said.contains("digest differs, structure intact"), "{said}");
+            ensure!(said.contains("The structure is intact"), "{said}");
             return Ok(());
         }
         bytes[place + 4] ^= 0x10;

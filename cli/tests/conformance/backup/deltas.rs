@@ -117,7 +117,7 @@ fn chain(line: Line, dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap status main/v2/Full*.gz",
         0,
-        &["4 deltas lie beside", "revisions 5 to 11"],
+        &["4 deltas are next to", "revisions 5 to 11"],
     )?;
     ensure!(desk.json("status main/v2/Incr-*-1500")?["revision"] == 3, "a delta names its chain");
     desk.expect(

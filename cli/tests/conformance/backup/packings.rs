@@ -95,7 +95,7 @@ fn data_dirs(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap verify in/pax",
         0,
-        &["read the data dir data in the archive", "against-wal"],
+        &["read the data dir data in the tar or zip file", "against-wal"],
     )?;
     desk.ok("etcdsnap restore - --data-dir restored < in/pax; etcdsnap recover in/pax --data-dir recovered --bump-revision 0
         etcdsnap save in/pax saved.db; etcdsnap salvage in/pax --output salvaged.db; etcdsnap report in/pax -o report.html
@@ -105,7 +105,7 @@ fn data_dirs(dir: &Path) -> Result<()> {
         ensure!(desk.json(&format!("hashkv {made}"))?["hash"] == right["hash"], "{made}");
     }
     desk.expect("tar cSf no-log data/member/snap/db; etcdsnap verify no-log", 1, &["wal-missing"])?;
-    desk.expect("etcdsnap convert in/pax out.db", 2, &["save a snapshot"]).map(drop)
+    desk.expect("etcdsnap convert in/pax out.db", 2, &["use `etcdsnap save`"]).map(drop)
 }
 
 fn several(dir: &Path) -> Result<()> {
@@ -193,7 +193,7 @@ fn transit(dir: &Path) -> Result<()> {
         desk.expect(
             &format!("etcdsnap verify in/{file}"),
             1,
-            &["proves every byte", "etcdsnap convert"],
+            &["confirms every byte", "etcdsnap convert"],
         )?;
         desk.ok(&format!("etcdsnap convert in/{file} - | cmp - s.db"))?;
     }

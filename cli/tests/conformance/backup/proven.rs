@@ -94,20 +94,16 @@ fn failures(dir: &Path) -> Result<()> {
         "etcdsnap verify s.db --metrics m.prom --rehearse {}",
         programs(Line::V36)?.etcd.display()
     );
-    desk.expect(&older, 1, &["REHEARSAL FAILED", "3.7.0"])?;
+    desk.expect(&older, 1, &["TEST RESTORE FAILED", "3.7.0"])?;
     desk.expect("cat m.prom", 0, &["_success 0", "_failed_rehearsals 1"])?;
-    desk.expect(
-        "etcdsnap verify s.db --rehearse ./none",
-        2,
-        &["give the program of an etcd server"],
-    )?;
+    desk.expect("etcdsnap verify s.db --rehearse ./none", 2, &["pass an etcd server binary"])?;
     desk.ok(r#"printf '#!/bin/sh\n[ "$1" = --version ] || rm -r data\nexec $SERVER "$@"' > forgetful
         printf '#!/bin/sh\n[ "$1" = --version ] || sed -i s/marker/market/ data/member/snap/db\nexec $SERVER "$@"' > sloppy
         chmod +x forgetful sloppy; $CTL put b marker; etcdsnap save s.db"#)?;
     desk.expect(
         "etcdsnap verify s.db --rehearse ./forgetful",
         1,
-        &["the server has revision 1, and the backup 4"],
+        &["the server has revision 1, but the backup has revision 4"],
     )?;
     desk.expect("etcdsnap verify s.db --rehearse ./sloppy", 1, &["the server has HashKV"])?;
     member.gateway().call(
@@ -144,7 +140,8 @@ fn private(dir: &Path) -> Result<()> {
     let is_in_memory = desk.ok("stat -f -c %T $TMPDIR")? == "tmpfs\n";
     let line = "etcdsnap verify s.age --identity key --rehearse $SERVER -q";
     desk.expect(&format!("{line} --no-plaintext-temp"), if is_in_memory { 0 } else { 2 }, &[])?;
-    desk.expect(line, 0, &["rehearsed: ", if is_in_memory { "" } else { "warning: " }]).map(drop)
+    desk.expect(line, 0, &["test restore passed: ", if is_in_memory { "" } else { "warning: " }])
+        .map(drop)
 }
 
 fn fleet(server: &str, dir: &Path) -> Result<()> {
@@ -166,9 +163,10 @@ fn fleet(server: &str, dir: &Path) -> Result<()> {
         let said = desk.ok(&format!(
             "etcdsnap verify s3://bucket/fleet --max-age 1d --shard {shard}/{shards}"
         ))?;
-        let own = Vec::from_iter(said.lines().filter_map(|line| {
-            Some(line.strip_prefix("s3:/")?.strip_suffix(": sound")?.to_owned())
-        }));
+        let own =
+            Vec::from_iter(said.lines().filter_map(|line| {
+                Some(line.strip_prefix("s3:/")?.strip_suffix(": OK")?.to_owned())
+            }));
         let log = std::fs::read_to_string(dir.join("server.log"))?.split_off(before);
         let read = Vec::from_iter(log.lines().filter(|line| line.contains("GET /bucket/fleet/")));
         ensure!(

@@ -142,7 +142,7 @@ fn empty_start(dir: &Path) -> Result<()> {
     fleet.start_again(&[0])?;
     for days in (0..30).rev() {
         fill(&fleet.gateway(0), 4)?;
-        let told = ["fell from 101 to 5", &format!("{last} stays"), "revision_falls 1"];
+        let told = ["backwards from 101 to 5", &format!("{last} is kept"), "revision_falls 1"];
         desk.expect(&save(&fleet, 0, night - days * 86_400, &words), 0, &told)?;
     }
     ensure!(revisions(dir)?.starts_with(&[101, 5]) && revisions(dir)?.ends_with(&[121]));
@@ -166,7 +166,7 @@ fn second_run(dir: &Path) -> Result<()> {
         desk.ok(&save(&fleet, 0, night - days * 86_400, &words))?;
     }
     fleet.gateway(0).call("kv/deleterange", &json!({"key": key(b"/"), "range_end": key(b"0")}))?;
-    desk.expect(&save(&fleet, 0, night - 16 * 3600, &words), 0, &["keys: 0"])?;
+    desk.expect(&save(&fleet, 0, night - 16 * 3600, &words), 0, &["keys:       0\n"])?;
     ensure!(revisions(dir)? == [102, 103, 104, 105]);
     Ok(())
 }

@@ -42,7 +42,7 @@ fn by_file_time(dir: &Path) -> Result<()> {
     ensure!(gone == ["plain-1.db", "secret-1.age", "secret-2.age", "secret-3.age"], "{gone:?}");
     ensure!(dir.join("b/older/plain-0.db").exists(), "a subfolder was pruned");
     let told = desk.run("etcdsnap restore b --data-dir new")?.stderr_text();
-    ensure!(told.contains("3 clusters or series") && !told.contains("next:"), "{told}");
+    ensure!(told.contains("3 clusters or backup series") && !told.contains("next:"), "{told}");
 
     desk.ok("mkdir c; tar cf c/all-1.tar s.db b/plain-5.db; tar cf c/all-2.tar s.db; cp s.age c/secret-1.age
         age -r $(age-keygen -y key) < /dev/null > c/secret-2.age; touch -d 2026-01-01 c/*-1.*")?;
@@ -63,7 +63,7 @@ fn pruning(dir: &Path) -> Result<()> {
     desk.flip("b/6.zst", |len| len / 2)?;
     let before = names(&dir.join("b"))?;
     desk.expect("etcdsnap list b", 1, &["1970-01-03", "plain.db", "DAMAGED", "x.zst.tmp-1"])?;
-    desk.expect("etcdsnap prune b --keep-last 0", 2, &["no rule"])?;
+    desk.expect("etcdsnap prune b --keep-last 0", 2, &["no retention rule"])?;
     desk.expect("etcdsnap prune b --keep-daily 2 --dry-run", 1, &["would remove: 2 of 8"])?;
     ensure!(names(&dir.join("b"))? == before, "a dry run removed files");
     desk.expect("etcdsnap prune b --keep-last 1", 1, &["kept: damaged"])?;
@@ -75,7 +75,7 @@ fn pruning(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap verify b",
         1,
-        &["4.zst: sound", "5.zst: DAMAGED", "6.zst: DAMAGED", "plain.db: sound"],
+        &["4.zst: OK", "5.zst: DAMAGED", "6.zst: DAMAGED", "plain.db: OK"],
     )?;
     desk.ok("mkdir c; etcdsnap bench --make newer.db --size 2MiB; etcdsnap save newer.db c/newer.zst; etcdsnap save s.db c/late.zst")?;
     desk.expect("etcdsnap prune c --keep-last 1", 0, &["kept: highest revision"])?;

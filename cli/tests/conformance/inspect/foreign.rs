@@ -145,7 +145,10 @@ fn padding(dir: &Path) -> Result<()> {
         ensure!(verified.sound, "{ran}");
         let note = verified.findings.iter().find(|found| found.code == "behind-digest");
         let note = note.with_context(|| format!("{ran}"))?;
-        ensure!(note.message.starts_with(&format!("{len} bytes follow the digest")), "{ran}");
+        ensure!(
+            note.message.starts_with(&format!("{len} bytes follow the SHA-256 checksum")),
+            "{ran}"
+        );
         // Saving this file gives the original snapshot, which every line can restore.
         let saved = dir.join(format!("saved-{len}.db"));
         let ran = ours::etcdsnap(&[
@@ -178,7 +181,7 @@ fn another_programs(dir: &Path) -> Result<()> {
         ensure!(own.code == Some(0) && own.stdout == theirs.stdout, "{own}\n{theirs}");
         let ran = ours::etcdsnap(&["verify".as_ref(), path.as_os_str()])?;
         ensure!(ran.code == Some(2), "{ran}");
-        ensure!(ran.stderr_text().contains("is a bbolt file, not etcd's"), "{ran}");
+        ensure!(ran.stderr_text().contains("is a bbolt file of another application"), "{ran}");
     }
     Ok(())
 }

@@ -150,9 +150,9 @@ fn samples(line: Line, dir: &Path) -> Result<()> {
                 let repaired = server_log(dir, line)?.contains("repair");
                 let message = format!("{error:#}");
                 let length =
-                    message.contains("length word") || message.contains("wrong padding count");
+                    message.contains("length field") || message.contains("wrong padding count");
                 let zeros = message.contains("zeros where records were written")
-                    || message.contains("the length word says 0 bytes");
+                    || message.contains("length field says 0 bytes");
                 ensure!(
                     zeros || repaired && (length || line <= Line::V36 && hash != whole),
                     "{}: the server starts, we refuse: {message}",

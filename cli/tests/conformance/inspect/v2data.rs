@@ -321,7 +321,7 @@ const STORIES: [Story; 5] = [
         name: "deleted-log",
         before: &[],
         behind: &[("PUT", "/foo", "1"), ("DELETE", "/foo", "")],
-        said: "the v2 store is empty, but the log has 2 requests of the v2 API",
+        said: "the v2 store is empty, but the WAL has 2 requests of the v2 API",
     },
 ];
 

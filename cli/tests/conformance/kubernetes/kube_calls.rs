@@ -79,7 +79,7 @@ fn calls(dir: &Path) -> Result<()> {
     }
     up.stop()?;
     let opening = "etcdsnap kube up data --apiserver /bin/false -- --egress_selector_config_file x";
-    desk.expect(opening, 2, &["could call addresses", "--allow-calls"]).map(drop)
+    desk.expect(opening, 2, &["could connect to the addresses", "--allow-calls"]).map(drop)
 }
 
 struct Listeners {

@@ -137,7 +137,7 @@ fn uncommitted(dir: &Path) -> Result<()> {
     members.pop().map_or(Ok(()), Member::sigkill)?;
     for (name, is_marked) in [("default", false), ("late", true)] {
         for (command, mark) in [
-            (format!("kube history {data} namespace/{name}"), "not known to be committed"),
+            (format!("kube history {data} namespace/{name}"), "(possibly uncommitted)"),
             (format!("kube audit {data} | grep '\"{name}\"'"), "etcdsnap/uncommitted"),
             (format!("log {data} /registry/namespaces/{name} -w json"), "\"uncommitted\":true"),
         ] {
@@ -245,7 +245,7 @@ fn entry_times(desk: &Desk) -> Result<()> {
     desk.expect(
         "etcdsnap wal data --key-prefix /registry/namespaces/shop",
         0,
-        &["2026-11-23T21:25:00Z+3s"],
+        &["2026-11-23T21:25:00Z..21:25:03Z"],
     )
     .map(drop)
 }

@@ -84,7 +84,7 @@ fn namespace(dir: &Path) -> Result<()> {
         ("b -n shopp", 1, true),
     ] {
         let said = desk.expect(&format!("etcdsnap find {words} absent -q 2>&1"), code, &[])?;
-        ensure!(said.contains("no namespace is called") == is_named, "{words}: {said}");
+        ensure!(said.contains("no namespace called") == is_named, "{words}: {said}");
     }
     Ok(())
 }
@@ -102,7 +102,7 @@ fn spoiled(dir: &Path) -> Result<()> {
         ensure!(last.contains("not compared:"), "{said}");
     }
     let said =
-        desk.expect(&format!("etcdsnap history b {SECRET} --until @2"), 0, &["in place of FILE"])?;
+        desk.expect(&format!("etcdsnap history b {SECRET} --until @2"), 0, &["replace FILE"])?;
     let undo = said.split_once("undo: ").and_then(|it| it.1.split_once('|')).context("an undo")?.0;
     desk.expect(&undo.replace("FILE", "encryption.json"), 0, &["password"]).map(drop)
 }

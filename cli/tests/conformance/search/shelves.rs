@@ -65,7 +65,7 @@ fn week(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap history b brief",
         0,
-        &["final state of 5 backups", "none of the backups"],
+        &["latest revision of 5 backups", "none of the backups"],
     )?;
     let brief = events(
         &desk,

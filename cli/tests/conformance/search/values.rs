@@ -60,7 +60,7 @@ fn packed(dir: &Path) -> Result<()> {
         ("steep", "too large"),
         ("cut", "damaged gzip"),
         ("foreign", "zstd"),
-        ("deep", "packed more"),
+        ("deep", "compressed more"),
     ] {
         desk.expect(
             &format!("etcdsnap find s.db needle -q --prefix {name}"),

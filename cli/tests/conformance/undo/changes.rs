@@ -46,7 +46,7 @@ fn ahead(dir: &Path) -> Result<()> {
     let archiver = Archiver::start(&desk, "data a $E --keep 7d --base-every 1s")?;
     archiver.says("stored a base")?;
     put(&member.gateway(), "k", "")?;
-    archiver.says("its HashKV is the member's")?;
+    archiver.says("its HashKV matches the member's")?;
     archiver.stop()?;
     ensure!(desk.ok("ls a/*/base-*")?.starts_with(&bases));
     Ok(())
@@ -121,7 +121,7 @@ fn stranger(dir: &Path) -> Result<()> {
     };
 
     let archiver = Archiver::start(&desk, &format!("{words} {}", advice(refused.stderr_text())))?;
-    archiver.says("the end of history 1 stays")?;
+    archiver.says("the end of timeline 1 is kept")?;
     let said = archiver.stop()?;
     ensure!(desk.ok("etcdsnap keys a/*-history1-*")?.lines().count() == 50);
 

@@ -63,7 +63,7 @@ fn prefix(dir: &Path) -> Result<()> {
     gateway.call("kv/deleterange", &json!({"key": key(b"/shop/"), "range_end": key(b"/shop0")}))?;
     gateway.call("kv/compaction", &json!({"revision": put(&gateway, &name(0), "new")?}))?;
     caught_up(&desk, "a")?;
-    desk.expect(&look, 0, &["sound", "delete", "undo: etcdsnap put-back"])?;
+    desk.expect(&look, 0, &[": OK", "delete", "undo: etcdsnap put-back"])?;
     let mut written = 1;
     let printed = std::thread::scope(|scope| {
         let putting = scope.spawn(|| desk.ok(&at(&back, time)));
@@ -116,7 +116,7 @@ fn guarded(dir: &Path) -> Result<()> {
     desk.expect(&format!("{back} --user guest:secret"), 2, &["permission denied"])?;
     desk.expect(&format!("{back} --user root:secret"), 0, &["1 created"])?;
     ensure!(ctl("get k")? == "k\nguarded\n");
-    archiver.says("its HashKV is the member's")?;
-    ensure!(!archiver.stop()?.contains("another HashKV"));
+    archiver.says("its HashKV matches the member's")?;
+    ensure!(!archiver.stop()?.contains("a different HashKV"));
     desk.expect("etcdsnap auth a", 0, &["guest"]).map(drop)
 }

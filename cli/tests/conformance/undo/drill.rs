@@ -50,5 +50,5 @@ fn drill(dir: &Path) -> Result<()> {
     desk.ok("etcdsnap verify arch; etcdsnap doctor arch")?;
 
     let flag = said.lines().find_map(|line| line.split_once(", add ")).context("a flag")?.1;
-    Archiver::start(&desk, &format!("{words} {flag}"))?.says("a new history begins")
+    Archiver::start(&desk, &format!("{words} {flag}"))?.says("a new timeline begins")
 }

@@ -101,7 +101,7 @@ fn store(dir: &Path) -> Result<()> {
     let careless = meddler::start(&store.url, |request| request.without("if-none-match").pass())?;
     for url in [plain, careless] {
         let line = "timeout 60 \"$PROGRAM\" archive data s3://bucket/a $E";
-        through(url).expect(line, 2, &["cannot exclude a second writer"])?;
+        through(url).expect(line, 2, &["cannot lock out a second writer"])?;
     }
 
     let (count, is_full) = (AtomicUsize::new(0), Arc::new(AtomicBool::new(false)));
@@ -131,7 +131,7 @@ fn store(dir: &Path) -> Result<()> {
     write()?;
     archiver.says("QuotaExceeded")?;
     is_full.store(false, Relaxed);
-    archiver.says("its HashKV is the member's")?;
+    archiver.says("its HashKV matches the member's")?;
     drop(archiver);
     let archiver = Archiver::start(&failing, words)?;
     archiver.says("continuing")?;
@@ -155,7 +155,7 @@ fn full(dir: &Path) -> Result<()> {
     archiver.says("stored a base")?;
     namespace.ok("! yes > out/ballast")?;
     put(&member.gateway(), "k", "unsent")?;
-    archiver.says("is tried again")?;
+    archiver.says("will be retried")?;
     put(&member.gateway(), "k", "early")?;
     std::thread::sleep(Duration::from_secs(3));
     let between = now();

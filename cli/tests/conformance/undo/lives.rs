@@ -98,12 +98,12 @@ fn breaks(dir: &Path) -> Result<()> {
     desk.ok("rm data/member/wal/000000000000000[01]-*")?;
     let archiver = Archiver::start(&desk, "data a $E")?;
     let old = caught_up(&desk, "a")?;
-    desk.expect("etcdsnap info a", 0, &["a gap from", "did not have the entries"])?;
+    desk.expect("etcdsnap info a", 0, &["a gap from", "no longer contained the entries"])?;
     desk.expect(&format!("etcdsnap keys a --rev {}", revision - 5), 2, &["has a gap"])?;
     desk.expect(
         "etcdsnap history a gone --values",
         0,
-        &["first", "second", "delete", "lacks changes"],
+        &["first", "second", "delete", "is missing changes"],
     )?;
 
     // The same token gives the same ids.
@@ -126,7 +126,7 @@ fn breaks(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap save a s.db; etcdsnap recover a s.db --rev 3 --data-dir r",
         2,
-        &["give it alone"],
+        &["pass the continuous archive alone"],
     )?;
     let spans = spans(&desk, "a")?;
     ensure!(spans.iter().map(|span| span["history"].as_u64()).eq([1, 1, 2].map(Some)), "{spans:?}");
@@ -153,11 +153,11 @@ fn encrypted(dir: &Path) -> Result<()> {
         );
         Ok(())
     })?;
-    ensure!(!archiver.stop()?.contains("from the archive"));
-    desk.expect("etcdsnap archive data a $E", 2, &["would go on in clear"])?;
+    ensure!(!archiver.stop()?.contains("from the continuous archive"));
+    desk.expect("etcdsnap archive data a $E", 2, &["new files would be unencrypted"])?;
     let archiver = Archiver::start(&desk, &format!("{words} --identity key"))?;
     put(&member.gateway(), "secret-key", "last")?;
-    archiver.says("its HashKV is the member's")?;
+    archiver.says("its HashKV matches the member's")?;
     archiver.stop()?;
     desk.expect("grep -r secret a", 1, &[])?;
     desk.expect("etcdsnap get a secret-key", 2, &["--identity"])?;
@@ -179,10 +179,10 @@ fn mismatch(dir: &Path) -> Result<()> {
         &desk,
         "LC_ALL=C sed -i s/right-value/wrong-value/g data/member/snap/db",
     )?;
-    archiver.says("another HashKV")?;
+    archiver.says("a different HashKV")?;
     eventually(|| desk.ok("grep -x 'etcdsnap_archive_mismatches 1' m.prom"))?;
     archiver.stop()?;
-    desk.expect("etcdsnap verify a", 1, &["doubtful"])?;
+    desk.expect("etcdsnap verify a", 1, &["may be wrong"])?;
     desk.expect("etcdsnap get a k", 0, &["wrong-value"]).map(drop)
 }
 
@@ -191,7 +191,7 @@ fn cut_off(dir: &Path) -> Result<()> {
     desk.expect(
         &format!("etcdsnap archive n2 a --endpoints {}", fleet.client_urls[0]),
         2,
-        &["of one member"],
+        &["of the same member"],
     )?;
     let archiver = Archiver::start(
         &desk,
@@ -209,7 +209,7 @@ fn cut_off(dir: &Path) -> Result<()> {
     lag("> 16")?;
     let end = Time::parse(&text(&spans(&desk, "a")?[0]["to"]));
     ensure!(end.is_some_and(|end| end <= cut), "{end:?} is after {cut}");
-    archiver.says("cannot prove that it is current")?;
+    archiver.says("cannot prove that it is up to date")?;
     fleet.start_again(&[1])?;
     lag("< 3")?;
     archiver.stop().map(drop)
@@ -273,9 +273,9 @@ fn stored(dir: &Path) -> Result<()> {
     desk.expect(
         &format!("rm -r a; cp -r plain a; rm {third} a/*/*replayed*; etcdsnap info a"),
         1,
-        &["lacks the log file"],
+        &["is missing the WAL chunk"],
     )?;
-    desk.expect("etcdsnap restore a --data-dir new", 1, &["lacks the log file", "add --to"])?;
+    desk.expect("etcdsnap restore a --data-dir new", 1, &["is missing the WAL chunk", "add --to"])?;
     desk.ok(&format!(
         "etcdsnap restore a --data-dir new --to {}",
         spans(&desk, "a")?[0]["lastIndex"]

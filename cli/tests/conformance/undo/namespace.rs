@@ -82,7 +82,7 @@ fn night(dir: &Path) -> Result<()> {
     )?;
     let revision = put(&member.gateway(), "x", "")?;
     member.gateway().call("kv/compaction", &json!({"revision": revision, "physical": true}))?;
-    let bases = || archiver.said().matches("its HashKV is the member's").count();
+    let bases = || archiver.said().matches("its HashKV matches the member's").count();
     let so_far = bases();
     shell.ok("kubectl create configmap newer")?;
     eventually(|| (bases() > so_far + 1).then_some(()).with_context(|| archiver.said()))?;

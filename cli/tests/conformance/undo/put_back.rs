@@ -56,7 +56,7 @@ fn limits(line: Line, dir: &Path) -> Result<()> {
     let member = serve(line, &mut desk, &["--max-txn-ops=5", "--max-request-bytes=20000"])?;
     let gateway = member.gateway();
     // The input is missing, so even a broken guard reaches no server.
-    desk.expect("etcdsnap put-back none.db --prefix p --user a:b", 2, &["name the server"])?;
+    desk.expect("etcdsnap put-back none.db --prefix p --user a:b", 2, &["pass the server"])?;
     desk.expect("etcdsnap put-back snapshot.db --prefix /gateway/routes/ $E", 0, &["31 created"])?;
     for id in [1, 2] {
         gateway.call("lease/grant", &json!({"ID": id, "TTL": 9000}))?;
@@ -84,7 +84,7 @@ fn limits(line: Line, dir: &Path) -> Result<()> {
     let dry = desk.expect(
         &format!("{back} --dry-run"),
         1,
-        &["4 created, 0 replaced, 1 kept, 1 skipped", "lease has ended"],
+        &["4 created, 0 replaced, 1 kept, 1 skipped", "lease no longer exists"],
     )?;
     ensure!(keys_at(&gateway, 0)?.0 == revision && dry.starts_with(&desk.expect(back, 1, &[])?));
     desk.expect(back, 1, &["0 created, 0 replaced, 5 kept"])?;
@@ -185,7 +185,7 @@ fn learner(line: Line, dir: &Path) -> Result<()> {
             .context("a learner")
     })?;
     let back = format!("etcdsnap put-back backup.db --prefix / --endpoints {}", learner.client_url);
-    desk.expect(&back, 2, &["learner", "name a voting member"])?;
+    desk.expect(&back, 2, &["learner", "pass a running voting member"])?;
     desk.expect(&format!("{back},{}", voter.client_url), 0, &["created /a"])?;
     ensure!(keys_at(&voter.gateway(), 0)?.1.len() == 1);
     Ok(())
@@ -215,5 +215,6 @@ fn advice(dir: &Path) -> Result<()> {
     put(&member.gateway(), "late", "value")?;
     member.gateway().call("kv/deleterange", &json!({"key": key(b"late")}))?;
     member.wait_until_idle(&member.gateway())?;
-    follow(&desk, "etcdsnap get data late", &["created late", "lacks its beginning"]).map(drop)
+    follow(&desk, "etcdsnap get data late", &["created late", "beginning of the WAL is missing"])
+        .map(drop)
 }

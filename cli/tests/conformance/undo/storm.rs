@@ -121,10 +121,10 @@ fn storm(line: Line, dir: &Path) -> Result<()> {
     })?;
     caught_up(&desk, "a")?;
     let archiver = archiver.context("it runs")?;
-    archiver.says("its HashKV is the member's")?;
+    archiver.says("its HashKV matches the member's")?;
     let said = archiver.stop()?;
     drop(fleet);
-    ensure!(super::spans(&desk, "a")?.len() == 1 && !said.contains("another HashKV"), "{said}");
+    ensure!(super::spans(&desk, "a")?.len() == 1 && !said.contains("a different HashKV"), "{said}");
     desk.ok("etcdsnap verify a")?;
     random.shuffle(&mut seen);
     for Seen { sent, content, hash } in &seen[..moments] {

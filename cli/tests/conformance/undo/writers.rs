@@ -117,7 +117,7 @@ fn replaced(dir: &Path) -> Result<()> {
 
     desk.ok("mkdir -p root/a")?;
     mount("root")?;
-    archiver.says("the archive is gone")?;
+    archiver.says("the continuous archive is gone")?;
     archiver.stop()?;
 
     let archiver = Archiver::start(&desk, words)?;

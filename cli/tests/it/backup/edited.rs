@@ -56,7 +56,7 @@ fn a_broken_key_is_named_by_its_line() {
     {
         fs::write(dir.path().join("keys"), format!("{key}\n\n{}\n", &key[..40])).unwrap();
         let (code, said) = run(dir.path(), &format!("{line} keys"));
-        assert!(code == Some(2) && said.contains("line 3 is no valid key"), "{said}");
+        assert!(code == Some(2) && said.contains("line 3 is not a valid key"), "{said}");
         assert!(!said.contains(&key[20..40]), "{said}");
     }
 }
@@ -89,9 +89,9 @@ fn a_file_of_the_wrong_kind_is_named_as_what_it_is() {
         ("the manifest of the Pod \"kube-apiserver\"", pod.into()),
         ("a kubeconfig", "apiVersion: v1\nkind: Config\nusers: [{token: c2VjcmV0}]\n".into()),
         ("kubeadm's InitConfiguration", "kind: InitConfiguration\n---\nkind: Pod\n".into()),
-        ("a configuration of k3s or RKE2", "token: c2VjcmV0\ndata-dir: k3s\n".into()),
+        ("a k3s or RKE2 configuration file", "token: c2VjcmV0\ndata-dir: k3s\n".into()),
         ("a Compose file", "name: etcd\nservices:\n  etcd: {}\n".into()),
-        ("a configuration of etcd", "name: cp1\ndata-dir: old\n".into()),
+        ("an etcd configuration file", "name: cp1\ndata-dir: old\n".into()),
         ("a systemd unit", "[Service]\nExecStart=/usr/bin/etcd\n".into()),
         ("an env file", "ETCD_NAME=cp1\n".into()),
         ("a certificate", pem("CERTIFICATE")),
@@ -99,7 +99,7 @@ fn a_file_of_the_wrong_kind_is_named_as_what_it_is() {
         ("a database or a snapshot", fs::read(dir.path().join("backup.db")).unwrap()),
         ("an empty file", Vec::new()),
     ];
-    let settings = ["a configuration of etcd", "a systemd unit", "an env file"];
+    let settings = ["an etcd configuration file", "a systemd unit", "an env file"];
     let mut flags = vec![
         ("status backup.db --identity", &["an age identity"][..]),
         ("convert backup.db out --encrypt", &["a file of public keys"]),

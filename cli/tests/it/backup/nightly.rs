@@ -145,11 +145,17 @@ fn a_fall_is_named_without_a_rule_and_across_cluster_ids() {
     let dir = dir.path();
     saved(dir, "a shelf/ --created 1700000000");
     assert!(
-        shown(dir, "save a --rev 50 shelf/ --created 1700001000", 0).contains("fell from 53 to 50")
+        shown(dir, "save a --rev 50 shelf/ --created 1700001000", 0)
+            .contains("backwards from 53 to 50")
     );
-    assert!(shown(dir, "prune shelf --keep-last 1", 0).contains("last before the revision fell"));
-    assert!(shown(dir, "save n1 shelf/ --created 1700002000", 0).contains("fell from 50 to 9"));
-    assert!(!shown(dir, "save n1 shelf/", 0).contains("fell"));
+    assert!(
+        shown(dir, "prune shelf --keep-last 1", 0)
+            .contains("last before the revision went backwards")
+    );
+    assert!(
+        shown(dir, "save n1 shelf/ --created 1700002000", 0).contains("backwards from 50 to 9")
+    );
+    assert!(!shown(dir, "save n1 shelf/", 0).contains("backwards"));
 }
 
 #[test]
@@ -190,8 +196,8 @@ fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
     assert_eq!(old, format!("shelf/etcd-20231114T221320Z-{cluster:0>16}-r9.db.zst"));
     shown(dir, "save n1 plain.db", 0);
     for (words, code, told) in [
-        ("n1 out.zst --keep-last 1", 2, "end the output with a slash"),
-        ("n1 shelf/ --keep-last 0", 2, "no rule keeps"),
+        ("n1 out.zst --keep-last 1", 2, "end the output path with a slash"),
+        ("n1 shelf/ --keep-last 0", 2, "no retention rule keeps"),
         ("n1 unmounted/", 2, "create or mount it"),
         ("plain.db shelf/", 2, "does not show its cluster"),
         ("n1 shelf/ --keep-last 1 --dry-run", 0, &format!("would remove: {old}")),
@@ -205,7 +211,7 @@ fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
         shown(dir, "save n1 shelf/ --keep-last 1 --metrics m.prom -q", 0)
             .contains(&format!("warning: {old} stays"))
     );
-    assert!(shown(dir, "verify plain.db --metrics m.prom", 2).contains("its own file"));
+    assert!(shown(dir, "verify plain.db --metrics m.prom", 2).contains("a separate file"));
 }
 
 #[test]

@@ -188,11 +188,13 @@ fn a_blank_machine_gets_the_configuration_but_no_log_or_data() {
         "all.yaml one.yaml keys.json kubelet.conf etcd.yaml kube-apiserver.yaml ca.crt ca.key config.yaml 2020.pem current.pem new.pem"
     );
     assert!(
-        !["the secret", "BwgJ", "lacks", "not checked"].iter().any(|it| told.contains(it)),
+        !["the secret", "BwgJ", "does not contain", "not checked"]
+            .iter()
+            .any(|it| told.contains(it)),
         "{told}"
     );
-    let digest = told.lines().find_map(|line| line.strip_prefix("node files sha256: ")).unwrap();
-    has(&site.verify("b.age", 0), &format!("12 files, compared with the store; sha256 {digest}"));
+    let digest = told.lines().find_map(|line| line.strip_prefix("bundle checksum: ")).unwrap();
+    has(&site.verify("b.age", 0), &format!("12 files, compared with the data; sha256 {digest}"));
     has(&site.read(Some(&"0".repeat(64))).unwrap_err(), "not the required one");
 
     let (files, blank) = (site.read(Some(digest)).unwrap(), site.at("blank"));
@@ -257,14 +259,14 @@ fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
     site.save("data shelf/ --created 1000", 0);
     let keys = fs::read_to_string(site.at("encryption.json")).unwrap();
     let changes = [
-        (CA, Some(OLD_CERTIFICATE.to_owned()), "CA is that of another cluster"),
+        (CA, Some(OLD_CERTIFICATE.to_owned()), "CA belongs to another cluster"),
         (
             ENCRYPTION,
             Some(keys.replace("key1", "key2")),
             "\"key1\", which the encryption configuration does not have",
         ),
         (ENCRYPTION, Some(keys.replace("BwgJ", "AAAA")), "is not the key that encrypted it"),
-        (ENCRYPTION, Some(keys.replace("secrets", "pods")), "do not open 8 objects"),
+        (ENCRYPTION, Some(keys.replace("secrets", "pods")), "cannot decrypt 8 objects"),
         (ENCRYPTION, None, "keys.json"),
     ];
     for (files, (path, text, why)) in (3..).zip(changes) {
@@ -272,7 +274,7 @@ fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
         let right = fs::read(&file).unwrap();
         text.map_or_else(|| fs::remove_file(&file), |text| fs::write(&file, text)).unwrap();
         let told = site.save(&format!("data shelf/ --keep-last 1 --created {files}000"), 2);
-        [why, "saved without its node files"].iter().for_each(|part| has(&told, part));
+        [why, "saved without the certificates"].iter().for_each(|part| has(&told, part));
         assert_eq!(site.count("shelf"), files);
         site.forge(&[]);
         has(&site.verify("b.age", 1), why);
@@ -287,13 +289,13 @@ fn a_missing_or_cut_tar_is_an_error() {
     let whole = fs::read(site.at(TAR)).unwrap();
     for len in [0, 50, whole.len() / 2, whole.len() - 1] {
         fs::write(site.at(TAR), &whole[..len]).unwrap();
-        has(&site.read(None).unwrap_err(), "cut off");
-        has(&site.verify("b.age", 1), "cut off");
+        has(&site.read(None).unwrap_err(), "truncated");
+        has(&site.verify("b.age", 1), "truncated");
     }
-    has(&site.verify("b.age --subset 50%", 1), "cut off");
+    has(&site.verify("b.age --subset 50%", 1), "truncated");
     fs::remove_file(site.at(TAR)).unwrap();
-    has(&site.read(None).unwrap_err(), "node files are missing");
-    has(&site.verify("b.age --node-files", 1), "node files are missing");
+    has(&site.read(None).unwrap_err(), "configuration bundle is missing");
+    has(&site.verify("b.age --node-files", 1), "configuration bundle is missing");
 }
 
 #[test]
@@ -309,11 +311,11 @@ fn an_unsafe_tar_is_refused() {
         (&[(name, Char, 0o600, "")], "device"),
         (&[(name, Fifo, 0o600, "")], "device"),
         (&[(name, Link, 0o600, CA)], "hard link"),
-        (&[(name, Symlink, 0o777, "../x")], "leads out"),
-        (&[(name, Symlink, 0o777, "y/../z")], "leads out"),
+        (&[(name, Symlink, 0o777, "../x")], "points outside"),
+        (&[(name, Symlink, 0o777, "y/../z")], "points outside"),
         (
             &[(name, Symlink, 0o777, "pki"), ("etc/kubernetes/x/y", Regular, 0o600, "")],
-            "behind the link",
+            "which is a link or a file",
         ),
         (&[(CA, Regular, 0o600, "")], "twice"),
     ] {
@@ -368,10 +370,14 @@ fn without_node_files_one_line_names_the_key() {
     let site = Site::new();
     for line in ["save snapshot.db a.zst", "verify a.zst", "verify snapshot.db"] {
         let told = shown(site.dir(), line, 0);
-        assert_eq!(told.matches("lacks aescbc key \"key1\"").count(), 1, "{line}: {told}");
+        assert_eq!(
+            told.matches("does not contain aescbc key \"key1\"").count(),
+            1,
+            "{line}: {told}"
+        );
     }
     has(&shown(site.dir(), "save data shelf/ --node-files=node", 2), "add --encrypt");
-    has(&site.save("data -", 2), "beside a stream");
+    has(&site.save("data -", 2), "next to a stream");
     has(&site.save("data shelf/ --dry-run", 0), CA);
     assert_eq!(site.count("shelf"), 0);
 }
@@ -401,16 +407,16 @@ fn a_folder_has_pairs_and_the_tar_is_no_backup() {
         &format!("the newest intact one is {}", path(1)),
     );
     fs::remove_file(newest_tar).unwrap();
-    has(&site.verify("shelf", 0), "node files are missing");
+    has(&site.verify("shelf", 0), "configuration bundle is missing");
     fs::remove_file(site.at(path(0))).unwrap();
-    has(&site.verify("shelf", 0), "node files without their backup");
+    has(&site.verify("shelf", 0), "bundle without its backup");
 }
 
 #[test]
 fn verify_says_what_would_keep_the_node_from_coming_back() {
     for (name, code, words) in [
-        ("plain-secrets-closed", 1, "lacks the provider `identity`"),
-        ("node-files-without-etcd", 0, "0 manifests of etcd"),
+        ("plain-secrets-closed", 1, "does not contain the provider `identity`"),
+        ("node-files-without-etcd", 0, "0 etcd manifests"),
     ] {
         let told = shown(
             crate::inspect::facts::case(name).path(),

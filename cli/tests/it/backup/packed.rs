@@ -42,7 +42,7 @@ fn ruined_backups_without_a_suffix_turn_the_shelf_red() {
         backups.map(|one| (one["revision"].as_u64(), one["damaged"] == true)).collect();
     assert_eq!(backups, [(Some(46), false), (Some(88), false), (None, true), (None, true)]);
     let told = shown(dir, "verify snapshots", 2);
-    assert_eq!(told.matches(": sound").count(), 2, "{told}");
+    assert_eq!(told.matches(": OK").count(), 2, "{told}");
     assert!(told.contains("empty (0 bytes)") && told.contains("nothing but zeros"), "{told}");
 
     // The two sound ones have different histories, and one copy gave them their times.
@@ -52,7 +52,7 @@ fn ruined_backups_without_a_suffix_turn_the_shelf_red() {
 
     let newest_sound = listed["backups"][1]["path"].as_str().unwrap();
     let told = shown(dir, "restore snapshots --data-dir new", 2);
-    assert!(told.contains("newer, but unusable"), "{told}");
+    assert!(told.contains("Newer, but unusable"), "{told}");
     assert!(
         told.ends_with(&format!("next: etcdsnap restore {newest_sound} --data-dir new\n")),
         "{told}"
@@ -80,7 +80,7 @@ fn an_archive_without_a_database_is_skipped_and_counted() {
     let dir = dir.path();
     let told = shown(dir, "verify backup", 0);
     assert!(
-        told.contains("skipped 1 file") && told.contains(".tar.gz (holds no database)"),
+        told.contains("skipped 1 file") && told.contains(".tar.gz (contains no database)"),
         "{told}"
     );
     let listed = said(dir, "list backup", 0);
@@ -100,7 +100,7 @@ fn the_line_ends_of_a_terminal_are_named_and_undone() {
     {
         let told = shown(dir, line, code);
         assert!(
-            told.contains("passed through a terminal") && told.contains("proves every byte"),
+            told.contains("passed through a terminal") && told.contains("confirms every byte"),
             "{told}"
         );
     }
@@ -114,5 +114,8 @@ fn the_line_ends_of_a_terminal_are_named_and_undone() {
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(dir.join("snapshot.db"), bytes).unwrap();
     let told = shown(dir, "convert snapshot.db wrong.db", 1);
-    assert!(told.contains("no digest proves") && !dir.join("wrong.db").exists(), "{told}");
+    assert!(
+        told.contains("no SHA-256 checksum confirms") && !dir.join("wrong.db").exists(),
+        "{told}"
+    );
 }

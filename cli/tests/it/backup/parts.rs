@@ -96,7 +96,7 @@ fn a_packed_archive_is_read_whole() {
     sh(dir, "tar cf flat.tar -C backups/archive .; tar cf nested.tar archive.tgz");
     for input in ["archive.tgz", "flat.tar", "nested.tar"] {
         assert_eq!(restores(dir, input, (111, 110))["inputFindings"], Value::Null);
-        assert!(shown(dir, &format!("verify {input}"), 0).contains("5 log files"));
+        assert!(shown(dir, &format!("verify {input}"), 0).contains("5 WAL chunks"));
         assert_eq!(said(dir, &format!("info {input}"), 0)["pieces"], 5);
         assert_eq!(said(dir, &format!("recover {input} --data-dir of-{input}"), 0)["keys"], 110);
     }
@@ -159,7 +159,7 @@ fn the_history_before_an_empty_start_is_named_with_the_way_to_it() {
     sh(dir, "tar cf a.tar a");
     for (input, flag) in [("a", ""), ("a --before @1798431671", ""), ("a.tar", "a.tar --entry")] {
         let warning = told(&restores(dir, input, (4, 3)), "archive-history");
-        assert!(warning.contains("history 1 ends at revision 201 with 200 keys"), "{warning}");
+        assert!(warning.contains("timeline 1 ends at revision 201 with 200 keys"), "{warning}");
         assert!(shown(dir, &format!("keys {input} -q"), 0).contains("[archive-history]"));
         restores(dir, &format!("{flag} {}", warning.rsplit(' ').next().unwrap()), (201, 200));
     }

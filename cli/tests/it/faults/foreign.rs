@@ -115,7 +115,7 @@ fn other_file_types_are_identified() {
         (
             b"SQLite format 3\0\x10\0\x01\x01",
             "an SQLite database",
-            "k3s keeps its state there (kine)",
+            "k3s keeps its data there (kine)",
         ),
         (b"", "empty (0 bytes)", "NAME.part"),
         (
@@ -148,9 +148,9 @@ fn other_file_types_are_identified() {
             .contains("is base64 text, not an etcd database: unpack it first with `base64 -d")
     );
     let told = told(&segment.unwrap());
-    assert!(told.contains("is a segment of a WAL"), "{told}");
+    assert!(told.contains("is a WAL segment"), "{told}");
     assert!(
-        told.contains(&format!("name the data dir instead: {}", text(&dir.path().join("data")))),
+        told.contains(&format!("pass the data dir instead: {}", text(&dir.path().join("data")))),
         "{told}"
     );
 }
@@ -237,7 +237,7 @@ fn only_pages_and_buckets_are_shown_for_other_programs_files() {
         for args in commands(path, text(&out)) {
             let (code, said) = said(&etcdsnap(&args));
             assert_eq!(code, Some(2), "{args:?}: {said}");
-            let expected = format!("{path} is a bbolt file, not etcd's: {buckets}");
+            let expected = format!("{path} is a bbolt file of another application: {buckets}");
             assert!(said.contains(&expected), "{args:?}: {said}");
             assert!(!said.contains("damage"), "{args:?}: {said}");
             assert!(!out.exists(), "{args:?}");
@@ -347,7 +347,7 @@ fn a_database_without_buckets_is_only_accepted_in_a_data_dir() {
     let data = dir.path().join("jf-3.7.3");
     let (code, told) = said(&etcdsnap(&["info", text(&data)]));
     assert_eq!(code, Some(0), "{told}");
-    assert!(!told.contains("not etcd's"), "{told}");
+    assert!(!told.contains("of another application"), "{told}");
     // Nothing was ever stored, so nothing is damaged.
     let verified = etcdsnap(&["verify", text(&data), "--no-wal"]);
     assert_eq!(verified.status.code(), Some(0), "{}", String::from_utf8_lossy(&verified.stdout));
@@ -367,7 +367,7 @@ fn a_database_without_buckets_is_only_accepted_in_a_data_dir() {
     assert_eq!(String::from_utf8_lossy(&checked.stdout), "OK\n");
     let (code, told) = said(&etcdsnap(&["info", text(&alone)]));
     assert_eq!(code, Some(2), "{told}");
-    assert!(told.contains("a bbolt file without buckets: it holds nothing of etcd's"), "{told}");
+    assert!(told.contains("a bbolt file without buckets: it contains no etcd data"), "{told}");
     fs::write(data.join("member/snap/db"), &empty).unwrap();
     let (code, told) = said(&etcdsnap(&["info", text(&data)]));
     assert_eq!(code, Some(0), "{told}");
@@ -406,7 +406,7 @@ fn a_digest_before_padding_is_found_by_all_commands() {
         let note = notes.iter().find(|note| note["code"] == "behind-digest").unwrap();
         let bytes = if len == 1 { "1 byte follows".into() } else { format!("{len} bytes follow") };
         let message = note["message"].as_str().unwrap();
-        assert!(message.starts_with(&format!("{bytes} the digest")), "{message}");
+        assert!(message.starts_with(&format!("{bytes} the SHA-256 checksum")), "{message}");
         assert_eq!(status(text(&padded)), "snapshot");
         let saved = dir.path().join(format!("saved-{number}.db"));
         json(&["save", "--data-dir", text(&padded), text(&saved), "-w", "json"]);
@@ -423,7 +423,10 @@ fn a_digest_before_padding_is_found_by_all_commands() {
     assert_eq!(status(text(&cut)), "snapshot");
     let verified = etcdsnap(&["verify", text(&cut)]);
     let told = String::from_utf8_lossy(&verified.stdout).into_owned();
-    assert!(told.contains("the file ends after 22 of the 32 bytes of its digest"), "{told}");
+    assert!(
+        told.contains("the file ends after 22 of the 32 bytes of its SHA-256 checksum"),
+        "{told}"
+    );
     assert_eq!(verified.status.code(), Some(1));
 }
 
@@ -437,7 +440,7 @@ fn pages_are_shown_without_a_valid_meta_and_with_a_warning() {
         let (code, said) = said(&shown);
         assert_eq!(code, Some(1), "{said}");
         assert!(said.contains("both meta pages are damaged: meta 0: checksum error"), "{said}");
-        assert!(said.contains("pages of 4096 bytes is what most headers fit"), "{said}");
+        assert!(said.contains("4096 bytes, which fits most headers"), "{said}");
         let shown: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
         assert_eq!(
             (&shown["type"], shown["hex"].as_str().unwrap().len()),

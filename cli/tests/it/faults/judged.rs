@@ -103,11 +103,11 @@ fn a_cause_has_one_line_and_json_lists_all_findings() {
     assert_eq!(causes[0]["consequences"], findings.len() - 1);
     let ran = etcdsnap(&["verify", text(&path)]);
     let shown = String::from_utf8(ran.stdout).unwrap();
-    assert!(shown.contains("DAMAGED, 1 finding\n"), "{shown}");
+    assert!(shown.contains("DAMAGED: 1 problem\n"), "{shown}");
     let follow = format!("{} further findings follow from it", findings.len() - 1);
     assert!(shown.contains(&follow), "{shown}");
     assert_eq!(shown.matches("damage: ").count(), 1, "{shown}");
-    assert_eq!(shown.lines().count(), 8, "{shown}");
+    assert_eq!(shown.lines().count(), 6, "{shown}");
 }
 
 #[test]
@@ -132,9 +132,9 @@ fn a_salvage_with_damaged_records_is_never_reported_as_sound() {
     assert_eq!(damaged.as_array().unwrap().len(), 1);
     let ran = etcdsnap(&["salvage", text(&gap), "--output", text(&saved)]);
     let shown = String::from_utf8(ran.stdout).unwrap();
-    assert!(!shown.contains("nothing is lost") && !shown.contains("\nlost:"), "{shown}");
+    assert!(!shown.contains("nothing is lost") && !shown.contains("\nlost"), "{shown}");
     assert_eq!(shown.matches("revision 8/0 follows 4/0").count(), 1, "{shown}");
-    assert!(shown.contains("damaged in the source and copied unchanged"), "{shown}");
+    assert!(shown.contains("damaged records that were copied unchanged"), "{shown}");
 }
 
 #[test]

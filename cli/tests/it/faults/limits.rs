@@ -49,9 +49,9 @@ fn a_drop_in_is_followed_or_refused() {
     for (lines, code, words) in [
         ("Environment=ETCD_NAME=cp7\r".to_owned(), 0, "member cp7"),
         ("EnvironmentFile=@/name.env\r".to_owned(), 0, "member cp8"),
-        (command("${A}"), 2, "expands have more than 2 MiB"),
-        (command("$A "), 2, "expands have more than 2 MiB"),
-        ("EnvironmentFile=@/large.env\n".repeat(6), 2, "env files have more than 2 MiB"),
+        (command("${A}"), 2, "expands are larger than 2 MiB"),
+        (command("$A "), 2, "expands are larger than 2 MiB"),
+        ("EnvironmentFile=@/large.env\n".repeat(6), 2, "env files are larger than 2 MiB"),
         ("EnvironmentFile=-@/none\n".repeat(101), 2, "more than 100 env files"),
     ] {
         write("etcd.service.d/own.conf", &format!("[Service]\r{lines}"));

@@ -69,7 +69,7 @@ fn write_with_long_section(path: &Path, from_end: usize) {
 fn a_section_that_is_far_too_long_is_damaged_and_is_not_read() {
     let dir = tempfile::tempdir().unwrap();
     let sections = [
-        "the manifest",
+        "the metadata",
         "the list of chunk checksums",
         "the list of page checksums",
         "the directory of the key index",

@@ -95,7 +95,7 @@ fn no_device_is_ever_replaced() {
         if streams(&writer) {
             assert_eq!(run(&writer, &[text(&null)]).status.code(), Some(0), "{writer:?}");
         } else {
-            refused(&writer, &[text(&null)], "name the file to write");
+            refused(&writer, &[text(&null)], "pass the name of a file to write");
         }
         assert_eq!(kind(&null), before, "{writer:?}");
     }
@@ -126,7 +126,7 @@ fn nothing_but_a_file_is_ever_replaced() {
         for name in ["fifo.db", "link-to-fifo.db"] {
             let before = kind(&at(name));
             if !streams(&writer) {
-                refused(&writer, &[text(&at(name))], "name the file to write");
+                refused(&writer, &[text(&at(name))], "pass the name of a file to write");
             } else {
                 let into_file = at("expected");
                 assert_eq!(run(&writer, &[text(&into_file)]).status.code(), Some(0));
@@ -149,12 +149,16 @@ fn nothing_but_a_file_is_ever_replaced() {
         if !streams(&writer) {
             let name = if writer[0] == "salvage" { at("-.db") } else { "-".into() };
             if writer[0] != "salvage" {
-                refused(&writer, &[text(&name)], "name the file to write");
+                refused(&writer, &[text(&name)], "pass the name of a file to write");
             }
             refused(
                 &writer,
                 &["/dev/stdout"],
-                if writer[0] == "salvage" { "not empty" } else { "name the file to write" },
+                if writer[0] == "salvage" {
+                    "not empty"
+                } else {
+                    "pass the name of a file to write"
+                },
             );
         }
     }
@@ -200,11 +204,11 @@ fn a_link_is_followed_and_its_target_is_replaced() {
     let before = state(&data);
     for writer in writers(text(&data)) {
         if !["bench", "salvage"].contains(&writer[0].as_str()) {
-            refused(&writer, &[text(&at("inside.db"))], "which is never changed");
+            refused(&writer, &[text(&at("inside.db"))], "which etcdsnap never changes");
         }
     }
     let restore = ["restore", text(&data), "--data-dir"].map(str::to_owned);
-    refused(&restore, &[text(&at("new-dir"))], "which is never changed");
+    refused(&restore, &[text(&at("new-dir"))], "which etcdsnap never changes");
     assert_eq!(state(&data), before);
 }
 
@@ -443,7 +447,7 @@ fn save_takes_two_paths_and_prints_a_summary() {
     let (data, out) = (dir.path().join("data"), dir.path().join("out.db"));
     let first = json(&["save", text(&data), text(&out), "-w", "json"]);
     let saved = fs::read(&out).unwrap();
-    let second = etcdsnap(&["save", "--data-dir", text(&data), text(&out)]);
+    let second = etcdsnap(&["save", "--verbose", "--data-dir", text(&data), text(&out)]);
     let (said, err) =
         (String::from_utf8_lossy(&second.stdout), String::from_utf8_lossy(&second.stderr));
     assert_eq!(second.status.code(), Some(0), "{err}");
@@ -451,12 +455,12 @@ fn save_takes_two_paths_and_prints_a_summary() {
     assert!(said.starts_with(&format!("Snapshot saved at {}\n", out.display())), "{said}");
     let status = json(&["status", text(&out), "-w", "json"]);
     for line in [
-        format!("revision: {}", status["revision"]),
-        format!("keys: {}", status["totalKey"]),
+        format!("revision:   {}\n", status["revision"]),
+        format!("keys:       {}\n", status["totalKey"]),
         format!("({} bytes)", saved.len()),
-        format!("trailer sha256: {}", first["sha256"].as_str().unwrap()),
-        format!("file sha256: {}", first["fileSha256"].as_str().unwrap()),
-        format!("WAL entries applied: {}; not known to be committed: 0", first["entriesReplayed"]),
+        format!("checksum:   {}", first["sha256"].as_str().unwrap()),
+        format!("sha256sum:  {}", first["fileSha256"].as_str().unwrap()),
+        format!("WAL:        {} entries applied\n", first["entriesReplayed"]),
     ] {
         assert!(said.contains(&line), "{line} in {said}");
     }

@@ -22,7 +22,7 @@ fn outputs_inside_the_input_are_refused() {
     let before = state(dir.path());
     let inside = |path: &str| text(&data.join(path)).to_owned();
     let (data, snapshot, link) = (text(&data), text(&snapshot), text(&link));
-    let why = "which is never changed";
+    let why = "which etcdsnap never changes";
     for out in [inside("backup.db"), inside("member/snap/db"), inside("member/snap/b.db")] {
         refused(&["save", "--data-dir", data, &out], why);
         refused(&["compact", data, &out], why);
@@ -54,7 +54,7 @@ fn compact_replaces_an_existing_file_and_writes_no_db_to_standard_output() {
     assert_eq!(fs::metadata(&out).unwrap().len(), said["bytes"].as_u64().unwrap());
     let verified = json(&["verify", text(&out), "-w", "json"]);
     assert_eq!(verified["sound"], true);
-    refused(&["compact", text(&dir.path().join("data")), "-"], "name the file");
+    refused(&["compact", text(&dir.path().join("data")), "-"], "pass the name of a file");
     refused(
         &["save", "--data-dir", text(&snapshot), "-", "--dry-run"],
         "needs the name of the output file",
@@ -101,8 +101,9 @@ fn a_dry_run_describes_the_restore() {
     let said = String::from_utf8_lossy(&out.stdout);
     assert_eq!(out.status.code(), Some(0), "{said}");
     for part in [
-        "would restore member a",
-        "would restore member b",
+        "WOULD BE RESTORED: ",
+        "root/a (member a, ",
+        "root/b (member b, ",
         "left out: 46 keys",
         "left out: 1 lease,",
         "no key has the prefix /nothing/",

@@ -15,11 +15,11 @@ fn results(dir: &Path, input: &str, code: i32) -> BTreeMap<String, &'static str>
     let section = html.split_once(r#"id="checks""#).unwrap().1.split_once("</section>").unwrap().0;
     assert!(!section.contains("Other check"), "{section}");
     let row = |row: &str| {
-        let name = row.split_once("<code>").unwrap().1.split_once('<').unwrap().0;
-        let result = ["passed", "failed", "skipped"]
+        let name = row.split_once("data-check=\"").unwrap().1.split_once('"').unwrap().0;
+        let result = [("OK", "passed"), ("failed", "failed"), ("skipped", "skipped")]
             .into_iter()
-            .find(|word| row.contains(&format!(">{word}<")));
-        (name.to_owned(), result.unwrap())
+            .find(|(word, _)| row.contains(&format!(">{word}<")));
+        (name.to_owned(), result.unwrap().1)
     };
     section.split("<tr>").skip(1).map(row).collect()
 }

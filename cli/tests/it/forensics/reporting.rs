@@ -38,7 +38,7 @@ fn the_report_of_a_sound_member_has_its_hashes() {
         format!("etcdsnap {}", env!("CARGO_PKG_VERSION")),
         "Healthy".to_owned(),
         info["totalKey"].to_string(),
-        "this one".to_owned(),
+        "this member".to_owned(),
     ] {
         let plain = shown.replace(',', "");
         assert!(plain.contains(&expected), "{expected} is not in the page");
@@ -166,7 +166,7 @@ fn a_file_without_valid_metas_has_a_report() {
     let dry: Value = serde_json::from_slice(&etcdsnap(&dry).stdout).unwrap();
     let revision = dry["revision"].as_u64().unwrap();
     let plain = shown.replace(',', "");
-    assert!(plain.contains(&format!("the newest of revision  {revision} ")), "{plain}");
+    assert!(plain.contains(&format!("up to revision  {revision} ")), "{plain}");
     assert!(plain.contains("No record is missing") == (dry["whole"] == true), "{plain}");
     assert!(
         plain.contains(&format!("etcdsnap salvage {} --output salvaged-", text(&damaged))),
@@ -235,7 +235,7 @@ fn the_report_has_the_verdict_first_then_space_then_the_map() {
     let places: Vec<Option<usize>> = [
         "Healthy",
         "What to do next",
-        "Unconfirmed writes",
+        "Possibly uncommitted writes",
         "Alarms",
         "Auth on : 2 users, 3 roles",
         "Revision",
@@ -259,7 +259,7 @@ fn the_timeline_keeps_revisions_whole_and_skips_gaps() {
     assert_eq!(code, Some(0));
     let shown = shown(&html);
     assert!(shown.contains("Revision 1,000,002,292 compacted to 1,000,000,699"), "{shown}");
-    assert!(shown.contains("The axis is broken: revisions 704 to 1,000,000,"), "{shown}");
+    assert!(shown.contains("The axis skips revisions 704 to 1,000,000,"), "{shown}");
     assert!(shown.contains(", 16 revisions per bar"), "{shown}");
     assert!(html.matches(r#"<line class="break""#).count() == 4, "in both pictures");
 }
@@ -304,7 +304,7 @@ fn counts_match_the_lists() {
     let of = |severity: &str| {
         severities.iter().filter(|class| **class == format!("sev {severity}")).count()
     };
-    let lead = format!("{} findings of damage, {} warning", of("damage"), of("warning"));
+    let lead = format!("{} damage findings, {} warning", of("damage"), of("warning"));
     assert!(shown(&html).contains(&lead), "{lead} is not in {}", shown(&html));
     let said = etcdsnap(&["report", text(&damaged), "-o", text(&out), "-w", "json"]);
     let said: Value = serde_json::from_slice(&said.stdout).unwrap();

@@ -73,7 +73,10 @@ fn another_members_wal_does_not_replace_a_lost_meta() {
         (Some(1), &0.into()),
         "{said}"
     );
-    assert!(said["wal"]["notApplied"].as_str().unwrap().contains("another member's"), "{said}");
+    assert!(
+        said["wal"]["notApplied"].as_str().unwrap().contains("comes from another member"),
+        "{said}"
+    );
     // Only the data of the lost commit that is still in the file was saved.
     assert!(fs::read(&saved).unwrap() == fs::read(&alone).unwrap());
 }
@@ -151,7 +154,11 @@ fn a_wal_finds_its_position_by_the_records_if_both_metas_are_lost() {
     assert_eq!(code, Some(1), "{said}");
     // The server had revision 5316, and the damage takes one write.
     assert_eq!(said["revision"], 5315, "{}", said["wal"]);
-    assert!(said["findings"].to_string().contains("no log has entry 5973"), "{}", said["findings"]);
+    assert!(
+        said["findings"].to_string().contains("no WAL contains entry 5973"),
+        "{}",
+        said["findings"]
+    );
     assert!(said["keys"]["live"].as_u64().unwrap() > 200, "{said}");
     // Without a log, only a salvage is possible.
     fs::remove_dir_all(data.join("member/wal")).unwrap();
@@ -263,7 +270,7 @@ fn salvage_refuses_standard_output() {
         .unwrap();
     assert_eq!(ran.status.code(), Some(2));
     assert!(!dir.path().join("-").exists());
-    assert!(String::from_utf8(ran.stderr).unwrap().contains("name a directory"));
+    assert!(String::from_utf8(ran.stderr).unwrap().contains("pass a directory"));
 }
 
 #[test]

@@ -50,12 +50,12 @@ fn salvage_warns_like_a_restore() {
         "--all-members --initial-cluster a=http://127.0.0.1:34073,a=http://127.0.0.1:37297";
     assert!(
         shown(dir.path(), &format!("salvage data --no-wal --output s {merged}"), 2)
-            .contains("its own name")
+            .contains("a separate name for each member")
     );
     let told = shown(
         case("restore-kubernetes-unbumped").path(),
         "salvage backup.db --output s --dry-run",
         0,
     );
-    assert!(told.contains("the revision is not raised"), "{told}");
+    assert!(told.contains("the revision is not bumped"), "{told}");
 }

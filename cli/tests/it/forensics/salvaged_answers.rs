@@ -385,7 +385,7 @@ fn without_a_db_each_message_is_about_the_wal() {
     assert!(!shown(dir.path(), &format!("{line} --past"), 1).contains("`etcdsnap salvage`"));
     assert!(shown(dir.path(), &format!("{line} --salvage"), 1).contains("with --past"));
     let text = shown(dir.path(), &printed_command(dir.path(), &format!("{line} --past")), 1);
-    assert!(text.contains("entry 228") && !text.contains("an edit of the db"), "{text}");
+    assert!(text.contains("entry 228") && !text.contains("edit of the db"), "{text}");
 }
 
 #[test]

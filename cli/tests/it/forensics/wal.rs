@@ -170,16 +170,6 @@ fn damage_is_located_and_later_records_are_listed_with_exit_code_1() {
     );
 }
 
-#[test]
-fn records_are_no_wider_than_the_terminal() {
-    let dir = unpack("clean-36");
-    let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
-    command.args(["wal", text(&dir.path().join("data"))]).env("COLUMNS", "80");
-    let shown = String::from_utf8(command.output().unwrap().stdout).unwrap();
-    assert!(shown.lines().count() > 10);
-    assert!(shown.lines().all(|line| line.chars().count() <= 80), "{shown}");
-}
-
 fn stderr(args: &[&str]) -> (String, Option<i32>) {
     let output = etcdsnap(args);
     (String::from_utf8(output.stderr).unwrap(), output.status.code())
@@ -206,8 +196,8 @@ fn records_after_a_wrong_length_word_are_listed_and_marked() {
     assert_eq!(code, Some(1));
     // `doctor` says it too.
     let judged = etcdsnap(&["doctor", text(&data)]);
-    assert!(String::from_utf8(judged.stdout).unwrap().contains("silently cut"));
-    for part in ["offset 0x5f0", "entries 15 to 35 follow", "silently cut"] {
+    assert!(String::from_utf8(judged.stdout).unwrap().contains("silently truncates"));
+    for part in ["offset 0x5f0", "entries 15 to 35 follow", "silently truncates"] {
         assert!(said.contains(part), "{said}");
     }
     let people = String::from_utf8(etcdsnap(&["wal", text(&data)]).stdout).unwrap();

@@ -387,7 +387,7 @@ fn a_data_dir_is_read_with_its_wal_by_default() {
     assert_eq!(top(&["--no-wal"])["revision"], without);
     // The changes in the WAL are the difference between the db and the member.
     let db = data.join("member/snap/db");
-    let output = etcdsnap(&["diff", text(&db), text(&data), "-w", "json"]);
+    let output = etcdsnap(&["diff", text(&db), text(&data), "-w", "json", "--verbose"]);
     assert_eq!(output.status.code(), Some(1));
     let diff: Value = serde_json::from_slice(&output.stdout).unwrap();
     assert_eq!((&diff["before"]["revision"], &diff["after"]["revision"]), (&without, &with));

@@ -7,5 +7,7 @@ pub mod facts;
 pub mod few_records;
 pub mod inside;
 pub mod lent;
+pub mod listings;
+pub mod main_commands;
 pub mod on_disk;
 pub mod v2_data;

@@ -39,7 +39,7 @@ fn keys_of_the_v2_api_are_reported_and_exported() {
     for command in ["doctor", "verify"] {
         let said = finding(&[command, data, "-w", "json"]).unwrap();
         assert!(
-            said.starts_with("3 keys and 1 directory of the v2 API are in the snapfile"),
+            said.starts_with("3 keys and 1 directory of the v2 API are in the raft snapshot"),
             "{said}"
         );
     }
@@ -91,7 +91,7 @@ fn inputs_without_a_v2_store_are_refused() {
         assert_eq!(output.status.code(), Some(2), "{output:?}");
         assert!(output.stdout.is_empty());
         let said = String::from_utf8(output.stderr).unwrap();
-        assert!(said.contains("give a member's data dir"), "{said}");
+        assert!(said.contains("pass a member's data dir"), "{said}");
     };
     refused(&["export-v2", text(&dir.path().join("d/member/snap/db"))]);
     refused(&["export-v2", text(&dir.path().join("d")), "--no-wal"]);

@@ -35,7 +35,7 @@ fn expiring_certificates_give_exit_code_1() {
     // Without the keys, Secrets are not searched, and a message says so.
     let (_, closed, stderr) = kube(&["certs", "snapshot.db"], dir.path());
     assert!(!closed.contains("shop.example"), "{closed}");
-    assert!(stderr.contains("secrets: 8 not looked at") && stderr.contains("--encryption-config"));
+    assert!(stderr.contains("secrets: 8 not checked") && stderr.contains("--encryption-config"));
 }
 
 #[test]
@@ -57,7 +57,7 @@ fn can_i_has_exit_code_0_for_yes_and_no() {
     assert_eq!(code, Some(0));
     assert!(subjects.iter().any(|one| one["name"] == "namespace-controller"), "{found}");
     let (_, _, stderr) = kube(&["can-i", "snapshot.db", "ann", "get", "secretz"], dir.path());
-    assert_eq!(stderr, "warning: no resource here is called secretz\n");
+    assert_eq!(stderr, "warning: the input has no resource called secretz\n");
     let (code, stdout, _) = kube(&["can-i", "snapshot.db", "ann", "--list"], dir.path());
     assert!(code == Some(0) && stdout.contains("/healthz"), "{stdout}");
 }
@@ -163,11 +163,11 @@ fn an_export_has_a_file_for_each_object_and_replaces_nothing() {
 
     std::fs::create_dir(dir.path().join("wal")).unwrap();
     let (code, _, stderr) = export(&["wal/tree", "--wal-dir", "wal"]);
-    assert!(code == Some(2) && stderr.contains("which is never changed"), "{stderr}");
+    assert!(code == Some(2) && stderr.contains("which etcdsnap never changes"), "{stderr}");
 
     let (code, _, stderr) = export(&["tree"]);
     assert_eq!(code, Some(2));
-    assert!(stderr.contains("exists; name a directory"), "{stderr}");
+    assert!(stderr.contains("exists: choose a directory"), "{stderr}");
     // Without the key, the other objects are written, and a message lists what is missing.
     let (code, _, stderr) = export(&["closed"]);
     assert_eq!(code, Some(1));
@@ -214,13 +214,14 @@ fn deleted_objects_that_exist_or_never_did_are_named() {
     let (code, none, stderr) = deleted(&["deployment/db-app0", "-n", "db"]);
     assert_eq!((code, none.lines().count()), (Some(1), 1));
     assert!(stderr.contains("deployments.apps/db-app0 is not deleted"), "{stderr}");
-    for (args, name) in [
-        (&["deployment/none", "-n", "db"][..], "deployments.apps/none"),
-        (&["-n", "nowhere"], "namespaces/nowhere"),
+    for (args, warning) in [
+        (&["deployment/none", "-n", "db"][..], "deployments.apps/none: no deleted object"),
+        (&["-n", "nowhere"], "no deleted objects were found in namespace nowhere; no existing"),
+        (&["pods", "-n", "shop"], "no deleted pods were found in namespace shop\n"),
     ] {
         let (code, _, stderr) = deleted(args);
         assert_eq!(code, Some(1));
-        assert!(stderr.contains(&format!("{name}: no deleted object")), "{stderr}");
+        assert!(stderr.contains(warning), "{stderr}");
     }
     let (code, yaml, stderr) = deleted(&["deploy/db-app2", "--clean"]);
     assert_eq!((code, stderr.as_str()), (Some(0), ""));

@@ -25,7 +25,7 @@ fn a_change_has_its_client_its_time_and_the_values_of_its_fields() {
     let asked = ["history", "data", "deployment", "shop-app1", "-n", "shop"];
     let (code, text, stderr) = kube(&asked, dir.path());
     assert_eq!(code, Some(0), "{stderr}");
-    let expected = "2026-11-23T21:25:17Z+3s revision 589: deployments.apps shop/shop-app1 changed by kubectl (scale)\n    \
+    let expected = "2026-11-23T21:25:17Z..21:25:20Z revision 589: deployments.apps shop/shop-app1 changed by kubectl (scale)\n    \
                     spec.replicas: 2 → 5\n";
     assert!(text.contains(expected), "{text}");
     let (_, answer, _) = kube(&[&asked[..], &["-w", "json"]].concat(), dir.path());

@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use crate::inspect::facts::{case, etcdsnap, json, text, unpack};
 
-const OFFER: &str = "`etcdsnap explain CODE` says what a [code] means\n";
+const OFFER: &str = "To learn what a [code] means, run `etcdsnap explain CODE`.\n";
 
 fn said(args: &[&str]) -> (Option<i32>, String, String) {
     let ran = etcdsnap(args);
@@ -73,16 +73,18 @@ fn an_unknown_code_gets_suggestions() {
 fn findings_have_their_code_and_the_explain_hint_appears_once() {
     let dir = unpack("clean-36");
     let path = changed(dir.path());
-    let (exit, stdout, stderr) = said(&["verify", text(&path), text(&path)]);
+    let (exit, stdout, stderr) = said(&["verify", "--verbose", text(&path), text(&path)]);
     assert_eq!((exit, stderr.as_str()), (Some(1), OFFER), "{stdout}");
     assert_eq!(stdout.matches(" [digest]\n").count(), 2, "{stdout}");
-    let (_, _, stderr) = said(&["verify", "-q", text(&path)]);
+    assert_eq!(said(&["verify", text(&path)]).2, "");
+    let (_, _, stderr) = said(&["verify", "--verbose", "-q", text(&path)]);
     assert_eq!(stderr, "");
-    let (_, _, stderr) = said(&["verify", "-w", "json", text(&path)]);
+    let (_, _, stderr) = said(&["verify", "--verbose", "-w", "json", text(&path)]);
     assert_eq!(stderr, "");
-    let (_, _, stderr) = said(&["verify", text(&dir.path().join("snapshot.db"))]);
+    let (_, _, stderr) = said(&["verify", "--verbose", text(&dir.path().join("snapshot.db"))]);
     assert_eq!(stderr, "", "nothing was found");
-    let (exit, _, stderr) = said(&["save", text(&path), text(&dir.path().join("out.db"))]);
+    let out = dir.path().join("out.db");
+    let (exit, _, stderr) = said(&["save", "--verbose", text(&path), text(&out)]);
     assert_eq!(exit, Some(1));
     assert!(stderr.contains(" [digest]\nerror: ") && stderr.ends_with(OFFER), "{stderr}");
 }

@@ -178,9 +178,10 @@ fn demo_recovers_on_one_screen_and_leaves_nothing() {
     let screen = String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap();
     assert!(ran.status.success(), "{screen}");
     for words in [
-        "DAMAGE: ",
-        "RECOVERED: revision 301 from old.db with the log of damaged",
-        "verified: the snapshot's SHA-256 checksum",
+        "cause: ",
+        "RECOVERED: 228 keys, with every write found in these files",
+        "from:      old.db with the WAL of damaged",
+        "verified:  the snapshot's SHA-256 checksum",
         "old.db     148 correct, 80 missing, 4 outdated",
         "recovered  228 correct, 0 missing, 0 outdated",
     ] {

@@ -159,7 +159,10 @@ fn the_entry_that_a_forced_start_overrode_is_kept_or_named() {
 
     let dir = case("forced-entry-unnamed");
     let told = shown(dir.path(), "recover cp1 --all-members out", 1);
-    assert!(told.contains("left out: 1 write in entry 60 of cp1, to 1 key (/jobs/last)"), "{told}");
+    assert!(
+        told.contains("left out: 1 write in entry 60 of cp1, affecting 1 key (/jobs/last)"),
+        "{told}"
+    );
     assert_eq!(told.matches("/jobs/last").count(), 1, "{told}");
 }
 
@@ -252,7 +255,7 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     );
     assert!(
         shown(dir, "recover n1 --rev 5 --data-dir past", 0)
-            .contains("later writes are left out, as asked")
+            .contains("without the later writes, as requested")
     );
     let past = said(dir, "recover n1 --rev 5 --bump-revision 100 --output past.db", 0);
     assert_eq!(past["revision"].as_i64(), past["recovery"]["revision"].as_i64().map(|it| it + 100));
@@ -280,7 +283,7 @@ fn a_segment_that_ends_before_the_db_shows_its_damage_and_no_step_hides_it() {
     );
     let answer = said(dir, "recover cp1 --output o.db", 1);
     assert!(
-        answer["recovery"]["ledger"].to_string().contains("contradicts this segment"),
+        answer["recovery"]["ledger"].to_string().contains("contradicts this WAL segment"),
         "{answer}"
     );
     let steps = answer["settle"].as_array().unwrap().iter().map(|it| &it["command"]);

@@ -84,7 +84,7 @@ fn the_manifest_is_passed_on() {
     assert_eq!(commands(&found["next"]), ["etcdsnap recover data --manifest etcd.yaml"]);
     assert!(text.contains(" etcdsnap recover data --manifest etcd.yaml\n"), "{text}");
     let told = shown(dir, arguments(&found["next"][0]), 0);
-    assert!(told.contains("revision: 1000000473\nkeys: 400\n"), "{told}");
+    assert!(told.contains(": 400 keys, ") && told.contains("bumped to 1000000473\n"), "{told}");
     let (text, found) = doctor(dir, "sound --manifest etcd-events.service --for-etcd 3.5", 0);
     assert_eq!(commands(&found["next"])[0], "systemctl start etcd-events");
     assert!(text.contains("systemctl start etcd-events\n"), "{text}");
@@ -125,7 +125,8 @@ fn a_salvage_keeps_the_member_with_and_without_its_log() {
         assert!(told.contains("cp1=http://127.0.0.1:22021"), "{told}");
         told
     };
-    assert!(salvaged().contains("revision: 1000000473\nkeys: 386\n"));
+    let told = salvaged();
+    assert!(told.contains(": 386 keys, ") && told.contains("bumped to 1000000473\n"), "{told}");
     fs::remove_dir_all(dir.join("cp1/member/wal")).unwrap();
     salvaged();
 }

@@ -39,7 +39,9 @@ fn the_log_continues_the_newest_backup_and_earlier_ones_are_not_read() {
         ),
     );
     assert_eq!(said(dir, "doctor cp1 backups", 1)["verdict"], "recoverable");
-    assert!(shown(dir, "recover cp1 backups --output o.db", 0).contains(&format!("took {NEWEST}")));
+    assert!(
+        shown(dir, "recover cp1 backups --output o.db", 0).contains(&format!("chose {NEWEST}"))
+    );
     assert_eq!(state(&recover(dir, "backups", 0)), (594, 160));
     sh(dir, "tar cf backups.tar backups");
     let url = format!("cp1 file://{}/backups", dir.display());
@@ -87,7 +89,7 @@ fn a_damaged_backup_in_a_copied_folder_is_not_called_compared() {
     fs::write(dir.join("plain/1.db"), bytes).unwrap();
     sh(dir, "touch plain/1.db plain/2.db");
     let told = shown(dir, "recover plain --output o.db", 0);
-    assert!(told.contains("by its revision alone; it is damaged"), "{told}");
+    assert!(told.contains("only because of its revision (it is damaged"), "{told}");
 }
 
 #[test]
@@ -104,7 +106,7 @@ fn a_fallen_revision_is_a_doubt() {
         let found = said(dir, &format!("doctor {paths}"), 1);
         assert_eq!((state(&found).0, statuses(&found, other)), (revision, vec!["unknown"]));
         assert!(
-            found["doubt"] == true && found.to_string().contains("falls from 61 to 3"),
+            found["doubt"] == true && found.to_string().contains("went backwards from 61 to 3"),
             "{found}"
         );
         // Without the folder, the printed recovery would hide the doubt.
@@ -156,10 +158,11 @@ fn a_cut_backup_in_a_tar_does_not_spoil_another() {
 #[test]
 fn the_headline_has_the_written_revision_and_agrees_with_the_warnings() {
     let dir = case("backup-folder-refused");
-    for (words, headline) in
-        [("cp1 backups --rev 630", "revision 630 from"), ("backups", "later writes may be missing")]
-    {
+    for (words, number, headline) in [
+        ("cp1 backups --rev 630", 2, "revision:   630"),
+        ("backups", 0, "later writes may be missing"),
+    ] {
         let told = shown(dir.path(), &format!("recover {words} --output o.db"), 0);
-        assert!(told.lines().next().unwrap().contains(headline), "{told}");
+        assert!(told.lines().nth(number).unwrap().contains(headline), "{told}");
     }
 }

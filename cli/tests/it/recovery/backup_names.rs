@@ -104,7 +104,7 @@ fn a_backup_that_has_overwritten_an_old_write_of_the_state_has_another_history()
     let answer = said(dir.path(), "recover backups --dry-run --output o.db", 1);
     assert_eq!(state(&answer).0, 1_000_000_247);
     let ledger = answer["recovery"]["ledger"].to_string();
-    assert!(ledger.contains("the later backups have another history"), "{ledger}");
+    assert!(ledger.contains("the later backups are on a diverged timeline"), "{ledger}");
 }
 
 #[test]

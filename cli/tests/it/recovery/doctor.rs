@@ -248,7 +248,10 @@ fn several_old_members_do_not_become_one() {
     let output = restore("etcd=http://127.0.0.1:13011,etcd=http://127.0.0.1:13012");
     let message = String::from_utf8(output.stderr).unwrap();
     assert_eq!((output.status.code(), new.exists()), (Some(2), false), "{message}");
-    assert!(message.contains("belonged to 2 members: give each its own name"), "{message}");
+    assert!(
+        message.contains("belonged to 2 members: use a separate name for each member"),
+        "{message}"
+    );
     // A member can have several URLs of its own.
     let output = restore("etcd=http://127.0.0.1:13011,etcd=http://10.0.0.1:13011");
     assert_eq!(output.status.code(), Some(0), "{output:?}");

@@ -32,7 +32,9 @@ fn the_new_data_goes_to_the_old_path() {
     replace(dir, "etcd.yaml", "ROOT", root);
     let told = shown(dir, "recover backup.db --manifest etcd.yaml", 0);
     let moved = format!("--from {root}/etcd-restored --aside {root}/etcd/etcdsnap-old-");
-    for words in [&moved, "`kubeadm upgrade`", "only to go back", "has no member here"] {
+    for words in
+        [&moved, "`kubeadm upgrade`", "Only if you need to undo", "contains no member directory"]
+    {
         assert!(told.contains(words), "{words}: {told}");
     }
     assert!(dir.join("etcd-restored.yaml").exists() && !told.contains(" cp "), "{told}");
@@ -60,9 +62,9 @@ fn the_steps_restart_the_kubelets_whenever_the_revision_goes_back() {
 fn only_a_store_of_kubernetes_gets_the_warning_to_raise_its_revision() {
     let (kubernetes, plain) =
         (case("restore-kubernetes-unbumped"), case("members-dropped-silently"));
-    let warning = "the revision is not raised";
+    let warning = "the revision is not bumped";
     let told = shown(kubernetes.path(), "snapshot restore backup.db --data-dir new", 0);
-    assert!(told.contains(warning) && told.contains("revision: 209\n"), "{told}");
+    assert!(told.contains(warning) && told.contains("revision:  209\n"), "{told}");
     assert!(shown(kubernetes.path(), "restore backup.db --dry-run -w json", 0).contains(warning));
     assert!(
         !shown(kubernetes.path(), "restore backup.db --bump-revision 9 --mark-compacted", 0)
@@ -126,9 +128,10 @@ fn the_settings_of_a_node_name_its_log_and_its_release() {
     pod_with_wal_dir(dir);
     for command in ["restore", "recover"] {
         let line = format!("{command} data --manifest etcd.json --dry-run");
-        let told = shown(dir, &line, 0);
+        let told = shown(dir, &format!("{line} --verbose"), 0);
         assert!(
-            told.contains(&format!("WAL entries applied: {right};"))
+            told.contains(&format!("WAL:       {right} entries applied"))
+                && told.contains("the WAL's checksums")
                 && told.contains("manifest's image"),
             "{told}"
         );
@@ -165,7 +168,11 @@ fn drop_ins_apply_in_the_order_of_systemd() {
         write(dir, &format!("{top}/systemd/system/{file}"), &format!("[Service]\n{line}\n"));
         assert_eq!(node(dir, unit)["oldDataDir"], right, "{file}");
     }
-    assert!(node(dir, unit)["warnings"].to_string().contains("BindPaths=/a:/flag is not followed"));
+    assert!(
+        node(dir, unit)["warnings"]
+            .to_string()
+            .contains("BindPaths=/a:/flag is not taken into account")
+    );
     fs::copy(dir.join(unit), dir.join("etc/systemd/system/etcd.service")).unwrap();
     let told = shown(dir, &format!("restore backup.db --manifest {unit} --dry-run"), 2);
     assert!(told.contains("etc/systemd/system/etcd.service instead"), "{told}");
@@ -188,7 +195,7 @@ fn env_files_are_read_as_systemd_reads_them() {
     }
     assert!(node(dir, unit)["warnings"].to_string().contains("systemd ignores them"));
     let told = shown(dir, "restore backup.db --manifest etc/exported --dry-run", 2);
-    assert!(told.contains("gives etcd another --data-dir"), "{told}");
+    assert!(told.contains("sets a different --data-dir"), "{told}");
 }
 
 #[test]

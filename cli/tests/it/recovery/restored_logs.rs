@@ -153,7 +153,7 @@ fn a_changed_value_of_the_first_entry_is_named() {
     db[at + 1] ^= 0x20;
     fs::write(dir.join("m/member/snap/db"), &db[..db.len() - 32]).unwrap();
     let told = shown(dir, "recover m --output t.db", 0);
-    assert!(told.contains("another value for 1 record: /obj/001"), "{told}");
+    assert!(told.contains("a different value for 1 record: /obj/001"), "{told}");
 }
 
 #[test]
@@ -172,7 +172,10 @@ fn a_log_that_etcd_began_beside_a_db_is_no_rival_unless_it_has_writes() {
     let dir = dir.path();
     for (member, keys) in [("behind", 5), ("caught-up", 2), ("other-ids", 7)] {
         let told = shown(dir, &format!("recover {member} --output {member}.db"), 0);
-        assert!(told.contains(&format!("from {member}, 0 entries applied")), "{told}");
+        assert!(
+            told.contains(&format!("from:       {member}\n")) && !told.contains("  WAL: "),
+            "{told}"
+        );
         assert!(told.contains("later writes may be missing"), "{told}");
         assert_eq!(values(&dir.join(format!("{member}.db"))).len(), keys);
     }

@@ -116,8 +116,12 @@ fn flags_win_over_the_manifest_and_the_contradiction_is_said() {
     );
     let said = String::from_utf8(ran.stdout).unwrap();
     assert_eq!(ran.status.code(), Some(0), "{said}");
-    let lines = ["--name is cp9 as you ask; the manifest has cp1", url, "what is left to do:"];
-    for line in lines.into_iter().chain(["the revision is not raised"]) {
+    let lines = [
+        "--name is cp9 as requested, but both the old and the new manifest have cp1",
+        url,
+        "What is left to do:",
+    ];
+    for line in lines.into_iter().chain(["the revision is not bumped"]) {
         assert!(said.contains(line), "{line} is not in {said}");
     }
     let members = json(&["members", text(&elsewhere), "-w", "json"]);
@@ -201,7 +205,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
     };
     let certificates = "mountPath: /etc/kubernetes/pki/etcd\n      name: etcd-certs";
     for (text_of, reason) in [
-        ("kind: Service\n".to_owned(), "the kind \"Service\", expected a manifest of etcd"),
+        ("kind: Service\n".to_owned(), "the kind \"Service\", expected etcd's static pod manifest"),
         ("a: [\n".to_owned(), "line "),
         (
             plain.replace("    - etcd\n", "    - /bin/sh\n"),
@@ -230,11 +234,11 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
         ),
         (
             plain.replace("    name: etcd-data\nstatus", "    name: other\nstatus"),
-            "\"etcd-data\" is no directory of the node",
+            "\"etcd-data\" is not a directory on the node",
         ),
         (
             plain.replace(certificates, "mountPath: /etc/kubernetes\n      name: etcd-data"),
-            "also has the file of --",
+            "also contains the file of --",
         ),
         (
             plain

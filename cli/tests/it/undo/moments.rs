@@ -125,7 +125,10 @@ fn among_several_inputs_the_wal_belongs_to_the_data_dir() {
     for archive in ["a", "a.tgz"] {
         let refusal =
             shown(dir, &format!("recover {archive} data --before {TIME} --data-dir back"), 2);
-        assert!(refusal.contains("give it alone") && !dir.join("back").exists(), "{refusal}");
+        assert!(
+            refusal.contains("pass the continuous archive alone") && !dir.join("back").exists(),
+            "{refusal}"
+        );
         assert_eq!(
             said(dir, &format!("diff {archive} --from {TIME} --wal-dir wal"), 1)["removed"],
             50
@@ -172,7 +175,9 @@ fn what_has_no_revisions_needs_a_log_to_go_back() {
             );
         }
         for input in ["whole.db --rev 52", &format!("data --at {TIME}")] {
-            assert!(shown(dir, &format!("{command} {input}"), 2).contains("only its newest"));
+            assert!(
+                shown(dir, &format!("{command} {input}"), 2).contains("only the newest leases")
+            );
         }
     }
 }

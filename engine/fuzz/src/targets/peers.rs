@@ -125,7 +125,7 @@ pub fn against_wal(bytes: &[u8]) {
     if !is_comparable(&log, bytes) {
         return;
     }
-    let is_refused = matches!(&log.end, LogEnd::Damaged(_, damage) if damage.servers() == "a server refuses this log");
+    let is_refused = matches!(&log.end, LogEnd::Damaged(_, damage) if damage.servers() == "etcd refuses this WAL");
     let ours = log.entries_behind(0).ok().filter(|_| !is_refused).map(|entries| {
         let entries = entries
             .iter()
