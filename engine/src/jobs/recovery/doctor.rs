@@ -81,7 +81,9 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
     let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
     let text = small_text(manifest, Wanted::Manifest)?;
     if Kind::of(&text).is_some() {
-        return Err(refused("the settings of a service name no release of etcd".to_owned()));
+        return Err(refused(
+            "the settings of a service do not show which release of etcd it runs".to_owned(),
+        ));
     }
     release_in(&text).map_err(refused)
 }
@@ -91,9 +93,9 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
 pub(super) fn release_in(pod: &str) -> Result<Server, String> {
     let image = crate::kubernetes::manifest::image(pod).map_err(|error| error.to_string())?;
     let named = image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
-    named
-        .and_then(|(_, tag)| Server::of_version(tag))
-        .ok_or_else(|| format!("the image {image:?} names no release of etcd from 3.4 to 3.7"))
+    named.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
+        format!("the image {image:?} does not have the tag of an etcd release from 3.4 to 3.7")
+    })
 }
 
 /// Diagnoses one member, or several members of one cluster together. If some of them cannot be read, diagnoses the
@@ -139,7 +141,8 @@ pub fn doctor_with(
         .in_place();
     let mut answer = examiner.recovered(options.known())?.1.answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
-        let why = "leave the data dir: the next commands write to the current directory".to_owned();
+        let why = "leave the data dir, because the next commands write to the current directory"
+            .to_owned();
         let command = shell::line(["cd".as_ref(), &*shell::operand(&outside)]);
         let leave = Step::new(why, command);
         answer.next_short.insert(0, leave.clone());
@@ -166,7 +169,7 @@ pub(crate) fn readings(
     let dirs = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != dirs {
         let message = format!(
-            "{} given for {}: give one for each data dir, in the same order",
+            "{} given for {}: pass one for each data dir, in the same order",
             counted(wal_dirs.len() as u64, "WAL directory was", "WAL directories were"),
             counted(dirs as u64, "data dir", "data dirs"),
         );

@@ -92,7 +92,7 @@ fn before_damage(
     let first =
         Vec::from_iter(changed.iter().take(NAMED).map(|it| name(&it.key, it.at.revision.main)));
     let message = format!(
-        "{} from what the intact beginning of the log wrote: {}",
+        "{} from what the intact beginning of the WAL wrote: {}",
         counted(count, "record in the db differs", "records in the db differ"),
         first_of(count, &first)
     );
@@ -224,8 +224,8 @@ fn confirm_notes(
     if against.findings.iter().any(is_note)
         && !is_result_of(&applied_entries(opened, report), opened, report, progress)?
     {
-        let message = "the db differs from the state that its log produces. Servers apply some of its entries differently, but no replay \
-                       shows that this is the cause";
+        let message = "the db differs from the data that its WAL produces. etcd can apply some of these entries in more than one way, \
+            but replaying the WAL does not confirm that this is the cause";
         against.findings.retain(|it| !is_note(it));
         against.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
         against.ways = Some(vec![Way::Plain, Way::FromWal]);
@@ -299,7 +299,7 @@ fn raised_mark(ours: &Store<'_>, theirs: &Store<'_>) -> Result<Option<Finding>, 
     let mark = ours.compact_revision();
     Ok((ours.compaction_pending() && mark > theirs.compact_revision()).then(|| {
         let message = format!(
-            "the db is marked as compacted to revision {mark}, which no entry of its log asked for"
+            "the db is marked as compacted to revision {mark}, but no entry of its WAL requested that compaction"
         );
         let place = Place::Record { bucket: bucket::META, key: meta::SCHEDULED_COMPACT.into() };
         Finding::damage(Code::ValueChanged, place, message)
@@ -319,8 +319,8 @@ impl Found {
         let before = |one: &&Divergent| self.from.is_none_or(|from| one.revision < from);
         let first = divergent.iter().find(before)?;
         let message = format!(
-            "the db differs from the state that its log produces, because entry {} is a transaction that members of etcd up to \
-             3.6 apply differently; servers use the db",
+            "the db differs from the data that its WAL produces, because entry {} is a transaction that members of etcd up to \
+             3.6 can apply in different ways. etcd uses the db",
             first.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
@@ -331,8 +331,8 @@ impl Found {
 fn undecided(replayed: &Report, from: Option<i64>) -> Option<Finding> {
     let first = replayed.undecided.filter(|it| from.is_none_or(|from| it.revision < from))?;
     let message = format!(
-        "the db differs from the state that its log produces, because the servers \
-         before and after a restart of this member apply entry {} differently; servers use the db",
+        "the db differs from the data that its WAL produces, because etcd applies entry {} differently before and after a restart of \
+         this member. etcd uses the db",
         first.index
     );
     Some(Finding::note(Code::LogDiffers, Place::File, message))
@@ -383,7 +383,7 @@ fn keys(
         Some(_) => Changed { count: difference.count, first: named }.finding(),
         None => {
             let message = format!(
-                "the db differs from the state that its log produces, from revision {} on, in {}: {}",
+                "the db differs from the data that its WAL produces, from revision {} on, in {}: {}",
                 difference.first_revision.unwrap_or(to),
                 counted(difference.count, "key", "keys"),
                 first_of(difference.count, &named)
@@ -434,13 +434,14 @@ fn newest(db: i64, log: i64) -> Option<Found> {
         Ordering::Equal => return None,
         Ordering::Less => {
             let message = format!(
-                "the db lacks the last {revisions} that its log wrote, {first} to {last}; the log has every entry since the first"
+                "the db is missing the last {revisions} that its WAL wrote ({first} to {last}). The WAL contains every entry since \
+                 the first"
             );
             Finding::damage(Code::RevisionsLost, Place::File, message)
         }
         Ordering::Greater => {
             let message =
-                format!("the db has {revisions} that its log did not write, {first} to {last}");
+                format!("the db has {revisions} that its WAL did not write ({first} to {last})");
             Finding::damage(Code::LogDiffers, Place::File, message)
         }
     };
@@ -461,7 +462,7 @@ struct Changed {
 impl Changed {
     fn finding(self) -> Finding {
         let message = format!(
-            "{} from what the log wrote: {}; the log has every entry since the first",
+            "{} from what the WAL wrote: {}. The WAL contains every entry since the first",
             counted(self.count, "record in the db differs", "records in the db differ"),
             first_of(self.count, &self.first)
         );

@@ -34,11 +34,25 @@ pub(super) fn contents(
         match alarm.alarm() {
             AlarmType::Nospace => found.add(
                 Verdict::Recoverable,
-                Finding::warning(Code::Nospace, place, format!("alarm NOSPACE of member {member}: the cluster refuses writes until it is compacted and defragmented and the alarm is disarmed")),
+                Finding::warning(
+                    Code::Nospace,
+                    place,
+                    format!(
+                        "the NOSPACE alarm is active for member {member}. The cluster refuses \
+                    writes until you compact it, defragment it and disarm the alarm"
+                    ),
+                ),
             ),
             AlarmType::Corrupt => found.add(
                 Verdict::Recoverable,
-                Finding::warning(Code::Corrupt, place, format!("alarm CORRUPT of member {member}: the contents of members differ; compare all data dirs before you use one")),
+                Finding::warning(
+                    Code::Corrupt,
+                    place,
+                    format!(
+                        "the CORRUPT alarm is active for member {member}, which means that the \
+                    members have different data. Compare all data dirs before you use one"
+                    ),
+                ),
             ),
             AlarmType::None => {}
         }
@@ -53,7 +67,7 @@ pub(super) fn contents(
         .map(|metadata| MemberId(metadata.node_id()));
     if let Some(own) = own.filter(|own| removed.contains(own)) {
         let message = format!(
-            "these are the files of member {own}, which was removed from its cluster: the cluster continued without it"
+            "these are the files of member {own}, which was removed from its cluster. The cluster continued without it"
         );
         found.add(Verdict::Recoverable, Finding::warning(Code::Removed, Place::File, message));
     }
@@ -70,7 +84,7 @@ pub(super) fn contents(
             raft = proven.iter().map(|member| member.id).collect_set();
         }
         if own.is_some_and(|own| report.conf().learners.contains(&own.0)) {
-            found.note(Code::Learner, "this member is a learner: it may be behind the voters");
+            found.note(Code::Learner, "this member is a learner, so it may be behind the voters");
         }
         // The lost entries may have changed the membership.
         if report.broken.as_ref().is_some_and(|broken| broken.missing > 0) || raft.is_empty() {
@@ -79,12 +93,15 @@ pub(super) fn contents(
         let place = || Place::Record { bucket: bucket::MEMBERS, key: Vec::new() };
         for zombie in listed.difference(&raft) {
             let message = format!(
-                "the db lists member {zombie}, which raft does not have; restores by etcd 3.4 and some 3.5 releases leave such members behind"
+                "the db lists member {zombie}, which is not in the raft configuration. Restores by etcd 3.4 and some 3.5 releases \
+                 leave such members behind"
             );
             found.add(Verdict::Healthy, Finding::warning(Code::ZombieMember, place(), message));
         }
         for missing in raft.difference(&listed) {
-            let message = format!("raft has member {missing}, but the db does not list it");
+            let message = format!(
+                "member {missing} is in the raft configuration, but the db does not list it"
+            );
             found.add(Verdict::Healthy, Finding::warning(Code::MissingMember, place(), message));
         }
     }

@@ -43,7 +43,11 @@ pub(crate) fn check_files(
         if found.wal.iter().all(|it| it.severity == Severity::Note)
             && found.mismatch.iter().any(|it| it.code == Code::WalBehind)
         {
-            checks.add("wal", detail + "; the db says that there were more entries", Vec::new());
+            checks.add(
+                "wal",
+                detail + ", but the db shows that there were more entries",
+                Vec::new(),
+            );
             checks.set_status("wal", CheckStatus::Warning);
             checks.add_findings(std::mem::take(&mut found.wal));
         } else {
@@ -235,15 +239,21 @@ pub(crate) fn wal_detail(opened: &Opened, findings: &[Finding]) -> Option<String
     } else if has(Code::TornWal) || has(Code::UnsyncedWal) {
         detail += ", but its end may be missing";
     } else if facts.segments > 0 {
-        detail += ", all checksums right";
+        detail += ", all checksums match";
     }
-    let Some(report) = opened.report() else { return Some(detail + "; not applied to the db") };
-    let applied = counted(report.applied, "entry", "entries");
-    detail += &match report.base {
-        Base::Empty => format!("; the data was rebuilt from {applied}"),
-        Base::Db | Base::Received(_) => format!("; {applied} applied to the db"),
+    let Some(report) = opened.report() else {
+        return Some(detail + ". It was not applied to the db");
     };
-    Some(format!("{detail}; not known to be committed: {}", report.entries_uncommitted()))
+    let applied = counted(report.applied, "entry", "entries");
+    match report.base {
+        Base::Empty => detail += &format!(". The data was rebuilt from {applied}"),
+        Base::Db | Base::Received(_) if report.applied == 0 => {}
+        Base::Db | Base::Received(_) => detail += &format!(", {applied} applied to the db"),
+    }
+    if let count @ 1.. = report.entries_uncommitted() {
+        detail += &format!(" ({count} possibly uncommitted)");
+    }
+    Some(detail)
 }
 
 fn check_raft_snapshots(opened: &Opened, findings: Vec<Finding>, checks: &mut Verification) {
@@ -256,9 +266,9 @@ fn check_raft_snapshots(opened: &Opened, findings: Vec<Finding>, checks: &mut Ve
     let all = counted(files.len() as u64, "raft snapshot", "raft snapshots");
     let detail = match lacking {
         _ if damaged > 0 => format!("{all}, {damaged} damaged"),
-        Some(index) => format!("{all}; the one for entry {index} is missing"),
+        Some(index) => format!("{all}, but the one for entry {index} is missing"),
         None if files.is_empty() => return checks.skip("snap", "there are no raft snapshots"),
-        None => format!("{all}, all checksums right"),
+        None => format!("{all}, all checksums match"),
     };
     let is_quiet = findings.is_empty();
     checks.add("snap", detail, findings);
@@ -269,13 +279,13 @@ fn check_raft_snapshots(opened: &Opened, findings: Vec<Finding>, checks: &mut Ve
 
 fn against_detail(opened: &Opened, against: &Against) -> &'static str {
     if against.findings.iter().any(|it| it.code == Code::StrayData) {
-        "a part of the log was set aside, and the state lacks its entries"
+        "a part of the WAL was moved away, and the data does not contain its entries"
     } else if opened.report().is_some_and(|it| it.broken.is_some()) {
-        "the log is damaged; the db differs from what its intact part wrote"
+        "the WAL is damaged, and the db differs from what its intact part wrote"
     } else if against.is_whole && against.findings.is_empty() {
-        "the db equals the state that the log produces"
+        "the db matches the data that the WAL produces"
     } else if against.is_whole {
-        "the db differs from the state that the log produces"
+        "the db differs from the data that the WAL produces"
     } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
         "the db differs from what the remaining entries of the WAL wrote"
     } else {

@@ -42,8 +42,8 @@ pub(super) fn newly_founded(
         return Ok(None);
     }
     let message = format!(
-        "this cluster was founded at {founded}, {seconds} s before its last write. If that is a surprise, give a backup or the \
-         other members too"
+        "this cluster was bootstrapped at {founded}, only {seconds} s before its last write. If you did not expect that, also pass a \
+         backup or the other members"
     );
     Ok(Some(Finding::warning(Code::NewlyFounded, Place::File, message)))
 }

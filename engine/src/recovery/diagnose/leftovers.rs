@@ -24,7 +24,8 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
     let Some(files) = evidence.opened.files() else { return };
     if let Some(process) = foreign_lock(files) {
         let message = format!(
-            "the db is locked by {process}, and no server has the log open. etcd waits for this lock, and does not answer meanwhile"
+            "the db is locked by {process}, and no etcd has the WAL open. etcd waits for this lock, and does not answer requests \
+             until it gets it"
         );
         found.warn(Verdict::Recoverable, Code::DbLocked, message);
     }
@@ -42,18 +43,18 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         let base = evidence.opened.report().map(|report| report.base);
         let used = base == Some(Base::Received(received.index));
         let then = if used && evidence.opened.db_state() == Some(DbState::Sound) {
-            "a server uses it when it starts, and so does every command here"
+            "etcd uses it when it starts, and so does etcdsnap"
         } else if used {
-            "every command here uses it. No server starts on these files, because the member's own db cannot be opened. A \
-             server that tries may delete the received db"
+            "etcdsnap uses it. etcd does not start on these files, because the member's own db cannot be opened. If you try to start \
+             it, etcd may delete the received db"
         } else if received.is_newer {
-            "it is newer than the rest of the member's data, and no server reads it. Do not remove it before a running member \
+            "It is newer than the rest of the member's data, but etcd does not read it. Do not remove it before a running member \
              has its data"
         } else {
-            "no server reads it"
+            "etcd does not read it"
         };
         let message = format!(
-            "{}: a db that the leader sent, with entries up to {}: {what}; {then}",
+            "{} is a db that the leader sent, with entries up to {} ({what}). {then}",
             sized(evidence.opened, &received.path),
             received.index
         );
@@ -72,15 +73,17 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
             has.map_or_else(|| "an unreadable db".to_owned(), revision)
         ),
         StrayKind::Log { lacking: Some((first, last)), .. } if first == last => {
-            format!("a part of a log with entry {first}, which the member's log lacks")
+            format!("a part of a WAL with entry {first}, which the member's WAL does not contain")
         }
         StrayKind::Log { lacking, .. } => {
             let (first, last) = lacking.unwrap_or_default();
-            format!("a part of a log with entries {first} to {last}, which the member's log lacks")
+            format!(
+                "a part of a WAL with entries {first} to {last}, which the member's WAL does not contain"
+            )
         }
     };
     let message =
-        format!("{}: {what}. No server reads it. Do not remove it", sized(opened, &stray.path));
+        format!("{}: {what}. etcd does not read it. Do not remove it", sized(opened, &stray.path));
     // A leader sends a follower what it has lost.
     let alone = opened.report().is_none_or(|report| report.target.alone);
     let lost = alone && matches!(stray.kind, StrayKind::Log { .. });
@@ -111,12 +114,12 @@ pub(super) fn unjudged(
             && entry.may_hold_data()
         {
             let message =
-                format!("{}: it cannot be read ({why}), and may hold data", path.display());
+                format!("{}: it cannot be read ({why}), and may contain data", path.display());
             return Some(Finding::warning(Code::StrayData, Place::File, message));
         }
         let more = match &entry.kind {
-            EntryKind::SetAside => "; etcdsnap set it aside on request; to use it, give its path",
-            _ if entry.may_hold_data() => "; it may hold data, so keep it",
+            EntryKind::SetAside => ". etcdsnap moved it here on request. To use it, pass its path",
+            _ if entry.may_hold_data() => ". It may contain data, so keep it",
             _ if is_among_own(opened, path) => "",
             _ => return None,
         };
@@ -149,14 +152,17 @@ pub(super) fn is_among_own(opened: &Opened, path: &Path) -> bool {
 pub(super) fn described(opened: &Opened, path: &Path) -> (Code, String) {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let (code, what) = if name.starts_with("db.tmp.") {
-        (Code::InterruptedDefrag, "left by an interrupted defragmentation; the db is unchanged")
+        (
+            Code::InterruptedDefrag,
+            "left by an interrupted defragmentation, which did not change the db",
+        )
     } else if name.contains(".broken") {
-        (Code::BrokenFile, "set aside by a server as broken")
+        (Code::BrokenFile, "etcd renamed it because it was broken")
     } else if name.starts_with("tmp") || path.ancestors().take(2).any(|it| it.ends_with("wal.tmp"))
     {
-        (Code::PartialFile, "left by interrupted work")
+        (Code::PartialFile, "left by an interrupted operation")
     } else {
-        (Code::UnknownFile, "no server reads it")
+        (Code::UnknownFile, "etcd does not read it")
     };
     (code, format!("{}: {what}", sized(opened, path)))
 }

@@ -35,7 +35,7 @@ pub(super) fn machine(opened: &Opened, found: &mut Found) {
     if let Some((free, dir)) = dirs.iter().filter_map(free).find(|(free, _)| *free < SEGMENT_BYTES)
     {
         let message = format!(
-            "the file system of {} has {free} bytes free, and a server needs {SEGMENT_BYTES} for each segment of its log",
+            "the file system of {} has {free} bytes free, but etcd needs {SEGMENT_BYTES} bytes for each WAL segment",
             dir.display()
         );
         found.warn(Verdict::Recoverable, Code::DiskFull, message);
@@ -71,8 +71,8 @@ fn closed_to_owner(data_dir: &Path, files: &MemberFiles) -> Option<String> {
     let top = if closed.starts_with(&files.member) { &files.member } else { &files.wal_dir };
     let (owner, top) = (format!("{}:{}", own.uid(), own.gid()), shell::quote(shell::operand(top)));
     Some(format!(
-        "user {}, who owns the data dir, cannot read {}, so a server that runs as this user does not start; to mend this: \
-         chown -R {owner} {top} && chmod -R u+rwX {top}",
+        "user {}, who owns the data dir, cannot read {}, so etcd does not start if it runs as this user. To fix this, run: chown -R \
+         {owner} {top} && chmod -R u+rwX {top}",
         own.uid(),
         closed.display(),
     ))
@@ -87,7 +87,7 @@ fn mixed_owners(files: &MemberFiles) -> Option<String> {
     let chown = [OsString::from("chown"), own.to_string().into()].into_iter();
     let command = chown.chain(others.iter().map(|path| shell::operand(path).into_owned()));
     Some(format!(
-        "{} and the member dir belong to different users, so a server may not be allowed to open it; to mend this: {}",
+        "{} and the member dir belong to different users, so etcd may not be allowed to open the file. To fix this, run: {}",
         others.first()?.display(),
         shell::line(command)
     ))

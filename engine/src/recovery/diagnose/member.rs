@@ -192,11 +192,11 @@ impl Found {
         self.ways.clear();
         self.note(
             Code::Empty,
-            "nothing was ever stored here: the db has no records, and the log has no entries",
+            "nothing was ever stored here: the db has no records, and the WAL has no entries",
         );
         if evidence.opened.files().is_some_and(|files| files.segments.is_empty()) {
-            let message = "there is no WAL here. A server that never joined a cluster leaves none, but a server can also \
-                           keep its WAL in another directory, which may have entries";
+            let message = "there is no WAL here. That is normal if etcd never joined a cluster, but etcd can also keep its WAL in \
+                another directory, which may contain entries";
             self.note(Code::WalMissing, message);
         }
         leftovers::files(evidence, self);
@@ -227,7 +227,7 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
         let last = last_snapfile(opened);
         if last > 0 && opened.wal().is_some_and(|wal| wal.last_index.is_none()) {
             let message = format!(
-                "a raft snapshot shows that this member had the entries up to {last}, and neither a db nor a log has them"
+                "a raft snapshot shows that this member had the entries up to {last}, but neither a db nor a WAL contains them"
             );
             found.damage(lost, Code::WalBehind, message);
         }
@@ -257,7 +257,8 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
     if found.verdict == Verdict::SalvageOnly {
         found.ways.clear();
         // A plain copy of a db in use has a valid meta but pages of several transactions.
-        let message = "this may be a copy that was made while the server was running: if so, take a snapshot from the server instead, or copy the files again after the server has stopped";
+        let message = "this may be a copy that was made while etcd was running. If so, take a snapshot from etcd instead, or copy the \
+            files again after etcd has stopped";
         found.warn(Verdict::SalvageOnly, Code::HotCopy, message);
     }
     if !rebuilt {
@@ -276,8 +277,8 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
 pub(super) fn advised(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if finding.code == Code::MetaHeader && finding.severity == Severity::Damage {
-        finding.message += ": a server starts on this file and rewrites the header with its next commits, and `save` and \
-                            `restore` write correct headers; until then `bbolt check` and `etcdutl snapshot status` refuse the file";
+        finding.message += ". etcd starts on this file and rewrites the header with its next commits. `save` and `restore` also write \
+            correct headers. Until then, `bbolt check` and `etcdutl snapshot status` refuse the file";
     }
     finding
 }
@@ -291,15 +292,31 @@ pub(super) fn db_finding(opened: &Opened) -> Option<Finding> {
         Some(DbState::Missing) => (Code::DbMissing, missing(opened)),
         Some(DbState::Blank) => (Code::DbBlank, blank(opened).to_owned()),
         Some(DbState::Unreadable) => unreadable(opened),
-        Some(DbState::Damaged) => {
-            let places = counted(damage.len() as u64, "place", "places");
-            let first = damage.first();
-            let first = first.map(|f| format!(", the first at {}: {}", f.place, f.message));
-            (Code::DbDamaged, format!("the db is damaged in {places}{}", first.unwrap_or_default()))
-        }
+        Some(DbState::Damaged) => (Code::DbDamaged, damaged(&damage)),
         Some(DbState::Sound) | None => return None,
     };
     Some(Finding::damage(code, Place::File, what))
+}
+
+/// Describes a db with this `damage`.
+fn damaged(damage: &[&Finding]) -> String {
+    // For these, bbolt's message only says that the page is not the expected one.
+    let page = |it: &&Finding| match (it.code, &it.place) {
+        (Code::PageId, Place::Page(page)) => Some(*page),
+        _ => None,
+    };
+    let pages = damage.iter().map(page).collect::<Option<Vec<u64>>>();
+    let count = damage.len() as u64;
+    if let Some(pages) = pages.filter(|pages| !pages.is_empty()) {
+        let all = counted(count, "damaged page", "damaged pages");
+        return format!("the db has {all} ({})", finding::listed(pages.iter(), 5));
+    }
+    let first = damage.first().map(|it| format!(", the first at {}: {}", it.place, it.message));
+    format!(
+        "the db is damaged in {}{}",
+        counted(count, "place", "places"),
+        first.unwrap_or_default()
+    )
 }
 
 /// Describes a db without content.
@@ -330,8 +347,7 @@ fn refused_transactions(opened: &Opened, found: &mut Found) {
         _ => format!("etcd refused {count} transactions, the first in entry {}", first.index),
     };
     let message = format!(
-        "{which}. Servers up to 3.6 still apply such a transaction when they start, and so does every command here: \
-         check these keys: {}",
+        "{which}. etcd up to 3.6 still applies such a transaction when it starts, and so does etcdsnap. Check these keys: {}",
         keys.join(" ")
     );
     // The other members applied it at once.
@@ -362,8 +378,8 @@ fn log(opened: &Opened, found: &mut Found) {
     refused_transactions(opened, found);
     if let Some(oversized) = opened.wal().and_then(|wal| wal.oversized) {
         let message = format!(
-            "the WAL record at {} is {} bytes long: etcd 3.4 does not start on a log with a record of 10 MiB or more, and \
-             later releases do; everything in the log can be read here",
+            "the WAL record at {} is {} bytes long: etcd 3.4 does not start on a WAL with a record of 10 MiB or more, but later \
+             releases do. etcdsnap can read the whole WAL",
             oversized.at, oversized.bytes
         );
         let verdict = if opened.report().is_some_and(|report| report.line == Line::V3_4) {
@@ -376,11 +392,11 @@ fn log(opened: &Opened, found: &mut Found) {
     if let Some(summary) = opened.wal().and_then(|wal| wal.summary.as_ref()) {
         let message = if summary.is_v2() {
             format!(
-                "log only, {summary}: these are files of etcd 2.x, or of a later release that was used through its v2 API; \
-                 their keys are not part of the v3 key space"
+                "there is only a WAL ({summary}). These are files of etcd 2.x, or of a later release that was used through its v2 \
+                 API. Their keys are not part of the v3 key space"
             )
         } else {
-            format!("log only, {summary}")
+            format!("there is only a WAL ({summary})")
         };
         found.note(Code::LogOnly, message);
     }
@@ -389,8 +405,8 @@ fn log(opened: &Opened, found: &mut Found) {
         let paths: Vec<String> =
             foreign_files.iter().map(|path| path.display().to_string()).collect();
         let message = format!(
-            "this directory holds files that do not belong together: one data dir was copied over another, or the files were \
-             copied while a server was writing to them. Move away these files, which do not match the beginning of the log: {}",
+            "this directory contains files that do not belong together. Either one data dir was copied over another, or the files \
+             were copied while etcd was writing to them. Move away these files, which do not match the beginning of the WAL: {}",
             paths.join(" ")
         );
         found.damage(Verdict::Recoverable, Code::MixedHistories, message);
@@ -417,8 +433,9 @@ fn log(opened: &Opened, found: &mut Found) {
         Some(Ok(summary)) => found.findings.extend(summary.finding()),
         Some(Err(error @ v2store::Error::Json { .. })) => {
             let source = error.source().map(|source| format!(" {source}")).unwrap_or_default();
-            let message =
-                format!("{error},{source}; etcd up to 3.6 does not start from such a snapfile");
+            let message = format!(
+                "{error},{source}. etcd up to 3.6 does not start from such a raft snapshot"
+            );
             found.warn(Verdict::Healthy, Code::V2Unreadable, message);
         }
         // Another finding already reports missing entries.
@@ -453,14 +470,14 @@ pub(crate) fn cut_wal_warning(opened: &Opened) -> Option<Finding> {
 fn full(opened: &Opened, at: &At, found: &mut Found) {
     if let Some(prepared) = machine::unallocated(opened) {
         let message = format!(
-            "the last WAL segment is full, and {} shows that the server got no space for the next one. It stopped there, so no \
-             write is missing. It starts again with {SEGMENT_BYTES} bytes free",
+            "the last WAL segment is full, and {} shows that there was no disk space for the next one. etcd stopped there, so no \
+             write is missing. It needs {SEGMENT_BYTES} bytes of free space to start again",
             prepared.display()
         );
         return found.warn(Verdict::Recoverable, Code::DiskFull, message);
     }
     let message = format!(
-        "the last WAL segment is full, it ends at {at}: a server then continues in a new one. That segment is missing, with all \
+        "the last WAL segment is full (it ends at {at}), so etcd would have continued in a new one. That segment is missing, with all \
          later writes"
     );
     found.warn(Verdict::RecoverableWithLoss, Code::NextSegmentMissing, message);
@@ -474,10 +491,11 @@ fn snapfiles(opened: &Opened, found: &mut Found) {
     let Some((name, error)) = damaged.next() else { return };
     let more = match damaged.count() as u64 {
         0 => String::new(),
-        more => format!(", and {} more", counted(more, "snapfile", "snapfiles")),
+        more => format!(" (and {more} more)"),
     };
     let message = format!(
-        "the raft snapshot {name} cannot be read{more}: {error}. etcd up to 3.6 needs a raft snapshot that the WAL continues from, unless the WAL begins with the first entry"
+        "the raft snapshot {name}{more} cannot be read: {error}. etcd up to 3.6 needs a raft snapshot that the WAL continues from, \
+         unless the WAL begins with the first entry"
     );
     found.warn(Verdict::Healthy, Code::SnapfileDamaged, message);
 }
@@ -500,7 +518,8 @@ fn ended(opened: &Opened, at: &At, found: &mut Found) {
     let may_be_v2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
     if !may_be_v2 && cut_to(opened, at) == Some(at.offset) {
         let message = format!(
-            "the last WAL segment ends with a whole record, at {at}. But a server allocates {SEGMENT_BYTES} bytes for each segment: in an incomplete copy, later writes are missing. Compare the size with the original"
+            "the last WAL segment ends with a whole record, at {at}, but etcd allocates {SEGMENT_BYTES} bytes for each segment. If \
+             this is an incomplete copy, later writes are missing. Compare the size with the original"
         );
         found.warn(Verdict::Healthy, Code::TornWal, message);
     }
@@ -512,20 +531,22 @@ fn torn(opened: &Opened, at: &At, found: &mut Found) {
     if unsynced == 0 {
         let Some(bytes) = cut_to(opened, at) else {
             let message = format!(
-                "the last WAL record, at {at}, was torn by the crash; it was never acknowledged"
+                "the last WAL record, at {at}, was only partly written before the crash, and was never acknowledged"
             );
             return found.note(Code::TornWal, message);
         };
         let message = format!(
-            "the last WAL segment ends within a record, at {at}. If the server crashed there, this write was never acknowledged. But a server allocates {SEGMENT_BYTES} bytes for each segment, and this file has {bytes}: in an incomplete copy, later writes are missing. Compare the size with the original"
+            "the last WAL segment ends within a record, at {at}. If etcd crashed there, this write was never acknowledged. However, \
+             etcd allocates {SEGMENT_BYTES} bytes for each segment, and this file has only {bytes}. If this is an incomplete copy, \
+             later writes are missing. Compare the size with the original"
         );
         return found.warn(Verdict::Healthy, Code::TornWal, message);
     }
     let (follow, them) = if unsynced == 1 { ("follows", "it") } else { ("follow", "them") };
     let message = format!(
-        "{} {follow} a sector of zeros at {at}. After a power cut this is a write that was never synced, and the member \
-         never acknowledged {them}; nothing in the log proves that it was synced. Without a power cut, writes are lost. \
-         A server silently cuts {them} off",
+        "{} {follow} a sector of zeros at {at}. After a power cut, this is a write that was never synced, so the member never \
+         acknowledged {them}, and nothing in the WAL shows a sync. If there was no power cut, writes are lost. etcd silently cuts \
+         {them} off",
         counted(unsynced, "entry", "entries")
     );
     found.warn(Verdict::Healthy, Code::UnsyncedWal, message);
@@ -540,7 +561,8 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
         && opened.wal().is_some_and(|wal| wal.began_beside_db)
     {
         let message = format!(
-            "etcd lost its WAL, and began a new one beside its db. It answers no write until that WAL passes entry {committed}, and is at entry {last}"
+            "etcd lost its WAL, and began a new one beside its db. It does not answer writes until the new WAL passes entry \
+             {committed}. That WAL is now at entry {last}"
         );
         return found.damage(Verdict::RecoverableWithLoss, code, message);
     }
@@ -578,7 +600,7 @@ fn missing(opened: &Opened) -> String {
     let link = opened.files().and_then(|files| std::fs::read_link(&files.db).ok());
     match link {
         Some(target) => format!(
-            "the db is a symlink to {}, which does not exist: if that is on another disk, mount it first",
+            "the db is a symlink to {}, which does not exist. If that is on another disk, mount it first",
             target.display()
         ),
         None => "the db is missing".to_owned(),
@@ -608,7 +630,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         let entries = counted(report.applied, "entry", "entries");
         let them = if report.applied == 1 { "it" } else { "them" };
         let message = format!(
-            "the db is {entries} behind its WAL; a server applies {them} when it starts, and so does every command here"
+            "the db is {entries} behind its WAL. etcd applies {them} when it starts, and so does etcdsnap"
         );
         found.note(Code::DbBehind, message);
     }
@@ -617,22 +639,22 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         let aside = in_the_way(opened, false).unwrap_or_default();
         let aside: Vec<String> = aside.iter().map(|path| path.display().to_string()).collect();
         let next = if aside.is_empty() {
-            "recover a new cluster from it".to_owned()
+            "you can recover a new cluster from it".to_owned()
         } else {
-            format!("a server starts once these files are moved away: {}", aside.join(" "))
+            format!("etcd starts once these files are moved away: {}", aside.join(" "))
         };
         let cause = match (report.base, opened.db_state()) {
             (Base::Empty, Some(DbState::Missing | DbState::Blank)) => format!(
-                "no server starts on these files: the raft snapshot at entry {index} needs a db that contains this entry"
+                "etcd does not start on these files: the raft snapshot at entry {index} needs a db that contains this entry"
             ),
             (Base::Empty, _) => format!(
-                "etcd cannot rebuild the db from the WAL, because a server only applies the entries after the raft snapshot at entry {index}"
+                "etcd cannot rebuild the db from the WAL, because it only applies the entries after the raft snapshot at entry {index}"
             ),
             _ => format!(
-                "no server starts on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry"
+                "etcd does not start on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry"
             ),
         };
-        let message = format!("{cause}. The log has every entry that is needed: {next}");
+        let message = format!("{cause}. The WAL contains every entry that is needed, so {next}");
         found.warn(Verdict::Recoverable, Code::SnapshotAhead, message);
     }
     if let Some(index) = report.without_snapfile {
@@ -640,7 +662,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
             Some(_) => {
                 "etcd up to 3.6 does not start on these files: the raft snapshot that the WAL continues from is missing or damaged"
             }
-            None => "no server starts on these files: the beginning of the WAL is missing",
+            None => "etcd does not start on these files: the beginning of the WAL is missing",
         };
         let message =
             format!("{cause}. The db contains the entries up to {index}, and the WAL has the rest");

@@ -52,7 +52,7 @@ pub(super) fn membership(
     let place = || Place::Record { bucket: bucket::MEMBERS, key: Vec::new() };
     if !learners.is_empty() {
         let message = format!(
-            "the db still lists {} {}, although the raft log promoted {}: etcd 3.5.0 to 3.5.19 lost such promotions. etcd 3.6 \
+            "the db still lists {} {}, although the raft log promoted {}. etcd 3.5.0 to 3.5.19 lost such promotions. etcd 3.6 \
              and later do not start on these files. To repair the db, start the newest 3.5 on it once, or write a new data dir",
             learners.join(" and "),
             if learners.len() == 1 { "as a learner" } else { "as learners" },
@@ -63,7 +63,7 @@ pub(super) fn membership(
     }
     if !voters.is_empty() {
         let message = format!(
-            "the db lists {} {}: write a new data dir with a repaired db",
+            "the db lists {} {}. To fix this, write a new data dir with a repaired db",
             voters.join(" and "),
             if voters.len() == 1 {
                 "as a voter, although the raft log says that it is a learner"

@@ -47,7 +47,7 @@ use crate::base::finding::Finding;
 
 /// Advice for files that a running server is writing to.
 pub const RUNNING: &str = "a server is running on these files: stop it first, or take a snapshot from it with `etcdctl snapshot save`. \
-     If its cluster has no leader, only stop it: a snapshot would lack acknowledged writes";
+     If its cluster has no leader, you must stop it, because a snapshot would not contain all acknowledged writes";
 
 /// What a member's files can be used for. A higher verdict is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

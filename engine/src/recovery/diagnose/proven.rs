@@ -60,7 +60,7 @@ impl Proven {
 
 fn repair(key: &[u8], RecordKey { revision, .. }: RecordKey, part: &str) -> Finding {
     let message = format!(
-        "{} at revision {} gets the value that {part} of the log wrote",
+        "{} at revision {} gets the value that {part} of the WAL wrote",
         key.escape_ascii(),
         revision.main
     );

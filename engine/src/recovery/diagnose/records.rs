@@ -58,7 +58,7 @@ pub(super) fn against_log(
         let place = Place::Record { bucket: name, key: Vec::new() };
         if changed.count > 0 {
             let message = format!(
-                "{} in the db that the log did not write: {}; the log has every entry since the first",
+                "{} in the db that the WAL did not write: {}. The WAL contains every entry since the first",
                 counted(changed.count, "record has a value", "records have values"),
                 first_of(changed.count, &changed.keys)
             );
@@ -66,14 +66,14 @@ pub(super) fn against_log(
         }
         if unmatched.count > 0 && ours.is_none() {
             let message = format!(
-                "the bucket is missing, but the log writes {} to it: {}",
+                "the bucket is missing, but the WAL writes {} to it: {}",
                 counted(unmatched.count, "record", "records"),
                 first_of(unmatched.count, &unmatched.keys)
             );
             findings.push(Finding::damage(Code::ValueChanged, place, message));
         } else if unmatched.count > 0 {
             let message = format!(
-                "{} only in the db or only in the state that its log produces: {}",
+                "{} only in the db or only in the data that its WAL produces: {}",
                 counted(unmatched.count, "record is", "records are"),
                 first_of(unmatched.count, &unmatched.keys)
             );

@@ -203,7 +203,7 @@ fn damage(findings: &[Finding]) -> Option<Hindrance> {
         Code::StrayData => unknown("other files in the data dir may have later writes"),
         Code::RefusedTxn => unknown("etcd would apply a transaction that it had refused"),
         Code::Removed => unknown("the member was removed from its cluster"),
-        Code::Corrupt => unknown("the alarm CORRUPT is active"),
+        Code::Corrupt => unknown("the CORRUPT alarm is active"),
         Code::DiskFull => unknown("etcd needs free space for its next WAL segment"),
         Code::DbLocked => unknown("another process has locked the db"),
         Code::V2Unreadable => unknown("a raft snapshot cannot be decoded"),

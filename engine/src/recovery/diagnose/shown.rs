@@ -18,7 +18,7 @@ pub fn shown_findings(opened: &Opened, db: &Db<'_>) -> Result<Vec<Finding>, bolt
     match opened.not_replayed() {
         Some(why) => {
             let severity = if why.damage { Severity::Damage } else { Severity::Warning };
-            let message = format!("the WAL was not applied, this is the db alone: {why}");
+            let message = format!("the WAL was not applied, so this is the db alone: {why}");
             findings.push(Finding::new(severity, not_replayed_code(why), Place::File, message));
         }
         None => {
@@ -31,8 +31,9 @@ pub fn shown_findings(opened: &Opened, db: &Db<'_>) -> Result<Vec<Finding>, bolt
         }
     }
     if let Err(error) = Freelist::read(db) {
-        let message =
-            format!("freelist: {error}; pages that the tree does not reach are shown as free");
+        let message = format!(
+            "freelist: {error}. Pages that are not reachable from the root are shown as free"
+        );
         findings.push(Finding::damage(Code::Freelist, error.place(), message));
     }
     let (meta, of_meta) = MetaRecords::read(&Store::new(*db))?;

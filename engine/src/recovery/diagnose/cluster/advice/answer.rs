@@ -119,16 +119,16 @@ impl QuorumAnswer {
 pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed: usize) -> String {
     match (voters, intact) {
         (1, _) if damaged > 0 => {
-            "the only voter has all its data, but some of its files are damaged".to_owned()
+            "the only voting member has all its data, but some of its files are damaged".to_owned()
         }
         _ if damaged > 0 => format!(
-            "{intact} of the {voters} voters have all their data, {damaged} of them with damaged files; a majority is {needed}"
+            "{intact} of the {voters} voters have all their data, {damaged} of them with damaged files (quorum is {needed})"
         ),
-        (1, 0) => "the only voter is not here or not intact".to_owned(),
-        (1, _) => "the only voter is here and intact".to_owned(),
-        (_, 0) => format!("none of the {voters} voters is here and intact; a majority is {needed}"),
-        (_, 1) => format!("1 of the {voters} voters is here and intact; a majority is {needed}"),
-        _ => format!("{intact} of the {voters} voters are here and intact; a majority is {needed}"),
+        (1, 0) => "the only voting member is not here or not intact".to_owned(),
+        (1, _) => "the only voting member is here and intact".to_owned(),
+        (_, 0) => format!("none of the {voters} voters is here and intact (quorum is {needed})"),
+        (_, 1) => format!("1 of the {voters} voters is here and intact (quorum is {needed})"),
+        _ => format!("{intact} of the {voters} voters are here and intact (quorum is {needed})"),
     }
 }
 

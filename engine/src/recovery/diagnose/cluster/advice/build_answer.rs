@@ -73,7 +73,7 @@ pub(crate) fn judge_checked(
                 .map(|(id, places)| format!("cluster {id}: {}", gathered.paths(places)))
                 .collect();
             let message = format!(
-                "these are members of {} different clusters, whose data is not compared: {}",
+                "these members belong to {} different clusters, so their data was not compared: {}",
                 clusters.len(),
                 groups.join("; ")
             );
@@ -122,7 +122,7 @@ pub(crate) fn judge_checked(
     }
     if verdict == Verdict::Healthy && !sound {
         // The verdict is that on the chosen state, but the exit code covers every path.
-        summary += "; another path needs attention";
+        summary += ". Another path needs attention";
     }
     // One backup stands for a folder that has nothing else to give.
     let is_plain = alone_path && checked.recovery.as_ref().is_some_and(Recovery::is_whole);
@@ -184,14 +184,14 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
     match &checked.obstacle {
         Some(Obstacle::Unsure(place, why)) => {
             let message = format!(
-                "a restore created the log of {}, and it is not applied: {why}",
+                "the WAL of {} was created by a restore, and was not applied: {why}",
                 gathered.path(*place)
             );
             found.push(Finding::damage(Code::RestoreUnknown, Place::File, message));
         }
         Some(Obstacle::Empty) if gathered.chosen().is_some_and(|one| !one.has_nothing()) => {
             let message = format!(
-                "no key was ever written to {chosen}: a new cluster from it would be empty"
+                "no key was ever written to {chosen}, so a new cluster from it would be empty"
             );
             found.push(Finding::warning(Code::EmptyStore, Place::File, message));
         }
@@ -199,10 +199,10 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
     }
     let Some(recovery) = &checked.recovery else { return };
     if !recovery.fits_quota() {
-        let assumed = if recovery.quota_assumed { ", which is assumed" } else { "" };
+        let assumed = if recovery.quota_assumed { " (assumed)" } else { "" };
         let message = format!(
-            "even without its history, the db needs {} bytes, and the quota is {}{assumed}: start the members with a larger one, \
-             or they refuse writes",
+            "even without its history, the db needs {} bytes, but the quota is {}{assumed}. Start the members with a larger quota, or \
+             they will refuse writes",
             recovery.db_bytes, recovery.quota_bytes
         );
         found.push(Finding::warning(Code::OverQuota, Place::File, message));
@@ -215,21 +215,22 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
     let mut message = match given.is_source_proven() {
         true => format!("the cluster id of {chosen} shows that it was recovered from {base}"),
         false => format!(
-            "a restore created the log of {chosen}, which does not name its backup: this recovery assumes that it was {base}"
+            "the WAL of {chosen} was created by a restore, and does not record from which backup. This recovery assumes that it was {base}"
         ),
     };
     message += &match origin.bump {
         Some(bump) if origin.is_usual => format!(", with a bump of {bump}"),
-        Some(bump) => format!(", with a bump of {bump}. If that restore had a rounder one, it used another backup"),
-        None => ". No entry depends on the bump or shows it, so the revisions may differ from those that clients saw".to_owned(),
+        Some(bump) => format!(", with a bump of {bump}. If you used a rounder number for that restore, it was from another backup"),
+        None => ". The WAL does not show the revision bump of that restore, so the revisions may differ from those that clients \
+            saw".to_owned(),
     };
     if origin.explained == 0 && !given.is_source_proven() && recovery.is_whole() {
-        message += ". No entry confirms this backup. If the restore used another one, the keys and values are wrong";
+        message += ". No WAL entry confirms this backup. If the restore used another one, the keys and values are wrong";
     }
     if origin.doubts > 0 {
         message += &format!(
-            ". {} on a revision that the key never had",
-            counted(origin.doubts as u64, "compare fails", "compares fail")
+            ". In the WAL, {} a revision that the key never had",
+            counted(origin.doubts as u64, "failed comparison expects", "failed comparisons expect")
         );
     }
     found.push(Finding::warning(Code::RestoreUnknown, Place::File, message));
@@ -239,7 +240,7 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let chosen = gathered.chosen()?;
     if let Some(joined) = checked.recovery.as_ref().filter(|it| it.is_joined()) {
         let paths = Vec::from_iter(joined.taken.iter().map(|it| it.path.clone()));
-        return Some(format!("the state is joined from the intact parts of {}", listed(&paths)));
+        return Some(format!("the recovered data combines the intact parts of {}", listed(&paths)));
     }
     if let Some((divergence, place)) = checked.divergence.as_ref().zip(gathered.survey.chosen)
         && gathered.survey.pair.is_none()
@@ -252,7 +253,7 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
         let more = beside.and_then(|file| Some((file.ahead.as_ref()?, gathered.path(file.beside))));
         return Some(match more {
             Some((ahead, dir)) => format!(
-                "it has the same history as {dir}, and {} more",
+                "it is on the same timeline as {dir}, and is {} ahead",
                 counted(ahead.entries, "revision", "revisions")
             ),
             None => "it is intact and has the newest revision".to_owned(),
@@ -264,7 +265,7 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let position = chosen.reach()?;
     if let Some(pair) = gathered.survey.pair {
         return Some(format!(
-            "its log is the most up-to-date: it ends with entry {} of term {}; it continues the state of {}",
+            "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the data of {}",
             position.index,
             position.term,
             gathered.path(pair.db)
@@ -274,12 +275,12 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
         chosen.log.as_ref().is_none_or(|log| log.last().index < position.index || log.from_db);
     if by_db {
         return Some(format!(
-            "its db contains every entry up to {}, all of them committed, and no log here continues from there",
+            "its db contains every entry up to {}, all of them committed, and no WAL here continues from there",
             position.index
         ));
     }
     Some(format!(
-        "its log is the most up-to-date: it ends with entry {} of term {}",
+        "its WAL is the most up-to-date: it ends with entry {} of term {}",
         position.index, position.term
     ))
 }
@@ -301,12 +302,12 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
                     key_list(difference.count, &difference.keys)
                 ),
                 None => match [parting.one, parting.other].map(is_restored) {
-                    [true, false] => format!(
-                        "a restore began a new log for {one}, so they part at the restored snapshot"
-                    ),
-                    [false, true] => format!(
-                        "a restore began a new log for {other}, so they part at the restored snapshot"
-                    ),
+                    [true, false] => {
+                        format!("{one} was restored, so they diverge at the restored snapshot")
+                    }
+                    [false, true] => {
+                        format!("{other} was restored, so they diverge at the restored snapshot")
+                    }
                     _ => {
                         "their revisions, raft indexes or members contradict each other".to_owned()
                     }
@@ -314,7 +315,8 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             },
         };
         let message = format!(
-            "{one} and {other} have the same cluster id, but {how}: they were separated, for example by --force-new-cluster, by a restore with the old token, or by a start on an older copy of a data dir"
+            "{one} and {other} have the same cluster id, but {how}. Their timelines have diverged, for example after \
+             --force-new-cluster, a restore with the old token, or a start on an older copy of a data dir"
         );
         found.push(Finding::damage(Code::TwoHistories, Place::File, message));
     }
@@ -333,7 +335,7 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
     times.dedup();
     if let Some(last) = last.filter(|_| times.len() > 1 && !times.contains(&None)) {
         let message = format!(
-            "the files of {} were modified last; that does not prove that they are the right ones",
+            "the files of {} were modified last, but that does not prove that they are the right ones",
             gathered.paths(last)
         );
         found.push(Finding::note(Code::WrittenLast, Place::File, message));
@@ -345,14 +347,14 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
     let (voters, intact) = (quorum.conf.voters.len(), quorum.intact.len());
     if let Some((index, before)) = &quorum.pending {
         let message = format!(
-            "entry {index} changes the membership and is not known to be committed; before it, the voters were {}",
+            "entry {index} changes the membership and is possibly uncommitted. Before that entry, the voters were {}",
             ids(&before.voters)
         );
         found.push(Finding::warning(Code::MembershipPending, Place::File, message));
     } else if let Some((index, before)) = quorum.outvoted.as_ref().filter(|_| intact > 0) {
         let message = format!(
-            "entry {index} changes the membership, but no log here shows that it is committed. Servers would start with the voters \
-             before it, {}, and too few of these are here to elect a leader",
+            "entry {index} changes the membership, but no WAL here shows that it is committed. etcd would start with the earlier \
+             voters ({}), and too few of them are here to elect a leader",
             ids(&before.voters)
         );
         found.push(Finding::warning(Code::MembershipPending, Place::File, message));
@@ -371,12 +373,12 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
         found.push(Finding::note(Code::NoMajority, Place::File, message));
     } else if gathered.is_complete() && checked.is_whole() {
         let message = format!(
-            "{here}. Even so, the most up-to-date log has every acknowledged write, if {NEWEST}"
+            "{here}. Even so, the most up-to-date WAL contains every acknowledged write, provided that {NEWEST}"
         );
         found.push(Finding::note(Code::NoMajority, Place::File, message));
     } else {
         let message =
-            format!("{here}. The other members may have had writes that these files lack");
+            format!("{here}. The other members may have had writes that are not in these files");
         found.push(Finding::warning(Code::NoMajority, Place::File, message));
     }
 }
@@ -396,26 +398,26 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
         found.extend(unreadable(gathered, place));
         if one.stranger {
             let message = format!(
-                "{path} has no log, and its db lists no member of the other dirs' cluster: it belongs to another cluster and is \
-                 not compared"
+                "{path} has no WAL, and its db lists none of the members that the other data dirs list. It belongs to another \
+                 cluster, and was not compared"
             );
             found.push(Finding::damage(Code::Stranger, Place::File, message));
         } else if one.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
             let whose = match one.member {
                 Some(id) => format!(
-                    "of the members that its db lists, only {} has no other dir here: it is that member's db, or a copy of \
+                    "its db lists {} as the one member without another data dir here, so it is either that member's db or a copy of \
                      another member's",
                     Roster::new(gathered).display_name(id)
                 ),
                 None => "its db does not show which member it belongs to".to_owned(),
             };
-            let message = format!("{path} has no log: {whose}");
+            let message = format!("{path} has no WAL, and {whose}");
             found.push(Finding::note(Code::DbOnly, Place::File, message));
         }
         if let Some(at) = one.log.as_ref().and_then(|log| log.forced) {
             let message = format!(
-                "{path} was started with --force-new-cluster at entry {at}: it lacks writes that had only reached other members by then. \
-                 If their dirs still exist, pass them too"
+                "{path} was started with --force-new-cluster at entry {at}, so it is missing any writes that had reached only the \
+                 other members by then. If their data dirs still exist, pass them too"
             );
             found.push(Finding::warning(Code::ForcedNewCluster, Place::File, message));
         }
@@ -423,23 +425,23 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
         match standing.discount {
             Some(Discount::Older(newer)) if gathered.survey.kinship == Kinship::One => {
                 let message = format!(
-                    "{path} and {} are dirs of the same member, {member}, and {path} is not newer: it is ignored",
+                    "{path} and {} are data dirs of the same member ({member}). {path} is not newer, so it is ignored",
                     gathered.path(newer)
                 );
                 found.push(Finding::note(Code::OlderCopy, Place::File, message));
             }
             Some(Discount::Doubtful(other)) => {
                 let message = format!(
-                    "{path} is ignored: {} is a dir of the same member, {member}; that dir is damaged and may be newer",
+                    "{path} is ignored, because {} is a damaged data dir of the same member ({member}) and may be newer",
                     gathered.path(other)
                 );
                 found.push(Finding::warning(Code::OlderCopy, Place::File, message));
             }
             Some(Discount::Forgetful) => {
                 let message = format!(
-                    "{path} lacks votes or entries of its own member, {member}, that the other logs have: it is an older copy, or a \
-                     server was once started with an empty data dir. It can help to elect a leader that lacks acknowledged writes. Do \
-                     not start it"
+                    "{path} is missing votes or entries that the other WALs show from this member ({member}). Either it is an older \
+                     copy, or etcd was once started with an empty data dir. Do not start it: it could help to elect a leader that is \
+                     missing acknowledged writes"
                 );
                 found.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -447,8 +449,9 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
                 let last = one.log.as_ref().map(|log| log.last().index).unwrap_or_default();
                 let committed = quorum.map(|quorum| quorum.committed).unwrap_or_default();
                 let message = format!(
-                    "{path} ends at entry {last}, but a majority had entry {committed}, and too few of the others can have it. This dir, or another \
-                     one that ends earlier, is an older copy or has lost its end. Do not start it"
+                    "{path} ends at entry {last}, but a quorum had entry {committed}, and too few of the other members can have that \
+                     entry. This data dir, or another one that ends earlier, is an older copy or has lost the end of its WAL. Do not \
+                     start it"
                 );
                 found.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -458,7 +461,7 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             let held = gathered.alone.iter().find(|(alone, _)| alone.place == place);
             let keys = held.map(|(_, held)| key_list(held.count, &held.keys)).unwrap_or_default();
             let message = format!(
-                "{path}: the leader of a later term overruled {}{keys}. Unless a member lost its data before that election, {} never \
+                "{path}: the leader of a later term discarded {}{keys}. Unless a member lost its data before that election, {} never \
                  acknowledged to a client",
                 range("entry", "entries", from, to),
                 if from == to { "it was" } else { "they were" },
@@ -480,9 +483,9 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
                 && standing.discount.is_none()
                 && one.starts.is_some();
             let then = if starts {
-                ". It catches up once it is started. If these files are an older copy of the dir, do not start them: etcd would \
-                 stop with \"tocommit is out of range\", or elect a leader that lacks acknowledged writes. Replace such a member like \
-                 a lost one"
+                ". It catches up once it is started. If these files are an older copy of the data dir, do not start etcd on them: it \
+                 would stop with \"tocommit is out of range\", or elect a leader that is missing acknowledged writes. Replace such a \
+                 member as if it were lost"
             } else {
                 ""
             };
@@ -511,17 +514,17 @@ fn alone(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
         let diverged = standing.is_some_and(|standing| standing.diverged.is_some()) && !histories;
         let path = gathered.path(alone.place);
         let (holds, lacks) = if alone.place == alone.lacking {
-            (format!("the log of {path}"), "its db".to_owned())
+            (format!("the WAL of {path}"), "its db".to_owned())
         } else {
             (path, gathered.path(alone.lacking))
         };
         let message = format!(
-            "{holds} holds {} that {lacks} lacks: {}{}{}",
+            "{holds} contains {}, which {lacks} does not contain: {}{}{}",
             range("entry", "entries", alone.from, alone.to),
             counted(held.count, "key", "keys"),
             key_list(held.count, &held.keys),
             if diverged {
-                "; the leader of a later term did not have them, and too few voters are here to tell whether they were \
+                ". The leader of a later term did not have these entries, and too few voters are here to tell whether they were \
                  acknowledged to clients"
             } else {
                 ""
@@ -562,8 +565,8 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
         let same = file.has_same_history();
         if file.unrelated && file.differing.is_none() && checked.recovery.is_none() {
             let message = format!(
-                "{path} and {chosen} are from different clusters, or a restore lies between them. A compaction removed the revisions \
-                 that would show what each of them lacks"
+                "{path} and {chosen} are from different clusters, or the cluster was restored between them. A compaction has removed \
+                 the revisions that would show what each of them is missing"
             );
             // Without a chosen dir, it is open which of them to use.
             let severity = match gathered.survey.chosen {
@@ -573,11 +576,12 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
             found.push(Finding::new(severity, Code::SnapshotUnrelated, Place::File, message));
         }
         if let Some(ahead) = file.ahead.as_ref().filter(|_| same) {
-            let message = format!("{path} is newer than {chosen}, which lacks {}", held(ahead));
+            let message =
+                format!("{path} is newer than {chosen}, which is missing {}", held(ahead));
             found.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
         }
         if let Some(behind) = file.behind.as_ref().filter(|_| same) {
-            let message = format!("{path} is older than {chosen}: it lacks {}", held(behind));
+            let message = format!("{path} is older than {chosen}, and is missing {}", held(behind));
             found.push(Finding::note(Code::SnapshotOlder, Place::File, message));
         }
         if let Some(Differing { difference, .. }) = &file.differing {
@@ -588,7 +592,7 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
                 )
             } else {
                 format!(
-                    "{path} and {chosen} have different histories: up to revision {}, {}{keys}",
+                    "{path} and {chosen} have diverged: up to revision {}, {}{keys}",
                     difference.compared_to,
                     counted(difference.count, "key differs", "keys differ"),
                 )

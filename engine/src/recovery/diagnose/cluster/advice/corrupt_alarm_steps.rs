@@ -36,14 +36,15 @@ pub(super) fn compare_all(gathered: &Gathered<'_>) -> Option<Step> {
     if !wal_dirs.is_empty() {
         wal_dirs.extend(others("wal"));
     }
-    let why = "the alarm CORRUPT does not prove which member is wrong: copy the data dirs of the other voters, and compare all";
+    let why = "compare the data dirs of all voters, using copies from the other nodes. The CORRUPT alarm does not prove which member \
+        is wrong";
     Some(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })))
 }
 
 /// The step that follows the replacement of the wrong members.
 pub(super) fn disarm(gathered: &Gathered<'_>, etcdctl: &Etcdctl) -> [Step; 1] {
     let why = format!(
-        "once all members run, disarm the alarm CORRUPT. Until then, the cluster refuses reads and writes{}",
+        "disarm the CORRUPT alarm once all members are running. Until it is disarmed, the cluster refuses reads and writes{}",
         etcdctl.to_fill_in()
     );
     let mut steps = [step(why, again(&etcdctl.line(&["alarm", "disarm"])))];

@@ -43,7 +43,7 @@ pub(super) fn mismatch(gathered: &Gathered<'_>) -> Option<Finding> {
     gathered.conf().voters.into_iter().find_map(|id| in_place_of(gathered, MemberId(id)))?;
     let has = |one: &Facts| Some(format!("{} has {}", one.path.display(), one.cluster?));
     let message = format!(
-        "the cluster ids differ, as after restores with different tokens or members: {}",
+        "the cluster ids differ, which happens after restores with different tokens or member lists: {}",
         Vec::from_iter(gathered.facts.iter().filter_map(has)).join(", ")
     );
     Some(Finding::damage(Code::SeveralClusters, Place::File, message))

@@ -71,12 +71,16 @@ impl Distribution {
     pub(crate) fn rejoin(&self, place: &str) -> Step {
         let Self { program, unit, data_dir } = self;
         let db = data_dir.as_ref().map_or_else(|| self.usual_dir(), shell::quote) + DB;
-        let elsewhere =
-            if data_dir.is_none() { ". With `data-dir:`, correct the path" } else { "" };
+        let elsewhere = if data_dir.is_none() {
+            ". If the configuration sets `data-dir:`, correct the path in the command"
+        } else {
+            ""
+        };
         step(
             format!(
-                "{place}: set `server:` to a running server, and `token:`, in its configuration. Without `server:` it would found a \
-                 second cluster, so this command then does nothing. It moves the db away, and lets the server join{elsewhere}"
+                "rejoin the cluster {place}. First set `server:` (to a running server) and `token:` in the configuration there. The \
+                 command moves the db away and restarts the server. Without `server:` it does nothing, because the server would \
+                 bootstrap a second cluster{elsewhere}"
             ),
             format!(
                 "grep -rqsE '^server:|--server|^(K3S|RKE2)_URL=' /etc/rancher/{program}/config.yaml /etc/rancher/{program}/config.yaml.d \
@@ -98,20 +102,20 @@ impl Distribution {
         let moved = data_dir.iter().filter(|dir| **dir != self.usual_dir());
         flags.extend(moved.map(|dir| format!("--data-dir={dir}")));
         let stop = match *program == EITHER.0 {
-            true => "the files look like those of k3s or RKE2, but do not show which: set PROGRAM and UNIT in each shell. For a plain \
-                     etcd, restore that snapshot instead. Stop every server"
+            true => "stop every server. The files look like those of k3s or RKE2, but do not show which, so set PROGRAM and UNIT in \
+                each shell. If this is a plain etcd, restore the snapshot in the usual way instead"
                 .to_owned(),
             false => format!("stop {program} on every server"),
         };
         vec![
             step(stop, format!("systemctl stop {unit}")),
             step(
-                "on one server, restore the snapshot from a copy on that node. Remove `server:` from its configuration first. A \
-                 new host also needs --token with the token of the old cluster",
+                "restore the snapshot on one server, from a copy on that node. First remove `server:` from its configuration. A new \
+                 host also needs --token with the token of the old cluster",
                 format!("{program} server --cluster-reset {}", shell::line(flags)),
             ),
             step(
-                "when that command has ended, start this server",
+                "start this server after that command has exited",
                 format!("systemctl start {unit}"),
             ),
             self.rejoin("on each other server, one at a time"),

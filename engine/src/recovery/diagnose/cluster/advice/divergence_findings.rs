@@ -16,22 +16,22 @@ pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &
     let wrong = gathered.paths(&wrong);
     match divergence.evidence() {
         Evidence::Quorum(agreeing) if divergence.has_snapshots() => format!(
-            "the members have diverged: {wrong} {have} other data than {agreeing} inputs that agree"
+            "the members have diverged: {wrong} {have} different data from the {agreeing} inputs that agree"
         ),
         Evidence::Quorum(agreeing) => format!(
-            "{wrong} {have} diverged from the other members; {agreeing} of {} voters agree, which is a quorum",
+            "{wrong} {have} diverged from the other members. {agreeing} of {} voters agree, which is a quorum",
             divergence.voters.len()
         ),
-        Evidence::Wal => format!("the members have diverged; {usual}"),
+        Evidence::Wal => format!("the members have diverged, and {usual}"),
         Evidence::Missing if gathered.survey.chosen.is_some() => {
-            format!("the members hold different data; {usual}")
+            format!("the members contain different data, and {usual}")
         }
         Evidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
-            "the members have diverged, or one input is damaged; no quorum shows which is right"
+            "the members have diverged, or one input is damaged. No quorum shows which one is right"
                 .to_owned()
         }
         Evidence::Missing => {
-            "the members have diverged, and no quorum shows which is right".to_owned()
+            "the members have diverged, and no quorum shows which one is right".to_owned()
         }
     }
 }

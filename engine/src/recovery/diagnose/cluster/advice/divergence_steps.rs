@@ -89,7 +89,7 @@ pub(super) fn save_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let save = |id: &MemberId| {
         let why = format!(
-            "take a snapshot of {}, and keep it. It may hold writes that succeeded only on this member",
+            "take a snapshot of {}, and keep it. It may contain writes that succeeded only on this member",
             names(gathered, &[*id])
         );
         save_running(nodes, *id, &why, &snapshot_name(gathered, *id))
@@ -102,7 +102,7 @@ pub(super) fn stop_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let stop = |id: &MemberId| {
         let why = format!(
-            "on the node of {}, stop etcd. As the leader, it could send its db to a member that is behind",
+            "stop etcd on the node of {}. If it became the leader, it could send its db to a member that is behind",
             names(gathered, &[*id])
         );
         nodes.stop(&why, Roster::new(gathered).name(*id))
@@ -142,7 +142,7 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
         match dir_of(gathered, id) {
             None => {
                 let why = format!(
-                    "take a snapshot of {shown}. If it does not run, pass a copy of its data dir to `doctor` instead"
+                    "take a snapshot of {shown}. If it is not running, pass a copy of its data dir to `doctor` instead"
                 );
                 steps.push(save_running(nodes, id, &why, &output));
                 paths.push(output);
@@ -185,7 +185,7 @@ pub(super) fn diff(gathered: &Gathered<'_>, divergence: &Divergence) -> Option<S
         .iter()
         .filter_map(|group| gathered.facts.get(*group.first()?).map(|one| one.path.clone()));
     let task = Task::Diff(paths.next()?, paths.next()?);
-    Some(step("see which keys differ", (gathered.command)(&task)))
+    Some(step("list the keys that differ", (gathered.command)(&task)))
 }
 
 /// Shows whether all voters agree after the replacement.

@@ -43,12 +43,13 @@ pub(super) fn settle(
         checked.origin.is_some() && given.restored_with_bump.is_none() && !given.is_source_proven();
     if is_unproven && doubts.lines(Origin::Input).any(|line| recovery.logs.contains(&line.path)) {
         let why = format!(
-            "if the cluster was restored from {}, say so: N is the bump of that restore, or 0. If it began with another state, the result lacks its writes",
+            "confirm that the cluster was restored from {}, if it was. Replace N with the revision bump of that restore, or with 0. \
+             If the cluster began with other data, the result does not contain that data",
             recovery.base
         );
         steps.push(step(why, doubts.recover(&doubts.request, Some(None))));
     } else if is_doubt && steps.is_empty() {
-        let why = "add another member's data dir with its WAL, or a later backup, as COPY";
+        let why = "check again with more data. Replace COPY with another member's data dir and its WAL, or with a later backup";
         let mut task = doctor(&doubts.request);
         if let Task::Doctor { paths, .. } = &mut task {
             paths.push("COPY".into());
@@ -79,7 +80,8 @@ impl Doubts<'_> {
 
     fn unread(&self) -> Option<Step> {
         let paths = Some(self.paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
-        let why = "try again as the owner of these, or with the identity if they are encrypted";
+        let why =
+            "try again as the owner of these files, or pass the age identity if they are encrypted";
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 
@@ -108,7 +110,7 @@ impl Doubts<'_> {
             .cloned()
             .partition(|it| unused.iter().any(|path| it.taken == [Path::new(path)]));
         let why = format!(
-            "if you know that the rest is newer, leave out {}",
+            "leave out {} if you know that the other inputs are newer",
             listed(gone.iter().map(|it| it.path.display()), NAMED)
         );
         (!gone.is_empty()).then(|| step(why, self.again(&rest)))
@@ -132,7 +134,7 @@ impl Doubts<'_> {
             Path::new(path).is_file() && path.contains(".wal") && !self.is_evidence(path)
         }));
         let why = format!(
-            "if you know that the state is newer, leave out {}: move it away, and try again",
+            "move {} away if you know that the recovered data is newer. The next attempt then leaves out these entries",
             listed(&paths, NAMED)
         );
         (!paths.is_empty()).then(|| {
@@ -176,7 +178,7 @@ impl Doubts<'_> {
             && !gone.iter().any(|path| self.is_evidence(path))
         {
             let why = format!(
-                "if you know that this state is the right one, leave out {}",
+                "leave out {} if you know that the recovered data is the right data",
                 listed(gone, NAMED)
             );
             steps.push(step(why, self.again(&rest)));
@@ -187,7 +189,7 @@ impl Doubts<'_> {
     fn look(&self, path: &str) -> Step {
         let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
         step(
-            format!("see what {path} holds; this leaves out all other inputs"),
+            format!("check what {path} contains. This leaves out all other inputs"),
             (self.gathered.command)(&task),
         )
     }

@@ -78,7 +78,7 @@ impl Etcdctl {
     /// A sentence about what the user must fill in, to be added to another one, or an empty text.
     pub(super) fn to_fill_in(&self) -> &'static str {
         if self.auth {
-            ". Authentication is on: replace PASSWORD with the password of root"
+            ". Authentication is enabled, so replace PASSWORD with the password of the root user"
         } else {
             ""
         }

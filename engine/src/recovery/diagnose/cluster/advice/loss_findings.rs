@@ -22,7 +22,7 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
     for (status, words) in checked.recovery.iter().flat_map(|recovery| told(&recovery.ledger)) {
         found.push(match status {
             LedgerStatus::LeftOut => warning(Code::HeldAlone, format!("left out: {words}")),
-            _ => warning(Code::Unaccounted, format!("unknown: {words}")),
+            _ => warning(Code::Unaccounted, format!("possible data loss: {words}")),
         });
     }
     if let Some(recovery) = &checked.recovery {
@@ -36,7 +36,7 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
     if let Some(salvage) = &checked.salvage {
         let told = |hole: &Finding| {
             format!(
-                "the newest state, at revision {}, has a hole: {}",
+                "the newest data, at revision {}, has a hole: {}",
                 salvage.revision, hole.message
             )
         };
@@ -53,7 +53,7 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
     }
     for place in &checked.apart {
         let message = format!(
-            "{} has another history, but no write that the chosen state lacks: do not start it",
+            "{} is on a diverged timeline, so do not start it. The recovered data is not missing any of its writes",
             gathered.path(*place)
         );
         found.push(warning(Code::TwoHistories, message));
@@ -67,7 +67,7 @@ pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
     let inputs = match choice.base == choice.place {
         true => listed(&choice.paths),
         false => format!(
-            "{} with the log of {}",
+            "{} with the WAL of {}",
             gathered.path(choice.base),
             gathered.path(choice.place)
         ),

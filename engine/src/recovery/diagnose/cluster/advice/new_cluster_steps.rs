@@ -12,11 +12,12 @@ use super::{
     displaced::displaced,
     distribution_steps::Distribution,
     node_commands::Nodes,
+    rejoin_steps::OTHERS_RUN,
     roster::Roster,
     step::Step,
     task::{NodeAction, Task},
     wal_dir_steps::{restored_log, without_log},
-    words::{NEWEST, limit, listed, shorten, step},
+    words::{NEWEST, fall_back, limit, listed, shorten, step},
 };
 use crate::{
     base::finding::{Code, counted},
@@ -47,7 +48,7 @@ pub(super) fn recover(
     let what = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::TwoStates), _) => {
             both_states(gathered, chosen, steps);
-            "save both states, and compare them"
+            "save the data of the db and of the WAL, and compare them"
         }
         (_, Some(recovery)) => {
             export_v2(gathered, chosen, steps);
@@ -61,48 +62,60 @@ pub(super) fn recover(
         _ => return None,
     };
     let other_backup = other_backup(gathered);
-    let logs_lost = format!("only if the missing logs are lost for good{}", no_majority(gathered));
+    let logs_lost = format!("only if the missing WALs are lost for good{}", no_majority(gathered));
+    let may_rejoin = steps.iter().any(|it| it.only_if.as_deref() == Some(OTHERS_RUN));
+    let new = steps.get_mut(first..).unwrap_or_default();
     let (short, only_if) = if majority {
+        fall_back(new, "the nodes are gone");
         ("the nodes are gone", "only if the nodes are gone and these copies are all that is left")
     } else if chosen.is_file
         && gathered.survey.quorum.as_ref().is_some_and(|it| it.majority)
         && checked.recovery.as_ref().is_some_and(|it| it.proposed_by == Rule::NewerBackup)
     {
         (
-            "the nodes have no newer dirs",
-            "only if the nodes have no newer data dirs: these dirs are older copies, because they lack writes that the snapshot has",
+            "the nodes have no newer data dirs",
+            "only if the nodes have no newer data dirs (these are older copies, because they do not contain all writes of the snapshot)",
         )
     } else if let Some(only_if) = &other_backup {
         ("both come from one backup", only_if.as_str())
     } else if without_log(gathered).next().is_some() {
-        ("the logs are lost", logs_lost.as_str())
+        ("the WALs are lost", logs_lost.as_str())
     } else if missing(gathered) > 0 {
+        if may_rejoin {
+            fall_back(new, "quorum is lost for good");
+        }
         (
             "the other members are lost",
-            "only if so many voters are lost for good that no majority is left",
+            "only if so many voters are lost for good that there is no quorum",
         )
     } else {
         return Some(what.to_owned());
     };
-    limit(steps.get_mut(first..).unwrap_or_default(), only_if);
+    limit(new, only_if);
     Some(format!("if {short}, {what}"))
 }
 
 /// The step that writes the newest state with its holes.
 pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Option<Step> {
     let Some(salvage) = &checked.salvage else { return salvage_lone_db(gathered, given) };
+    let unverified = match salvage.doubtful_keys.len() {
+        0 => String::new(),
+        count => {
+            format!(" ({})", counted(count as u64, "key is unverified", "keys are unverified"))
+        }
+    };
     let why = format!(
-        "write the state at revision {}{}, {} of them in doubt. It has the holes that the warnings name, so the cluster may never have had it",
+        "salvage the data at revision {}{}{unverified}. It has the holes that the warnings list, so the cluster may never have had \
+         exactly this data",
         salvage.revision,
         with_keys(salvage),
-        salvage.doubtful_keys.len()
     );
     let (name, given) =
         (format!("salvaged-{}", salvage.revision), Given { salvage: true, ..given.clone() });
     let mut step = step(why, command(gathered, &given, None, &name, salvage.bump_revision));
     let only_if = match checked.recovery {
         Some(_) => {
-            "only if newer data matters more than the consistent state of the recovery above"
+            "only if newer data matters more to you than the consistent data of the recovery above"
         }
         None => NOTHING_ELSE,
     };
@@ -110,7 +123,8 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
     Some(step)
 }
 
-const NOTHING_ELSE: &str = "only if there is no other member and no backup to pass too";
+const NOTHING_ELSE: &str =
+    "only if there is no other member and no backup that you could pass as well";
 
 /// The step for a data dir with a damaged db and no log. Such a db is only joined on request, so its state is not known here.
 fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
@@ -118,7 +132,7 @@ fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
     if one.is_file || one.member.is_some() || !one.has(Code::HotCopy) {
         return None;
     }
-    let why = "write what is left for a new cluster. Unlike a plain salvage, this keeps the members and raises the revision";
+    let why = "salvage what is left for a new cluster. Unlike a plain salvage, this keeps the members and bumps the revision";
     let given = Given { salvage: true, ..given.clone() };
     let mut step = step(why, command(gathered, &given, None, "salvaged", BUMP));
     limit(std::slice::from_mut(&mut step), NOTHING_ELSE);
@@ -129,7 +143,7 @@ fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
 fn no_majority(gathered: &Gathered<'_>) -> String {
     match gathered.conf().voters.len() {
         voters if voters > 1 && missing(gathered) > 0 => {
-            format!(", and no majority of the {voters} voters is left")
+            format!(", and too few of the {voters} voters are left for quorum")
         }
         _ => String::new(),
     }
@@ -200,7 +214,8 @@ fn other_backup(gathered: &Gathered<'_>) -> Option<String> {
     (!db.is_file && contained <= restored).then(|| {
         let (log, db) = (log.path.display(), db.path.display());
         format!(
-            "only if {db} was restored from the same backup as {log}{}; if not, pass that backup with {log}", no_majority(gathered)
+            "only if {db} was restored from the same backup as {log}{} (if it was not, pass that backup together with {log})",
+            no_majority(gathered)
         )
     })
 }
@@ -228,42 +243,46 @@ fn new_cluster(
     let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
     let has = match (recovery.is_whole(), is_complete, missing(gathered)) {
         (false, ..) if recovery.left_out.is_empty() => {
-            "It may lack what the warnings name".to_owned()
+            "The result may not contain the data that the warnings list".to_owned()
         }
-        (false, ..) => "It lacks what the warnings name".to_owned(),
+        (false, ..) => "The result does not contain the data that the warnings list".to_owned(),
         (true, ..) if is_noted => {
-            "It has every write that these files hold, apart from what the notes name".to_owned()
+            "The result contains every write in these files, except those that the notes list"
+                .to_owned()
         }
-        (true, true, _) if several => format!("Nothing that was acknowledged is lost, if {NEWEST}"),
-        (true, true, _) => "Nothing that was acknowledged is lost".to_owned(),
+        (true, true, _) if several => {
+            format!("No acknowledged write is lost, provided that {NEWEST}")
+        }
+        (true, true, _) => "No acknowledged write is lost".to_owned(),
         (true, false, missing) if missing > 0 && !majority => format!(
-            "It has every write that these files hold, but {} missing and may have had more. If the data of one still exists, \
-             pass it too",
+            "The result contains every write in these files, but {} missing and may have had more. If the data dir of a missing voter \
+             still exists, pass it too",
             counted(missing as u64, "voter is", "voters are")
         ),
-        (true, false, _) => "It has every write that these files hold".to_owned(),
+        (true, false, _) => "The result contains every write in these files".to_owned(),
     };
     let quota = match (recovery.fits_quota(), recovery.quota_assumed) {
-        (true, true) => ". It fits the quota, if that is etcd's default of 2 GiB",
+        (true, true) => ". The data fits etcd's default quota of 2 GiB",
         _ => "",
     };
     let base = base(gathered, chosen);
     let keys = checked.salvage.as_ref().map(|_| with_keys(recovery)).unwrap_or_default();
     let bump = recovery.bump_revision.max(BUMP);
-    let state = format!("the state at revision {}{keys}", recovery.revision);
+    let state = format!("the data at revision {}{keys}", recovery.revision);
     let task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
     let command = (gathered.command)(&task);
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let then = match (nodes.launch, voters.len()) {
         (None, _) => "",
-        (Some(_), 0 | 1) => ". The command prints the steps that put it in place",
+        (Some(_), 0 | 1) => ". The command prints the steps that put the data in place",
         (Some(_), _) => {
-            ". Run this on every node, with the same inputs and its own settings, and take the steps that it prints"
+            ". Run this on every node, with the same inputs and that node's own settings, and follow the steps that it prints"
         }
     };
     steps.push(step(
         format!(
-            "write {state} for a new cluster. {has}. The revision is raised by {bump}, so that clients list again instead of missing \
+            "recover {state} for a new cluster. {has}. The revision is bumped by {bump}, so that clients list all keys again instead \
+             of missing \
              changes{quota}{then}"
         ),
         &command,
@@ -277,9 +296,9 @@ fn new_cluster(
     }
     let short = if majority || (nodes.launch.is_some() && voters.len() <= 1) {
         // This command says itself how to go on.
-        vec![step(format!("write {state} for a new cluster. {has}{then}"), command)]
+        vec![step(format!("recover {state} for a new cluster. {has}{then}"), command)]
     } else if nodes.are_ours() {
-        let accept = if recovery.is_whole() { "" } else { ", which you must accept" };
+        let accept = if recovery.is_whole() { "" } else { ". You must accept this to continue" };
         applied(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
     } else {
         return;
@@ -311,21 +330,28 @@ fn applied(
     let mut steps = Vec::new();
     if has_others {
         let why = format!(
-            "stop etcd on the nodes of {}. Power off a node that you cannot reach",
+            "stop etcd on the nodes of {}. Power off any node that you cannot reach",
             shown(&voters)
         );
         steps.push(step(why, nodes.command(NodeAction::Stop, &names(&voters))));
     }
     let place = founder.map_or("one node".to_owned(), |id| format!("the node of {}", shown(&[id])));
     steps.push(step(
-        format!("on {place}, with these files, start a new cluster from {state}"),
+        format!("start a new cluster on {place} from these files, with {state}"),
         (gathered.command)(&task),
     ));
     if voters.len() > 1 {
         let url = roster.client_urls(founder.as_slice()).concat().into_iter().next();
-        let why = "on each other node, one at a time, set the old data aside and join that cluster";
+        let why = "join that cluster on each other node, one at a time. This command moves the old data away";
         steps.push(step(
-            format!("{why}{}", if url.is_none() { ". URL is its client URL" } else { "" }),
+            format!(
+                "{why}{}",
+                if url.is_none() {
+                    ". Replace URL with the client URL of the new cluster"
+                } else {
+                    ""
+                }
+            ),
             nodes.command(
                 NodeAction::Rejoin(url.or_else(|| Some("URL".to_owned()))),
                 &names(&voters),
@@ -333,7 +359,7 @@ fn applied(
         ));
     }
     if gathered.facts.iter().all(|one| one.is_file) {
-        limit(&mut steps, "only if the cluster has lost its majority or its data");
+        limit(&mut steps, "only if the cluster has lost quorum or its data");
     }
     steps
 }
@@ -352,21 +378,19 @@ fn start_by_hand(
     let known: Vec<Member> = roster.known().collect();
     let mut start = Start::new(&nodes, &known, &initial);
     start.db_bytes = recovery.db_bytes;
-    let mut first = format!(
-        "move the old data dir away on every node before a recovered one takes its place. {}",
-        restored_log(gathered)
-    );
+    let mut first =
+        format!(". First move the old data dir away on every node{}", restored_log(gathered));
     if gathered.facts.iter().any(|one| one.given_wal_dir.is_some()) {
-        first += "Move the old WAL dir away too, or etcd applies the old log again: put member/wal of the recovered data dir in its \
-                  place, or start etcd without a WAL dir. ";
+        first += ". Move the old WAL dir away too, or etcd will apply the old WAL again. Then put member/wal of the recovered data \
+            dir in its place, or start etcd without a WAL dir";
     }
     for change in Roster::new(gathered).stored(gathered, checked).decided().changes() {
-        first += &format!("In the new cluster, {change}. ");
+        first += &format!(". In the new cluster, {change}");
     }
     for node in &nodes {
         let (data_dir, shown) = (Path::new(base).join(&node.name), roster.display_name(node.id));
         let why = format!(
-            "{first}Copy {} to the node of {shown} and start the member there, with the node's own unit or manifest, or like this",
+            "start {shown} on its node, on a copy of {}{first}. Use the node's own unit or manifest, or this command",
             data_dir.display()
         );
         steps.push(step(
@@ -385,7 +409,7 @@ fn export_v2(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
             wal_dir: chosen.given_wal_dir.clone(),
             output,
         };
-        let why = "a new cluster gets no keys of the v2 API: write them to a file before you remove the old data dir";
+        let why = "export the keys of the v2 API to a file before you remove the old data dir. A new cluster does not get these keys";
         steps.push(step(why, (gathered.command)(&export)));
     }
 }
@@ -400,7 +424,7 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
         let output = PathBuf::from(format!("{base}-{number}.db"));
         let why = match (way, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
             (Way::FromWal, Some(log)) => format!(
-                "save what was written since a restore, which only the log has{}",
+                "save what was written since a restore, which is only in the WAL{}",
                 log.lacks_dependent()
             ),
             (way, _) => format!("save {}", what(way)),
@@ -412,7 +436,10 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
         outputs.push(output);
     }
     for output in outputs {
-        let why = format!("if {} is the right state, see how to recover it", output.display());
+        let why = format!(
+            "check {} to see how to recover it, if it contains the right data",
+            output.display()
+        );
         steps.push(step(
             why,
             (gathered.command)(&Task::Doctor { paths: vec![output], wal_dirs: Vec::new() }),
@@ -423,11 +450,11 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
 /// Describes the result of a way of reading.
 fn what(way: &Way) -> &'static str {
     match way {
-        Way::Plain | Way::Received(_) => "what the db holds",
-        Way::NoWal => "what the db alone holds",
-        Way::FromWal => "what the log alone holds",
-        Way::LogOf { .. } => "what the db holds with that log",
-        Way::To(_) => "what is good in the log",
+        Way::Plain | Way::Received(_) => "the data of the db",
+        Way::NoWal => "the data of the db alone",
+        Way::FromWal => "the data of the WAL alone",
+        Way::LogOf { .. } => "the data of the db with that WAL applied",
+        Way::To(_) => "the data up to the last intact WAL entry",
     }
 }
 

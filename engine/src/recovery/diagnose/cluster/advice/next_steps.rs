@@ -72,16 +72,16 @@ pub(super) fn next(
     let all: Vec<usize> = (0..gathered.facts.len()).collect();
     next.extend("check the data dir inside that path", inside(gathered, given));
     if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
-        let why = "correct each path that cannot be read, or leave it out if its data is lost for good. It may hold writes that \
-                   the others lack, so there is no plan for a new cluster";
+        let why = "correct each path that cannot be read, or leave it out if its data is lost for good. It may contain writes that \
+            the other paths do not contain, so etcdsnap does not suggest a new cluster yet";
         next.extend("correct the paths, and check again", [step(why, doctor(gathered, &all))]);
     }
-    next.extend("end the process that has locked the db", locked(gathered));
+    next.extend("stop the process that has locked the db", locked(gathered));
     next.extend("compare the data dirs of all voters", corrupt_alarm_steps::compare_all(gathered));
     if frees_space_first(gathered, checked) {
         let mut steps = Vec::new();
         rest.free_space(&mut steps);
-        next.extend("compact and defragment, then disarm the alarm NOSPACE", steps);
+        next.extend("compact and defragment, then disarm the NOSPACE alarm", steps);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not enough.
     if checked.divergence.is_none() {
@@ -91,11 +91,14 @@ pub(super) fn next(
         let paths = given.paths(gathered.facts);
         let named = gathered.facts.iter().filter(|one| paths.iter().any(|it| it.path == one.path));
         named.for_each(|one| put_back(gathered, given, one, steps));
-        Some("check the files that no server reads")
+        Some("check the files that etcd does not read")
     });
-    next.extend("check the other history of the archive", other_runs(gathered, checked));
+    next.extend(
+        "check the other timeline of the continuous archive",
+        other_runs(gathered, checked),
+    );
     if gathered.facts.iter().any(|one| one.is_file && holder(&one.path).is_some()) {
-        let why = "check the whole data dir instead: its log may have later writes than its db";
+        let why = "check the whole data dir instead, because its WAL may contain later writes than its db";
         let doctor = with_paths(gathered, given, |one| holder(&one.path).filter(|_| one.is_file));
         next.extend("check the whole data dir", [step(why, (gathered.command)(&doctor))]);
     }
@@ -124,7 +127,7 @@ pub(super) fn next(
         Kinship::Histories { groups, .. } => {
             let why = |group: &[usize]| {
                 format!(
-                    "to continue the history of {}, check it alone, and keep copies of the others",
+                    "check {} alone if you want to continue that timeline. Keep copies of the other inputs",
                     gathered.paths(group)
                 )
             };
@@ -136,7 +139,7 @@ pub(super) fn next(
                 .filter(|group| !is_told(group))
                 .map(|group| step(why(group), doctor(gathered, group)));
             next.extend(
-                "choose a history, and check it alone",
+                "choose a timeline, and check it alone",
                 choices(gathered, checked).into_iter().chain(others),
             );
         }
@@ -205,12 +208,12 @@ fn of_one_history(
             next.add(|steps| rest.minority(steps));
         }
     } else {
-        next.extend("find the missing logs", find_logs(gathered));
+        next.extend("find the missing WALs", find_logs(gathered));
         next.add(|steps| rest.minority(steps));
     }
     if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
         next.extend(
-            "name the backup and the bump of the restore",
+            "pass the backup and the revision bump of the restore",
             [name_source(gathered, given, unsure)],
         );
     }
@@ -223,8 +226,10 @@ fn of_one_history(
         None => next.add(|steps| Some(nothing_chosen(gathered, checked, steps))),
         Some(_) if gathered.runs() => {
             let all: Vec<usize> = (0..gathered.facts.len()).collect();
-            let mut again =
-                [step("stop the servers, then check their files again", doctor(gathered, &all))];
+            let mut again = [step(
+                "check the files again after you have stopped etcd on every node",
+                doctor(gathered, &all),
+            )];
             let only_if = match (divergence, &majority) {
                 (Some(_), None) => "only if no quorum agrees, so that you need a new cluster",
                 _ => "only if the running members have no leader",
@@ -298,7 +303,7 @@ fn without_quorum(nodes: &Nodes<'_>, divergence: &Divergence, next: &mut Next) {
 /// The step for a restored log that cannot be applied.
 fn name_source(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
     let mut task = task(gathered, given, Some(None), "recovered", BUMP);
-    let mut first = "pass only the backup that the cluster was restored from".to_owned();
+    let mut first = "recover with only the backup that the cluster was restored from".to_owned();
     if let (Unsure::Doubts(_) | Unsure::Contradicted(_), Task::Recover { paths, .. }) =
         (unsure, &mut task)
     {
@@ -308,11 +313,13 @@ fn name_source(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
         let backups = listed(&Vec::from_iter(backups.map(|path| path.display().to_string())));
         paths.push("BACKUP".into());
         first = format!(
-            "the log does not fit {backups}. Replace BACKUP with what the cluster was restored or recovered from"
+            "recover with the right backup, because the WAL does not match {backups}. Replace BACKUP with the files that the cluster \
+             was restored or recovered from"
         );
     }
     let why = format!(
-        "{first}, and replace N with the bump of that restore, or with 0 if it had none. The shell history of the node may have the command"
+        "{first}. Replace N with the revision bump of that restore, or with 0 if it had none. You may find the restore command in the \
+         shell history of the node"
     );
     step(why, (gathered.command)(&task))
 }
@@ -329,7 +336,8 @@ fn frees_space_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
 
 fn locked(gathered: &Gathered<'_>) -> Option<Step> {
     gathered.facts.iter().find(|one| one.has(Code::DbLocked))?;
-    let why = "let the process that has locked the db finish, or end it. A server that waits then goes on. This lists all locks";
+    let why = "stop the process that has locked the db, or wait until it finishes. If etcd is waiting for the lock, it then \
+        continues. This command lists all locks";
     Some(step(why, "lslocks -u"))
 }
 
@@ -368,7 +376,8 @@ fn with_paths(
 fn inside(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
     gathered.facts.iter().find(|one| one.inside.is_some())?;
     let doctor = with_paths(gathered, given, |one| one.inside.clone());
-    let why = "a path is not a data dir but contains one: check that";
+    let why =
+        "check the data dir inside the path that you passed. That path itself is not a data dir";
     Some(step(why, (gathered.command)(&doctor)))
 }
 
@@ -416,12 +425,12 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
             continue;
         }
         let StrayKind::Log { name, lacking } = stray.kind else {
-            let why = format!("{shown} has data that {} lacks: check it", one.path.display());
+            let because = format!("it has data that {} does not contain", one.path.display());
             steps.push(match stray.kind {
                 // It may continue the history of the dirs.
-                StrayKind::Db(_) => step(format!("{why} too"), doctor_with(gathered, &stray.path)),
+                StrayKind::Db(_) => step(format!("check {shown} too, because {because}"), doctor_with(gathered, &stray.path)),
                 _ => step(
-                    format!("{why} instead, which leaves out the present member"),
+                    format!("check {shown} instead, because {because}. This leaves out the current member"),
                     doctor(
                         stray.path.clone(),
                         one.given_wal_dir.as_ref().map(|_| stray.path.join("wal")),
@@ -442,8 +451,10 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
         if let Some(folder) =
             folder.filter(|_| name.is_some_and(|it| stray.path.ends_with(it.to_string())))
         {
-            let why =
-                format!("{} has entries that the member lacks: check that log", folder.display());
+            let why = format!(
+                "check the WAL in {}, because it has entries that the member's WAL does not contain",
+                folder.display()
+            );
             let check = step(why, doctor(one.path.clone(), Some(folder.to_owned())));
             steps.extend(Some(check).filter(|it| !steps.contains(it)));
             continue;
@@ -465,7 +476,7 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
             |words: [&Path; 2]| shell::line(words.map(|word| shell::operand(word).into_owned()));
         steps.push(step(
             format!(
-                "{shown} has writes that the member lacks: make a copy of {}, and put the file back there",
+                "put {shown} back into the WAL, in a copy of {}. It has writes that the member's WAL does not contain",
                 dir.display()
             ),
             format!(
@@ -476,7 +487,7 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
         ));
         let with_log = dir != &one.path;
         let path = if with_log { one.path.clone() } else { copy.clone() };
-        let why = "check the copy, and recover from it if it has more";
+        let why = "check the copy. If it contains more writes, recover from it";
         steps.push(step(why, doctor(path, with_log.then_some(copy))));
     }
 }
@@ -510,16 +521,16 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
         let then = if running.iter().any(|one| one.differs_from_log()) {
             "A member whose db differs from its WAL passes this check, and must still be replaced"
         } else {
-            "If so, the cluster needs no recovery"
+            "If they are, the cluster needs no recovery"
         };
         let why = format!(
-            "a majority of the members is running: see whether they are healthy. {then}{}",
+            "check whether the running members are healthy. There are enough of them for quorum. {then}{}",
             etcdctl.to_fill_in()
         );
         let health = step(why, etcdctl.line(&["endpoint", "health"]));
         steps.push(nodes.asking(
             health,
-            "a majority of the members is running: see whether they have a leader",
+            "check whether the running members have a leader. There are enough of them for quorum",
         ));
     }
     // The snapshot of one member is enough if all of them have the same data.
@@ -529,16 +540,16 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
         let name = format!("{}{own}.db", base(gathered, one));
         // A snapshot comes from one endpoint.
         let etcdctl = Etcdctl::new(nodes, urls(one).get(..1).unwrap_or_default());
+        let why = format!(
+            "take a snapshot of the member that is running on {path}. If its cluster has no leader, stop the member instead, because \
+             a snapshot would not contain all acknowledged writes"
+        );
         let ours = step(
-            format!(
-                "{path} is in use: take a snapshot. If its cluster has no leader, stop it instead: a snapshot would lack acknowledged writes{}{}",
-                etcdctl.to_export(),
-                etcdctl.to_fill_in()
-            ),
+            format!("{why}{}{}", etcdctl.to_export(), etcdctl.to_fill_in()),
             etcdctl
                 .directed(&(gathered.command)(&Task::SaveRunning { output: name.clone().into() })),
         );
-        let why = format!("{path}: {}{}", crate::recovery::diagnose::RUNNING, etcdctl.to_fill_in());
+        let why = why + etcdctl.to_fill_in();
         steps.push(match nodes.launch {
             // A node may have no etcdctl.
             Some(_) => ours,
@@ -546,8 +557,8 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
         });
     }
     match can_lead && running.len() > 1 {
-        true => "see whether the members are healthy",
-        false => "if clients can write, just take a snapshot",
+        true => "check whether the members are healthy",
+        false => "take a snapshot, provided that clients can still write",
     }
 }
 
@@ -559,8 +570,10 @@ fn nothing_chosen(
 ) -> &'static str {
     if let [one, other, ..] = checked.choices.as_slice() {
         let why = match one.ledger.iter().chain(&other.ledger).any(|line| line.is_forked()) {
-            true => "these have different histories: see what each of them has",
-            false => "one of these may be damaged: see which is right",
+            true => {
+                "compare the inputs to see what each of them contains. Their timelines have diverged"
+            }
+            false => "compare the inputs to see which one is right. One of them may be damaged",
         };
         let path = |place: usize| {
             Some(gathered.facts.get(place).filter(|it| it.usable().is_some())?.path.clone())
@@ -584,10 +597,13 @@ fn nothing_chosen(
             let doctor = Task::Doctor { paths: vec![output.clone()], wal_dirs: Vec::new() };
             let (input, way) = (path.clone(), Way::Plain);
             let save = Task::Save { input, is_file: true, wal_dir: None, way, output };
-            let why = "if its cluster still runs, just start the member. If no other member has the data, save the db that a \
-                       leader sent";
+            let why = "save the db that a leader sent, if no other member has the data. If the cluster is still running, just start \
+                the member instead";
             steps.push(step(why, (gathered.command)(&save)));
-            steps.push(step("see how to restore it", (gathered.command)(&doctor)));
+            steps.push(step(
+                "check the saved db to see how to restore it",
+                (gathered.command)(&doctor),
+            ));
         }
         since_restore(gathered, number, one, &mut *steps);
         let foreign_host = one.has(Code::BigEndian);
@@ -608,8 +624,9 @@ fn nothing_chosen(
             output,
         };
         steps.push(step(
-            "restore the newest backup that is intact; if there is none, see what can still be read from these files",
-            (gathered.command)(&survey), ));
+            "list what can still be read from these files. If you have an intact backup, restore the newest one instead",
+            (gathered.command)(&survey),
+        ));
     }
     "find an intact backup, or save what is left"
 }
@@ -620,7 +637,8 @@ fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let runs = lines.filter(|line| {
         line.is_open() && line.kind == Part::History && line.origin != Origin::Input
     });
-    let why = "if the cluster did not leave this history on purpose, recover from it instead. That leaves out the later history and the other inputs";
+    let why = "check this earlier timeline. Recover from it instead if the cluster did not leave it on purpose. That leaves out the \
+        later timeline and the other inputs";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
 }
@@ -630,7 +648,7 @@ fn choices(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let fewer = checked.choices.iter().filter(|choice| choice.places.len() < gathered.facts.len());
     let steps = fewer.map(|choice| {
         let why = format!(
-            "to continue with {}, keep copies of the others, and check this choice alone",
+            "check {} alone if you want to continue with that data. Keep copies of the other inputs",
             named(gathered, choice)
         );
         // A rejected input may lie in a chosen data dir, beside `member`.
@@ -664,7 +682,8 @@ fn since_restore(gathered: &Gathered<'_>, number: usize, one: &Facts, steps: &mu
 
     let lacking = one.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
-        "the log of {} continues the backup that it was restored from: pass that backup too, if you have not. Without it, save what was written since the restore, which lacks all older keys{lacking}",
+        "save what was written to {} since it was restored. The result does not contain the older keys: to get them, pass the backup \
+         that it was restored from too, if you have not done so{lacking}",
         one.path.display()
     );
     steps.push(step(why, (gathered.command)(&save)));

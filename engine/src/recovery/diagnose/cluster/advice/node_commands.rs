@@ -90,14 +90,14 @@ impl<'n> Nodes<'n> {
         }
     }
 
-    /// What [`Nodes::start`] leaves to the user, as a clause to add, or an empty text.
+    /// What [`Nodes::start`] leaves to the user, as a sentence to add, or an empty text.
     pub fn start_caveat(&self) -> &'static str {
         match self.launch {
             _ if self.are_containers => {
-                "; turn ETCD_DISASTER_RECOVERY off first, or the container may delete its data dir"
+                ". First turn ETCD_DISASTER_RECOVERY off, or the container may delete its data dir"
             }
             Some(_) => "",
-            None => "; for a static pod, put its manifest back instead",
+            None => ". For a static pod, put its manifest back instead",
         }
     }
 
@@ -129,10 +129,11 @@ impl<'n> Nodes<'n> {
         endpoint: Option<&String>,
     ) -> Step {
         let remove = old
-            .map_or("removes its old member".to_owned(), |id| format!("does `member remove {id}`"));
+            .map_or("removes its old member".to_owned(), |id| format!("runs `member remove {id}`"));
         step(
             format!(
-                "on the node of {shown}, join the others again. This {remove}, moves its data aside, and adds and starts a new member"
+                "rejoin the cluster on the node of {shown}. This command {remove}, moves the old data away, and adds and starts a new \
+                 member"
             ),
             self.command(NodeAction::Rejoin(endpoint.cloned()), names),
         )

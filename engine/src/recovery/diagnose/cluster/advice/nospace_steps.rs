@@ -21,10 +21,10 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
     let once = if gathered.facts.iter().all(|one| one.running || one.is_file) {
         ""
     } else {
-        "once they run: "
+        " once the members are running"
     };
-    let mut first = format!(
-        "{once}the alarm NOSPACE is active, so the cluster refuses writes until the next steps are done{}. ",
+    let mut reason = format!(
+        "{once}. The NOSPACE alarm is active, so the cluster refuses writes until you have disarmed it{}",
         all.to_fill_in()
     );
     // A server refuses to compact the same revision twice.
@@ -34,13 +34,13 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
         let revision = format!("{status} | grep -o '\"revision\":[0-9]*' | grep -o '[0-9]*$'");
         let compact = one.line(&[PATIENT, "compact", "--physical"]);
         steps.push(step(
-            format!("{first}Compact the history up to the current revision"),
+            format!("compact the history up to the current revision{reason}"),
             again(&format!("{compact} $({revision})")),
         ));
-        first.clear();
+        reason.clear();
     }
     steps.push(step(
-        format!("{first}Defragment each member, which gives the space back. A member does not answer in the meantime"),
+        format!("defragment each member to free the space{reason}. A member does not answer requests while it is defragmented"),
         again(&all.line(&[PATIENT, "defrag"])),
     ));
     steps.push(step(

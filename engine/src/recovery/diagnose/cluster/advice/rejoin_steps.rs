@@ -11,7 +11,7 @@ use super::{
     replace_steps::{Returning, Role, move_away},
     roster::Roster,
     step::Step,
-    words::{limit, listed, shorten, step},
+    words::{fall_back, limit, listed, shorten, step},
 };
 use crate::{
     base::collections::SharedSort,
@@ -24,7 +24,7 @@ use crate::{
     },
 };
 
-const OTHERS_RUN: &str = "only if the other members still run";
+pub(super) const OTHERS_RUN: &str = "only if the other members still run";
 
 /// The cluster, as the files last knew it.
 pub(super) struct Rest<'r> {
@@ -79,16 +79,17 @@ impl<'r> Rest<'r> {
             .filter(|_| are_unknown || up.len().saturating_sub(nameless) >= self.conf.majority())?;
         let etcdctl = Etcdctl::new(self.nodes, &self.roster.client_urls(&up).concat());
         let why = format!(
-            "see whether they have a leader. If so, they have every write, and a new cluster from these files would lose the later ones{}{}",
+            "check whether the other members have a leader. If they do, they have every write, and a new cluster from these files \
+             would lose the later writes{}{}",
             if are_unknown {
-                ". These files name no other member, so run etcdctl on the node of one"
+                ". These files do not list any other member, so run etcdctl on the node of one of them"
             } else {
                 ""
             },
             etcdctl.to_fill_in()
         );
         let status = step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]));
-        let why = "on a node of the cluster, see whether they have a leader. If so, they have every write";
+        let why = "check on a node of the cluster whether the other members have a leader. If they do, they have every write";
         let mut first = vec![self.nodes.asking(status, why)];
         let (mut what, mut broken, mut intact) = (Vec::new(), Vec::new(), Vec::new());
         for (one, standing) in self.stopped() {
@@ -117,11 +118,12 @@ impl<'r> Rest<'r> {
         limit(
             &mut later,
             &format!(
-                "{OTHERS_RUN}, and that start fails, as with \"permanently removed\" or \"tocommit is out of range\""
+                "{OTHERS_RUN}, and the start fails, for example with \"permanently removed\" or \"tocommit is out of range\""
             ),
         );
+        fall_back(&mut later, "the member does not start");
         steps.append(&mut later);
-        Some(format!("see whether the other members run, then {}", listed(&what)))
+        Some(format!("check whether the other members are running, then {}", listed(&what)))
     }
 
     /// Adds the steps for the members that a majority has removed, and returns their names. `urls` reach that majority.
@@ -134,7 +136,10 @@ impl<'r> Rest<'r> {
             let mut new = self.join(one, &[], &Etcdctl::new(self.nodes, urls));
             limit(
                 &mut new,
-                &format!("only if {}, which was removed, is to be a member again", self.shown(one)),
+                &format!(
+                    "only if {}, which was removed, should become a member again",
+                    self.shown(one)
+                ),
             );
             steps.append(&mut new);
             names.push(self.shown(one));
@@ -163,12 +168,14 @@ impl<'r> Rest<'r> {
 
     fn start(&self, one: &Facts) -> Step {
         let how = match one.verdict() {
-            _ if one.has(Code::RefusingRelease) => ", with a release that its files suit",
+            _ if one.has(Code::RefusingRelease) => {
+                ", with a release of etcd that is compatible with its files"
+            }
             Some(Verdict::Healthy) => "",
-            _ => ", after you have seen to the warnings",
+            _ => ", after you have dealt with the warnings",
         };
         let why = format!(
-            "start {} on its node and its own data dir{how}. It then catches up",
+            "start {} on its node, on its own data dir{how}. It then catches up with the other members",
             self.shown(one)
         );
         let names = self.names(one);
@@ -208,19 +215,19 @@ impl<'r> Rest<'r> {
         let (shown, list) = (self.shown(one), etcdctl.line(&["member", "list"]));
         match one.member {
             _ if Distribution::of(self.gathered.facts).is_some() => step(
-                format!("delete the node of {shown}, which removes its member"),
+                format!("delete the Kubernetes node of {shown}. This removes its etcd member"),
                 "kubectl delete node NAME",
             ),
             Some(id) => {
                 let remove = etcdctl.line(&["member", "remove", &id.to_string()]);
                 step(
-                    format!("remove {shown} from the cluster, if that still lists it"),
+                    format!("remove {shown} from the cluster, if it is still a member"),
                     again(&format!("list=$({list}) && case $list in *{id},*) {remove};; esac")),
                 )
             }
             None => step(
                 format!(
-                    "remove {shown}. Its files do not say which one it is: take ID from `{list}`"
+                    "remove {shown} from the cluster. Its files do not contain its member id, so take ID from `{list}`"
                 ),
                 again(&etcdctl.line(&["member", "remove", "ID"])),
             ),
@@ -263,15 +270,15 @@ impl<'r> Rest<'r> {
         let known = launch.and_then(|it| it.name.as_deref().zip(it.peer_urls.as_deref()));
         let (name, urls) = known.unwrap_or(("NAME", "URL"));
         let fill_in =
-            if known.is_none() { ", with NAME and URL from its unit or manifest" } else { "" };
+            if known.is_none() { ". Take NAME and URL from its unit or manifest" } else { "" };
         let add = etcdctl.line(&["member", "add", name, &format!("--peer-urls={urls}")]);
         let start = format!(
-            "on its node, set what `member add` printed, and start it{}",
+            "start etcd on its node, with the settings that `member add` printed{}",
             self.nodes.start_caveat()
         );
         vec![
             move_away(one, &shown),
-            step(format!("add {shown} again{fill_in}"), again(&add)),
+            step(format!("add {shown} to the cluster again{fill_in}"), again(&add)),
             step(start, self.nodes.start(&[])),
         ]
     }

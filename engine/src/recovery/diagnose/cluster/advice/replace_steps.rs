@@ -80,7 +80,7 @@ fn startable<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
 }
 
 /// What may be lost if the intact members are started, or `None` if their files give no cause for a reservation.
-fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let standings = || gathered.facts.iter().zip(&gathered.survey.standings);
     let is_old = |standing: &Standing| {
         matches!(standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
@@ -95,18 +95,21 @@ fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let forced =
         gathered.facts.iter().any(|one| one.log.as_ref().is_some_and(|log| log.forced.is_some()));
     Some(if !checked.is_whole() {
-        "they may lack the writes that the warnings name".to_owned()
+        "The data may not contain the writes that the warnings list".to_owned()
     } else if !old.is_empty() {
         // Dirs are usually copied together.
-        format!("nothing is lost, but only if no other dir is an older copy like {}", listed(&old))
+        format!(
+            "No data is lost, but only if no other data dir is an older copy like {}",
+            listed(&old)
+        )
     } else if has(Code::UnsyncedWal, Severity::Warning) {
-        "nothing is lost if a power cut left the zeros in the log".to_owned()
+        "No data is lost if the zeros in the WAL were caused by a power cut".to_owned()
     } else if has(Code::TornWal, Severity::Warning) {
-        "nothing is lost if the log was copied completely: its last file is shorter than a server makes it".to_owned()
+        "No data is lost if the WAL was copied completely, but its last file is shorter than etcd makes it".to_owned()
     } else if has(Code::RefusedTxn, Severity::Warning) {
-        "nothing is lost, but see the warning about a refused transaction".to_owned()
+        "No data is lost, but see the warning about a refused transaction".to_owned()
     } else if forced {
-        "nothing is lost since --force-new-cluster".to_owned()
+        "No data that was written since --force-new-cluster is lost".to_owned()
     } else {
         return None;
     })
@@ -132,18 +135,21 @@ pub(super) fn start(
     let is_damaged =
         gathered.damaged(&good.voters) > 0 || gathered.has_files_in_the_way(&good.voters);
     let all = match voters {
-        1 if is_damaged => "the only voter has all its data".to_owned(),
+        1 => String::new(),
         _ if is_damaged => {
             format!(
-                "{} of {voters} voters have all their data, which is a majority",
+                ". {} of {voters} voters have all their data, which is enough for quorum",
                 good.voters.len()
             )
         }
-        1 => "the only voter is intact".to_owned(),
-        _ => format!("{} of {voters} voters are intact, which is a majority", good.voters.len()),
+
+        _ => format!(
+            ". {} of {voters} voters are intact, which is enough for quorum",
+            good.voters.len()
+        ),
     };
     let possible_loss = possible_loss(gathered, checked);
-    let lost = possible_loss.as_deref().unwrap_or("nothing is lost");
+    let lost = possible_loss.as_deref().unwrap_or("No data is lost");
     let standings = gathered.facts.iter().zip(&gathered.survey.standings);
     let far_behind: Vec<String> = standings
         .filter(|(one, standing)| {
@@ -156,17 +162,13 @@ pub(super) fn start(
         .collect();
     let unless = match far_behind.as_slice() {
         // The files alone cannot rule this out.
-        [] if voters > 1 && possible_loss.is_none() => format!(", if {NEWEST}"),
+        [] if voters > 1 && possible_loss.is_none() => format!(", provided that {NEWEST}"),
         [] => String::new(),
         [one] => format!(", unless {one}, which is far behind, is an older copy of its data dir"),
         many => format!(", unless one of {}, which are far behind, is an older copy", listed(many)),
     };
-    let mut first = format!(
-        "{all}: {lost}{unless}. Start {} on {}, with {}, not these copies. ",
-        listed(&names),
-        if names.len() == 1 { "its node" } else { "their nodes" },
-        if names.len() == 1 { "its own unit or manifest" } else { "their own units or manifests" },
-    );
+    // Only the first step says this.
+    let mut outlook = format!("{all}. {lost}{unless}");
     let place = if names.len() == 1 { "its node" } else { "their nodes" };
     let is_full =
         |id: &MemberId| startable(gathered, *id).is_some_and(|one| one.has(Code::DiskFull));
@@ -183,16 +185,23 @@ pub(super) fn start(
         (Some(full), _) => {
             let wal_dir = full.wal_dir.as_ref().unwrap_or(&full.path);
             let why = format!(
-                "{first}First free 64 MB or more on the disk of each member. Remove no file of a data dir"
+                "free at least 64 MB on the disk of each member before you start etcd. Do not remove any file from a data dir. This \
+                 command shows the free space{outlook}"
             );
             steps.push(step(
                 why,
                 shell::line(["df".as_ref(), "-h".as_ref(), &*shell::operand(wal_dir)]),
             ));
-            first.clear();
+            outlook.clear();
             "free 64 MB or more, then "
         }
-        (None, true) => "move the damaged files away, then ",
+        (None, true) => {
+            // The summary says what is lost.
+            if voters == 1 && possible_loss.is_none() {
+                outlook.clear();
+            }
+            "move the damaged files away, then "
+        }
         (None, false) if nodes.are_containers => "turn ETCD_DISASTER_RECOVERY off, then ",
         (None, false) if voters == 1 && ids().any(has_short_wal) => {
             "check that the WAL is complete, then "
@@ -201,38 +210,47 @@ pub(super) fn start(
     };
     let mut waits = match nodes.launch {
         _ if voters == 1 || nodes.are_containers => "",
-        Some(launch) if launch.is_pod => ". This waits until a majority runs: go on meanwhile",
-        _ => ". This waits until a majority runs: add --no-block, or go on meanwhile",
+        Some(launch) if launch.is_pod => {
+            ". The command waits for quorum, so do not wait for it before the next step"
+        }
+        _ => {
+            ". The command waits for quorum, so add --no-block, or do not wait for it before the next step"
+        }
     };
     for id in ids() {
         let shown = roster.display_name(id);
         let dir = startable(gathered, id);
         let aside = dir.and_then(|one| one.starts.as_deref()).unwrap_or_default();
         if !aside.is_empty() {
-            let (them, makes) = match aside {
-                [_] => ("this file", "it"),
-                _ => ("these files", "them"),
+            let (files, rebuilt) = match aside {
+                [file] if file.ends_with("db") => ("the db", "the db"),
+                [_] => ("this file", "what it needs"),
+                _ => ("these files", "what it needs"),
             };
             steps.push(step(
-                format!("{first}On the node of {shown}, {ORIGINAL}: move {them} away; the server creates {makes} again from its log"),
+                format!("move {files} away on the node of {shown}. {ORIGINAL}. etcd rebuilds {rebuilt} from the WAL when it \
+                    starts{outlook}"),
                 moved_aside(aside),
             ));
-            first.clear();
+            outlook.clear();
         }
-        let why = format!("{first}On the node of {shown}{}{waits}", nodes.start_caveat());
+        let why = format!(
+            "start etcd on the node of {shown}, on its real data dir{}{waits}{outlook}",
+            nodes.start_caveat()
+        );
         steps.push(step(why, nodes.start(&[roster.name(id)])).shortened([]));
-        first.clear();
+        outlook.clear();
         waits = "";
     }
     let together = if names.len() > 1 { ", at the same time" } else { "" };
-    let why = format!("start {} on {place}{together}: {lost}{unless}", listed(&names));
+    let why = format!("start {} on {place}{together}. {lost}{unless}", listed(&names));
     let short = nodes.short_start(&why, &Vec::from_iter(ids().map(|id| roster.name(id))));
     steps.last_mut()?.short = Some(vec![short]);
     Some(format!("{before}start {} on {}", listed(&names), place))
 }
 
 /// People usually name copies of the data dirs, but these commands must run on the originals.
-const ORIGINAL: &str = "with the path of its real data dir and not of a copy";
+const ORIGINAL: &str = "Use the path of its real data dir, not of a copy";
 
 /// Adds the steps that replace lost members after a majority is running.
 pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &mut Vec<Step>) {
@@ -248,7 +266,7 @@ pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &m
         for id in lost {
             let shown = roster.display_name(id);
             let remove = format!(
-                "once the others run, delete the node of {shown}, which removes its member"
+                "delete the Kubernetes node of {shown} once the other members are running. This removes its etcd member"
             );
             let rejoin = distribution.rejoin(&format!("on the node of {shown}"));
             When::new(good, &roster, id, here(id))
@@ -272,11 +290,12 @@ pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &m
         let when = When::new(good, &roster, *id, here(*id));
         let fault = match &when {
             When::OnlyIf(_) => String::new(),
-            When::Always(fault) => format!("{fault}: "),
+            When::Always(fault) => format!(", because {fault}"),
         };
         let have_run = good.wrong.contains(id) && !good.has_stopped(gathered);
-        let once = if have_run { "" } else { "once the others run, " };
-        let why = format!("{fault}{once}remove it from the cluster{}", etcdctl.to_fill_in());
+        let once = if have_run { "" } else { " once the other members are running" };
+        let shown = roster.display_name(*id);
+        let why = format!("remove {shown} from the cluster{once}{fault}{}", etcdctl.to_fill_in());
         let remove = step(why, again(&etcdctl.line(&["member", "remove", &id.to_string()])));
         when.add(vec![if rejoin_removes { remove.shortened([]) } else { remove }], steps);
     }
@@ -332,24 +351,23 @@ impl When {
     fn new(good: &Good, roster: &Roster, id: MemberId, here: Option<&Facts>) -> Self {
         let shown = roster.display_name(id);
         match here {
-            _ if good.wrong.contains(&id) => Self::Always(format!("{shown} has diverged")),
+            _ if good.wrong.contains(&id) => Self::Always("it has diverged".to_owned()),
             None => Self::OnlyIf(format!(
-                "only if the data dir of {shown} is lost for good; if it is not, check it together with these before you start it"
+                "only if the data dir of {shown} is lost for good (if it is not, check it together with these paths before you start \
+                 that member)"
             )),
             Some(one) if one.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
-                "only if the log of {shown} is lost for good; if its server keeps it outside {} with --wal-dir, just start it",
+                "only if the WAL of {shown} is lost for good (if etcd keeps it outside {} with --wal-dir, just start that member)",
                 one.path.display()
             )),
             Some(one) if one.verdict() == Some(Verdict::Healthy) => {
-                Self::Always(format!("the data dir of {shown} does not fit the others"))
+                Self::Always("its data dir does not match the others".to_owned())
             }
-            Some(one) if one.has(Code::RefusingRelease) => {
-                Self::OnlyIf(format!("only if {shown} cannot run a release that its files suit"))
-            }
-            Some(one) if one.is_emptied() => {
-                Self::Always(format!("the data dir of {shown} is empty"))
-            }
-            Some(_) => Self::Always(format!("the data dir of {shown} is damaged")),
+            Some(one) if one.has(Code::RefusingRelease) => Self::OnlyIf(format!(
+                "only if {shown} cannot run a release of etcd that is compatible with its files"
+            )),
+            Some(one) if one.is_emptied() => Self::Always("its data dir is empty".to_owned()),
+            Some(_) => Self::Always("its data dir is damaged".to_owned()),
         }
     }
 
@@ -395,7 +413,8 @@ impl Returning<'_> {
         add.push(&peer);
         steps.push(step(
             format!(
-                "add {shown} again, {joins}. etcd refuses this for about five seconds after it starts, so the command retries"
+                "add {shown} to the cluster again, {joins}. etcd refuses this for about five seconds after it starts, so the command \
+                 retries"
             ),
             again(&etcdctl.line(&add)),
         ));
@@ -409,8 +428,8 @@ impl Returning<'_> {
             if *missing { ". For --initial-cluster, use what `member add` printed" } else { "" };
         steps.push(step(
             format!(
-                "on the node of {shown}: start it with an empty data dir and --initial-cluster-state existing, with its unit or \
-                 manifest, or like this{cluster}"
+                "start etcd on the node of {shown}, with an empty data dir and --initial-cluster-state existing. Use its unit or \
+                 manifest, or this command{cluster}"
             ),
             shell::line(words),
         ));
@@ -434,7 +453,7 @@ impl Returning<'_> {
             (self.etcdctl.line(&["member", "promote"]), self.etcdctl.line(&["member", "list"]));
         step(
             format!(
-                "make {shown} a voter. etcd refuses this until it has caught up, so the command retries"
+                "promote {shown} to a voting member. etcd refuses this until the learner has caught up, so the command retries"
             ),
             again(&format!("{promote} $({list} | {find})")),
         )
@@ -448,7 +467,8 @@ pub(super) fn move_away(one: &Facts, shown: &str) -> Step {
         dirs.into_iter().flatten().map(|dir| renamed(dir, ".damaged")).collect();
     step(
         format!(
-            "on the node of {shown}, {ORIGINAL}: stop its etcd so that nothing restarts it, and move its old data dir away. Of a mount point, move the folder `member`"
+            "move the old data dir away on the node of {shown}. First stop its etcd, so that nothing restarts it. {ORIGINAL}. If the \
+             data dir is a mount point, move its `member` directory instead"
         ),
         moves.join(" && "),
     )
@@ -457,7 +477,8 @@ pub(super) fn move_away(one: &Facts, shown: &str) -> Step {
 /// The same for a member of which only a snapshot was given.
 fn move_unknown_dir_away(shown: &str) -> Step {
     let why = format!(
-        "on the node of {shown}: stop its etcd so that nothing restarts it, and move its old data dir away. Replace DATA-DIR with its path. If the member has a separate WAL dir, move that too"
+        "move the old data dir away on the node of {shown}. First stop its etcd, so that nothing restarts it. Replace DATA-DIR with \
+         the path of the data dir. If the member has a separate WAL dir, move that too"
     );
     step(why, renamed(Path::new("DATA-DIR"), ".damaged"))
 }

@@ -14,6 +14,9 @@ pub struct Step {
     pub why: String,
     /// The command to paste.
     pub command: String,
+    /// Set if the step is only needed when the earlier ones cannot work: its situation, in a few words that follow "if".
+    #[serde(skip)]
+    pub fallback_if: Option<&'static str>,
     /// What takes its place in the short way, or `None` if it stays.
     #[serde(skip)]
     pub(super) short: Option<Vec<Step>>,
@@ -21,7 +24,7 @@ pub struct Step {
 
 impl Step {
     pub(crate) fn new(why: String, command: String) -> Self {
-        Self { only_if: None, why, command, short: None }
+        Self { only_if: None, why, command, fallback_if: None, short: None }
     }
 
     /// Lets `short` take its place in the short way.

@@ -95,7 +95,7 @@ fn note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding
         return None;
     }
     let (code, mut message) = leftovers::described(opened, path);
-    message += &format!("; {}", line.reason);
+    message += &format!(" ({})", line.reason);
     // A link leads out of the data dir, and an entry of an archive has no path.
     let is_direct = || {
         path.exists()
@@ -106,7 +106,7 @@ fn note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding
         it.wal_dir != it.member.join("wal") && path.starts_with(it.member.join("wal"))
     });
     if is_needless && !is_usual_log && is_inside && is_direct() {
-        message += &format!("; to remove it: {}", shell::line(["rm", "-r", "--", &line.path]));
+        message += &format!(". To remove it, run: {}", shell::line(["rm", "-r", "--", &line.path]));
     }
     Some(Finding::note(code, Place::File, message))
 }

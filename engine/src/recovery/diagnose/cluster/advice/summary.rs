@@ -1,6 +1,8 @@
 //! The verdict on all inputs, and the one sentence that explains it.
 
-use super::{context::Gathered, displaced::displaced};
+use super::{
+    context::Gathered, displaced::displaced, replace_steps::possible_loss, words::followed_by,
+};
 use crate::{
     base::finding::{Code, counted, listed},
     recovery::diagnose::cluster::{
@@ -60,10 +62,10 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let votes = quorum.map(|quorum| {
         let damaged = gathered.damaged(&quorum.intact);
         match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
-            (1, _, false) if quorum.here.is_empty() => "the only voter is not here".to_owned(),
+            (1, _, false) if quorum.here.is_empty() => format!("the data dir of {} is not here", only_member(quorum)),
             (1, ..) => start_of_only_voter(gathered, checked, quorum),
             (voters, intact, true) if gathered.has_files_in_the_way(&quorum.intact) => {
-                format!("{intact} of {voters} voters can start after damaged files are moved away")
+                format!("{intact} of {voters} voters can start after the damaged files are moved away")
             }
             (voters, intact, true) if damaged > 0 => {
                 format!("{intact} of {voters} voters have all their data, {damaged} of them with damaged files")
@@ -73,42 +75,48 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
                 "the members have different cluster ids".to_owned()
             }
             (voters, intact, false) if quorum.here.len() >= quorum.conf.majority() => {
-                format!("no majority has usable files, {intact} of {voters} voters")
+                format!("there is no quorum with usable files ({intact} of {voters} voters)")
             }
-            (voters, intact, false) => format!("no majority is here, {intact} of {voters} voters"),
+            (voters, intact, false) => format!("there is no quorum in these files ({intact} of {voters} voters)"),
         }
     });
     let running = gathered.facts.iter().filter(|one| one.running).count() as u64;
+
     let state = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::Unread(places)), _) => {
             Some(format!("{} cannot be read", gathered.paths(places)))
         }
         _ if running > 0 => Some(counted(running, "member is running", "members are running")),
         (Some(Obstacle::Unsure(..)), _) => {
-            Some("a restored log does not show what it continues".to_owned())
+            Some("the WAL does not show which backup the cluster was restored from".to_owned())
         }
-        (Some(Obstacle::TwoStates), _) => Some("db and log give different states".to_owned()),
-        (Some(Obstacle::Empty), _) => Some("the store has no keys".to_owned()),
+        (Some(Obstacle::TwoStates), _) => {
+            Some("the db and the WAL contain different data".to_owned())
+        }
+        (Some(Obstacle::Empty), _) => Some("the db contains no keys".to_owned()),
         (None, Some(recovery)) if !recovery.left_out.is_empty() || !recovery.holes.is_empty() => {
             Some(match only_elsewhere(recovery) {
-                Some(path) => format!("the state lacks writes that {path} holds"),
+                Some(path) => format!("the recovered data is missing writes that are in {path}"),
                 None => "some writes cannot be recovered".to_owned(),
             })
         }
         (None, Some(recovery)) if !recovery.unsettled.is_empty() => {
-            Some("some values are in doubt".to_owned())
+            Some("some values could not be verified".to_owned())
         }
         (None, Some(recovery)) if !recovery.is_whole() => {
             let open = recovery.ledger.iter().filter(|it| it.is_open());
             let mut paths = Vec::from_iter(open.map(|it| &it.path));
             paths.dedup();
-            Some(format!("nothing shows that the state has every write of {}", listed(paths, 2)))
+            Some(format!("the recovered data may not include every write of {}", listed(paths, 2)))
         }
         (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
-            Some("later writes may be in none of these files".to_owned())
+            Some("there may be later writes that are in none of these files".to_owned())
         }
         (None, Some(recovery)) if recovery.is_joined() => {
-            Some("the damaged files repair each other".to_owned())
+            Some("the data can be recovered by combining the damaged files".to_owned())
+        }
+        (None, Some(_)) if is_rebuilt_without_loss(gathered, checked) => {
+            Some("no data is lost".to_owned())
         }
         (None, Some(recovery)) if !recovery.repairs.is_empty() => {
             Some("the db can be repaired".to_owned())
@@ -122,18 +130,35 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let votes = votes.filter(|_| running == 0 || lacks_majority(gathered));
     let hindrances = [
         (Code::DbLocked, "another process has locked the db"),
-        (Code::RefusingRelease, "the files do not suit this release of etcd"),
+        (Code::RefusingRelease, "the files are not compatible with this release of etcd"),
         (Code::Removed, "a member was removed"),
-        (Code::Corrupt, "the alarm CORRUPT is active"),
-        (Code::Nospace, "the alarm NOSPACE is active"),
+        (Code::Corrupt, "the CORRUPT alarm is active"),
+        (Code::Nospace, "the NOSPACE alarm is active"),
     ];
     let hindrance =
         hindrances.into_iter().find(|(code, _)| gathered.facts.iter().any(|one| one.has(*code)));
     [state, hindrance.map(|(_, words)| words.to_owned()), votes]
         .into_iter()
         .flatten()
-        .collect::<Vec<_>>()
-        .join("; ")
+        .reduce(|text, sentence| followed_by(&text, &sentence))
+        .unwrap_or_default()
+}
+
+/// Whether the only voter gets all its data back once its damaged files are moved away, and no finding limits that.
+fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &Checked) -> bool {
+    let is_rebuilt = |it: &Quorum| {
+        it.conf.voters.len() == 1 && it.majority && gathered.has_files_in_the_way(&it.intact)
+    };
+    let may_have_had_more = |one: &Facts| one.has(Code::NewWal) || !one.strays.is_empty();
+    gathered.survey.quorum.as_ref().is_some_and(is_rebuilt)
+        && gathered.chosen().is_some_and(|one| !one.is_file)
+        && checked.divergence.is_none()
+        && !gathered.facts.iter().any(may_have_had_more)
+        && possible_loss(gathered, checked).is_none()
+}
+
+fn only_member(quorum: &Quorum) -> &'static str {
+    if quorum.conf.learners.is_empty() { "the only member" } else { "the only voting member" }
 }
 
 /// Says what etcd does on the files of a cluster's only voter, as they are.
@@ -145,32 +170,28 @@ fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quor
     let start = place.and_then(|place| checked.starts.get(place)?.as_ref());
     let is_untested = place.is_some_and(|place| gathered.facts[place].has(Code::UntestedRelease));
     let has_files_in_the_way = quorum.majority && gathered.has_files_in_the_way(&quorum.intact);
-    let words = match (start.map(|start| start.outcome), start) {
+    let member = only_member(quorum);
+    match (start.map(|start| start.outcome), start) {
         (Some(StartOutcome::Fails), _) if has_files_in_the_way => {
-            "the only voter does not start until its damaged files are moved away"
+            "etcd will not start until the damaged files are moved away".to_owned()
         }
-        _ if has_files_in_the_way => "move the damaged files away before you start the only voter",
-        (Some(StartOutcome::Fails), _) => "the only voter cannot start",
-        (Some(StartOutcome::WrongData), _) => "the only voter would serve wrong data",
+        _ if has_files_in_the_way => "move the damaged files away before you start etcd".to_owned(),
+        (Some(StartOutcome::Fails), _) => format!("{member} cannot start"),
+        (Some(StartOutcome::WrongData), _) => format!("{member} would serve wrong data"),
         (Some(StartOutcome::Unsupported), _) => {
-            "that release of etcd would be an unsupported downgrade"
+            "that release of etcd would be an unsupported downgrade".to_owned()
         }
-        (Some(StartOutcome::Starts), _) if quorum.majority => "the only voter can start",
-        (_, Some(start)) if is_untested && quorum.majority => {
-            return format!(
-                "no damage was found, but etcdsnap has not been tested with etcd {}",
-                start.version
-            );
-        }
+        (Some(StartOutcome::Starts), _) if quorum.majority => format!("{member} can start"),
+        (_, Some(start)) if is_untested && quorum.majority => format!(
+            "no damage was found, but etcdsnap has not been tested with etcd {}",
+            start.version
+        ),
         (_, Some(ServerStart { why: Some(why), .. })) => {
-            return format!(
-                "it is unknown whether the only voter starts with the right data: {why}"
-            );
+            format!("it is unknown whether {member} starts with the right data: {why}")
         }
-        (_, None) if quorum.majority => "the only voter has all its data",
-        _ => "do not start the only voter on these files",
-    };
-    words.to_owned()
+        (_, None) if quorum.majority => format!("{member} has all its data"),
+        _ => "do not start etcd on these files".to_owned(),
+    }
 }
 
 /// The first stray file or other backup with writes that the state lacks, unless an input's own files have such writes too.
@@ -184,12 +205,12 @@ fn only_elsewhere(recovery: &Recovery) -> Option<&str> {
 fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
     let has_state = gathered.facts.iter().any(|one| one.usable().is_some());
     match gathered.survey.kinship {
-        Kinship::Clusters(_) => "these are members of several clusters",
-        Kinship::Histories { .. } => "these members have different histories",
-        Kinship::One if has_state => "the inputs differ, and none is proven right",
+        Kinship::Clusters(_) => "these members belong to different clusters",
+        Kinship::Histories { .. } => "the timelines of these members have diverged",
+        Kinship::One if has_state => "the inputs differ, and nothing shows which one is right",
         Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
             "nothing was ever stored here"
         }
-        Kinship::One => "no input gives an intact state",
+        Kinship::One => "none of the inputs has intact data",
     }
 }

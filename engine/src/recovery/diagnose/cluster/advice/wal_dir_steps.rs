@@ -26,7 +26,7 @@ pub(super) fn lacks_log(one: &Facts) -> bool {
 pub(super) fn restored_log(gathered: &Gathered<'_>) -> &'static str {
     let outside = |one: &Facts| one.given_wal_dir.is_some() || lacks_log(one);
     if gathered.facts.iter().any(outside) {
-        "A restored data dir contains its log, so remove --wal-dir from the unit or manifest. "
+        ". A restored data dir contains its WAL, so remove --wal-dir from the unit or manifest"
     } else {
         ""
     }
@@ -46,12 +46,12 @@ pub(super) fn find_logs(gathered: &Gathered<'_>) -> Option<Step> {
     let paths = gathered.facts.iter().map(|one| one.path.clone()).collect();
     let (logs, directories) = match missing.len() {
         0 => return None,
-        1 => ("log", "its directory"),
-        _ => ("logs", "their directories"),
+        1 => ("WAL", "that directory"),
+        _ => ("WALs", "those directories"),
     };
     let why = format!(
-        "find the {logs} of {}: the latest writes may only be there. A server with --wal-dir keeps its log outside the data dir. \
-         Look for this flag in the unit or manifest, and run this again with {directories}",
+        "find the {logs} of {}, because the latest writes may be only there. If the unit or manifest of etcd sets --wal-dir, the WAL \
+         is outside the data dir. In that case, run this command with {directories}",
         listed(&missing)
     );
     Some(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })))

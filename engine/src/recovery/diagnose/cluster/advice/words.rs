@@ -5,7 +5,7 @@ use crate::base::finding::first_of;
 pub(super) use crate::base::finding::joined_with_and as listed;
 
 /// The condition for every statement that several members have all acknowledged writes.
-pub(super) const NEWEST: &str = "these are the newest files of each member, and complete";
+pub(super) const NEWEST: &str = "these files are complete and are the newest of each member";
 
 pub(super) fn step(why: impl Into<String>, command: impl Into<String>) -> Step {
     Step::new(why.into(), command.into())
@@ -24,7 +24,8 @@ pub(super) fn short_way(steps: &[Step]) -> Vec<Step> {
     for manual in steps {
         for one in manual.short.as_deref().unwrap_or(std::slice::from_ref(manual)) {
             let only_if = manual.only_if.clone().or_else(|| one.only_if.clone());
-            all.push(Step { only_if, ..step(one.why_alone(), &one.command) });
+            let fallback_if = manual.fallback_if;
+            all.push(Step { only_if, fallback_if, ..step(one.why_alone(), &one.command) });
         }
     }
     for steps in all.chunk_by_mut(|one, other| one.only_if == other.only_if) {
@@ -42,6 +43,21 @@ pub(super) fn limit(steps: &mut [Step], only_if: &str) {
     }
     for step in steps {
         step.only_if = Some(only_if.to_owned());
+    }
+}
+
+/// Marks `steps` as only needed if the earlier ones cannot work.
+pub(super) fn fall_back(steps: &mut [Step], situation: &'static str) {
+    for step in steps {
+        step.fallback_if = Some(situation);
+    }
+}
+
+/// Adds a further sentence to `text`. It must not begin with a path or a name, because it gets a capital letter.
+pub(super) fn followed_by(text: &str, sentence: &str) -> String {
+    match sentence.split_at_checked(1).filter(|_| !sentence.starts_with("etcd")) {
+        Some((first, rest)) => format!("{text}. {}{rest}", first.to_uppercase()),
+        None => format!("{text}. {sentence}"),
     }
 }
 

@@ -100,7 +100,7 @@ fn starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
         if matches!(discount, Some(Discount::RolledBack | Discount::Forgetful))
             || best.apart.contains(&place)
         {
-            start.unless(StartOutcome::Unknown, "it lacks writes that another input has");
+            start.unless(StartOutcome::Unknown, "it is missing writes that another input has");
         }
         Some(start)
     };
@@ -249,13 +249,15 @@ fn recovery(
 fn doubts(origin: Origin) -> Option<Finding> {
     if let Some(bump) = origin.better_bump {
         let message = format!(
-            "the log's compares fit a bump of {bump} better than the given one: some transactions may have taken the wrong branch"
+            "the comparisons in the WAL fit a bump of {bump} better than the one that you passed, so some transactions may have taken \
+             the wrong branch"
         );
         return Some(Finding::damage(Code::RestoreUnknown, Place::File, message));
     }
     let Origin { doubts, explained, .. } = origin;
     let message = format!(
-        "{doubts} of the revisions in the log's compares do not fit the backup, and {explained} do: if the cluster was restored \
+        "{doubts} of the revisions that the transactions in the WAL compare do not match the backup, and {explained} do. If the \
+         cluster was restored \
          from another backup, these writes are lost"
     );
     (doubts > explained.max(2)).then(|| Finding::damage(Code::RestoreUnknown, Place::File, message))

@@ -122,7 +122,7 @@ fn stale_root(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Finding> {
         .filter_map(Facts::usable)
         .any(|it| (it.contained, it.revision) == (state.contained, state.revision));
     let message = format!(
-        "a page of {} has earlier content, and no other input shows that its leases and users are the newest",
+        "a page of {} has outdated content, and no other input shows that its leases and users are the newest",
         inputs.path(candidate.base)
     );
     (is_stale && !is_confirmed).then(|| Finding::damage(Code::NotSettled, Place::File, message))

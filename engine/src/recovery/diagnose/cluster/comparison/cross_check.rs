@@ -113,12 +113,12 @@ fn doubt(inputs: &Inputs<'_>, found: &Conflict) -> Disagreement {
     let Conflict { old, new, mismatch, .. } = found;
     let cause = match mismatch.ambiguous {
         Some(index) => format!(
-            "Servers apply entry {index} differently, but no replay shows that this is the cause"
+            "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this is the cause"
         ),
         None => "Nothing shows which of the two dbs is damaged".to_owned(),
     };
     let message = format!(
-        "{} differs from {} with the log since, in {}. {cause}",
+        "{} differs from {} with the later WAL entries applied, in {}. {cause}",
         inputs.path(*new),
         inputs.path(*old),
         mismatch.in_words()
@@ -132,7 +132,7 @@ fn doubt(inputs: &Inputs<'_>, found: &Conflict) -> Disagreement {
 
 fn mark_damaged(inputs: &mut Inputs<'_>, place: usize, found: &Conflict) {
     let other = match place == found.new {
-        true => format!("{} with the log since", inputs.path(found.old)),
+        true => format!("{} with the later WAL entries applied", inputs.path(found.old)),
         false => inputs.path(found.new),
     };
     let message = format!(

@@ -216,8 +216,7 @@ impl LogFacts {
         match self.dependent {
             0 => String::new(),
             count => format!(
-                ". {} in this log, and without the restored data the result may be wrong: look them up in the log, and repeat \
-                 them too",
+                ". {} in this WAL, and without the restored data the result may be wrong. Look them up in the WAL, and repeat them too",
                 counted(
                     count,
                     "conditional update or deletion is",

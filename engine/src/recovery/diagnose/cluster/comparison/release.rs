@@ -72,14 +72,15 @@ impl Examined {
         let starts = self.starts();
         let Some((_, start)) = starts.iter().find(|(line, _)| *line == wanted) else {
             return (wanted != own).then(|| {
-                warning(format!("it is unknown whether etcd {wanted} starts on these files: a server must mend them first, and only etcd {own} is known to do so"))
+                warning(format!("it is unknown whether etcd {wanted} starts on these files: etcd must repair them first, and only \
+                    etcd {own} is known to do that"))
             });
         };
         let obstacle = start.as_ref().err()?;
         let others = starts.iter().filter(|(line, start)| start.is_ok() && is_near(*line, own));
         let others = match Vec::from_iter(others.map(|(line, _)| line.to_string())).as_slice() {
             [] => String::new(),
-            others => format!(". They suit etcd {}", joined_with_and(others)),
+            others => format!(". The files are compatible with etcd {}", joined_with_and(others)),
         };
         let message = format!("etcd {wanted} does not start on these files: {obstacle}{others}");
         Some(match obstacle {

@@ -226,7 +226,7 @@ fn a_majority_of_an_even_number_and_what_covers_it_are_told_apart() {
     let quorum = judged.quorum.as_ref().unwrap();
     assert_eq!((quorum.voters, quorum.intact, quorum.needed), (2, 1, 2));
     assert!(quorum.complete && judged.sound);
-    assert!(judged.next[0].why.contains("Nothing that was acknowledged is lost"));
+    assert!(judged.next[0].why.contains("No acknowledged write is lost"));
 }
 
 /// The commands for a single member, after `change` was applied to all members in its db.
