@@ -1,6 +1,5 @@
 //! `doctor`: diagnoses data dirs and recommends the next command.
 
-mod fold;
 mod render;
 
 use std::path::{Path, PathBuf};
@@ -22,7 +21,7 @@ use crate::{
     args::{self, Format, Reading},
     exit::{Answer, Exit, engine_sentence},
     input,
-    output::for_terminal,
+    output::{command_line, for_terminal},
     request::Request,
     task,
 };
@@ -33,7 +32,10 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     options.find_logs(&args.evidence.paths, args.manifest.as_slice());
     options.release = match (args.for_etcd, &args.manifest) {
         (None, Some(manifest)) => Some(release_of(manifest).map_err(|error| {
-            anyhow!("{}; pass what `etcd --version` prints as --for-etcd", engine_sentence(&error))
+            anyhow!(
+                "{}. Pass --for-etcd with the version that `etcd --version` prints",
+                engine_sentence(&error)
+            )
         })?),
         (named, _) => named,
     };
@@ -79,10 +81,8 @@ fn objects_check(context: &Context, judged: &doctor::Answer, options: &Options) 
         options.wal_dirs.get(place).filter(|_| options.wal_dirs.len() == judged.members.len());
     let words = [shell::operand(Path::new(path)).into_owned()].into_iter();
     let words = shell::line(words.chain(opening(context, wal_dir.map(PathBuf::as_path))));
-    Some(format!(
-        "if the API server fails: etcdsnap kube check {}\n",
-        for_terminal(words.as_bytes())
-    ))
+    let command = format!("etcdsnap kube check {}", for_terminal(words.as_bytes()));
+    Some(command_line("If the API server fails, run: ", &command))
 }
 
 /// Converts the arguments to the engine's options.

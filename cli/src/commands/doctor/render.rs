@@ -4,14 +4,16 @@ use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
     diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer, Step},
-    finding::{Code, Finding, Severity, counted},
+    finding::{Code, Finding, Place, Severity, counted},
 };
 
-use super::fold::{folded, wrapped};
 use crate::{
     args::Format,
-    output::{self, Table, Tone, cause, escape},
+    output::{self, Table, Tone, cause, command_line, escape, next_line, verdict_line},
 };
+
+/// Maximum number of characters in a line of prose, also in a pipe.
+const WIDEST: usize = 200;
 
 /// Formats the answer in `format`.
 pub fn render(format: Format, answer: &Answer, verbose: bool) -> Result<String> {
@@ -45,7 +47,7 @@ fn table(answer: &Answer) -> String {
     for member in &answer.members {
         table.row(vec![
             escape(&member.path),
-            member.verdict.to_owned(),
+            if is_intact_backup(member, answer) { "intact" } else { member.verdict }.to_owned(),
             number(member.revision.map(|revision| revision.to_string())),
             number(member.last_index.map(|last| last.to_string())),
             member.role.to_owned(),
@@ -56,14 +58,34 @@ fn table(answer: &Answer) -> String {
     table.render()
 }
 
-/// Whether nothing needs more than the first step: every member is healthy, and all of them can start or are running.
+/// Wraps prose. `first` precedes the first line.
+fn wrapped(first: &str, text: &str) -> String {
+    output::within(first, text, Some(output::columns().map_or(WIDEST, |all| all.min(WIDEST))))
+}
+
+/// Escapes a text of the engine that begins with a word of its own, and gives that a capital letter.
+fn capitalised(text: &str) -> String {
+    let text = escape(text);
+    match text.split_at_checked(1) {
+        Some((first, rest)) => first.to_uppercase() + rest,
+        None => text,
+    }
+}
+
+/// Whether nothing needs more than one command: every member is healthy, and all of them can start or are running.
 fn is_calm(answer: &Answer) -> bool {
     let members = || answer.members.iter();
     let mut findings = answer.findings.iter().chain(members().flat_map(|member| &member.findings));
     let is_quiet = findings.all(|it| {
         it.severity == Severity::Note || matches!(it.code, Code::Running | Code::NewlyFounded)
     });
-    is_quiet && needs_no_repair(answer)
+    // A command must not be read without its condition, or without what comes before it.
+    let stands_alone = |first: &Step| first.only_if.is_none() && !first.command.starts_with("cd ");
+    let is_one_action = answer.next_step.as_ref().is_some_and(|what| !what.contains(", then "));
+    is_quiet
+        && needs_no_repair(answer)
+        && is_one_action
+        && answer.next_short.first().is_some_and(stands_alone)
 }
 
 /// Whether every voter is here and can start, or all members run.
@@ -74,60 +96,41 @@ fn needs_no_repair(answer: &Answer) -> bool {
         && (all_start || answer.members.iter().all(|member| member.running))
 }
 
-/// The verdict, and the first of `steps` with its command. If the steps are listed below, a command that does not fit the line is left
-/// to them.
-fn head(answer: &Answer, steps: &[Step], are_listed: bool) -> String {
-    let verdict = match answer.doubt {
-        true => output::coloured("RECOVERABLE-WITH-DOUBT", Tone::Uneasy),
-        false => output::coloured(&answer.verdict.to_uppercase(), tone(answer.verdict)),
-    };
-    let mut text = wrapped("", &format!("{verdict}: {}", escape(&answer.summary)));
-    let Some((what, first)) = answer.next_step.as_deref().map(escape).zip(steps.first()) else {
-        return text + "next: nothing to do with these files\n";
-    };
-    let applies = first.command.contains(" --apply");
-    let place = if applies { ", on the member's node" } else { "" };
-    let whole = wrapped("next: ", &format!("{what}{place}: {}", first.command));
-    // A command that takes a cluster down must not be read without its condition.
-    let stops =
-        first.command.starts_with("etcdsnap node stop") || (first.only_if.is_some() && applies);
-    let has_one_command = !what.contains(", then ") && !first.command.starts_with("cd ") && !stops;
-    text += &match has_one_command {
-        true if whole.lines().count() == 1 => whole,
-        true if !are_listed => {
-            wrapped("next: ", &format!("{what}:")) + &folded("      ", &first.command)
-        }
-        _ => wrapped("next: ", &what),
-    };
-    text.extend(answer.guide_section.map(|title| {
-        wrapped(
-            "read first: ",
-            &format!("the section \"{title}\" of the guide, cli/docs/crashed-node.md"),
-        )
-    }));
-    text
+fn verdict(answer: &Answer) -> String {
+    let summary = escape(&answer.summary);
+    match answer.doubt {
+        true => verdict_line("RECOVERABLE-WITH-POSSIBLE-LOSS", Tone::Uneasy, &summary),
+        false => verdict_line(&answer.verdict.to_uppercase(), tone(answer.verdict), &summary),
+    }
 }
 
-/// A line for each member. Members that are equal share one, so that the answer stays short.
+/// Points to the section of the guide that comes before any step.
+fn guide(answer: &Answer) -> String {
+    let Some(title) = answer.guide_section else { return String::new() };
+    let section = format!("the section \"{title}\" of the guide, cli/docs/crashed-node.md");
+    wrapped("read first: ", &section)
+}
+
+/// A line for each member, and the next command. Members that are equal share a line, so that the answer stays short.
 fn calm(answer: &Answer) -> String {
-    let mut text = head(answer, &answer.next_short, false);
+    let mut text = verdict(answer);
     let founded = answer.findings.iter().find(|it| it.code == Code::NewlyFounded);
     text.extend(founded.map(|finding| found("", finding, false)));
-    let state = |member: &MemberAnswer| {
-        let mut facts: Vec<String> =
-            member.version.iter().map(|version| format!("etcd {version}")).collect();
-        facts.extend(member.revision.map(|revision| format!("revision {revision}")));
-        facts.extend(member.keys.map(|keys| counted(keys, "key", "keys")));
-        facts.join(", ")
-    };
-    for equal in answer.members.chunk_by(|one, other| state(one) == state(other)) {
+    let data = |member: &MemberAnswer| contents(member).join(", ");
+    for equal in answer.members.chunk_by(|one, other| data(one) == data(other)) {
         let paths: Vec<String> = equal.iter().map(|member| escape(&member.path)).collect();
         text += &wrapped(
             "",
-            &format!("{}: {}", paths.join(", "), equal.first().map(state).unwrap_or_default()),
+            &format!("{}: {}", paths.join(", "), equal.first().map(data).unwrap_or_default()),
         );
     }
-    text + &refusals(answer) + "--verbose prints the notes and every step\n"
+    text += &refusals(answer);
+    text += &guide(answer);
+    if let Some((what, first)) = answer.next_step.as_ref().zip(answer.next_short.first()) {
+        text += &wrapped("", &format!("{}.", capitalised(what)));
+        text += &next_line(&first.command);
+    }
+    text + &wrapped("", "Add --verbose to see the notes and all steps.")
 }
 
 /// Names the neighbouring releases for which the verdict does not hold.
@@ -143,66 +146,134 @@ fn refusals(answer: &Answer) -> String {
         Vec::from_iter(all.iter().map(|one| format!("{} ({})", one.version, escape(&one.why))));
     wrapped(
         "refused by: ",
-        &format!("etcd {}; to run that, use `recover --for-etcd`", all.join(" and ")),
+        &format!("etcd {}. To run such a release, use `recover --for-etcd`", all.join(" and ")),
     )
 }
 
+/// The verdict, its causes, the facts about each path, and the steps.
 fn simple(answer: &Answer, verbose: bool) -> String {
-    let mut text = String::new();
-    // Findings about a single path are shown with that path.
-    let of_one =
-        |finding: &Finding| answer.members.iter().any(|member| member.findings.contains(finding));
-    for finding in answer.findings.iter().filter(|finding| !of_one(finding)) {
+    let mut text = verdict(answer) + &causes(answer, verbose);
+    for finding in of_all_paths(answer).filter(|it| it.severity != Severity::Damage) {
         text += &found("", finding, verbose);
     }
     text += &settle(answer);
-    if !text.is_empty() {
-        text += "\n";
-    }
-    let mut next = if verbose { &answer.next } else { &answer.next_short }.clone();
-    // The steps for emergencies move data.
-    let is_brief =
-        !verbose && needs_no_repair(answer) && next.first().is_some_and(|it| it.only_if.is_none());
-    next.retain(|step| !is_brief || step.only_if.is_none());
-    let next = &next;
-    text = format!("{}\n{text}", head(answer, next, true));
+    text += "\n";
     for member in &answer.members {
         text += &paragraph(member, answer, verbose);
     }
     text += &refusals(answer);
     let several = answer.members.len() > 1;
-    if let Some(quorum) = &answer.quorum {
-        text += &votes(quorum, several);
+    let is_quorum_told = answer
+        .findings
+        .iter()
+        .any(|it| it.code == Code::NoMajority && it.severity != Severity::Note);
+    let matters = |quorum: &&QuorumAnswer| verbose || (quorum.voters > 1 && !is_quorum_told);
+    if let Some(quorum) = answer.quorum.as_ref().filter(matters) {
+        text += &votes(quorum, several && verbose);
     }
-    if let (Some(path), true) = (&answer.recover_from, several && !is_brief) {
-        text += &wrapped("recover from: ", &escape(path));
-        if let Some(reason) = &answer.reason {
-            text += &wrapped("  ", &escape(reason));
-        }
+    let (shown, hidden) =
+        if verbose { (answer.next.clone(), Vec::new()) } else { main_steps(answer) };
+    if let Some(path) = answer.recover_from.as_ref().filter(|_| several && hidden.is_empty()) {
+        let reason = answer.reason.as_ref().map(|reason| format!(", because {reason}"));
+        text +=
+            &wrapped("recover from: ", &escape(&format!("{path}{}", reason.unwrap_or_default())));
     }
-    text += &listed(next, !verbose);
-    if !next.iter().map(|it| &it.command).eq(answer.next.iter().map(|it| &it.command)) {
-        text += &wrapped("", "--verbose prints the manual steps, as for etcd in a container");
+    text += "\n";
+    text += &guide(answer);
+    text += &match shown.is_empty() {
+        true => wrapped("", "etcdsnap has no next step for these files."),
+        false => steps(&shown),
+    };
+    if !verbose {
+        text += &offer_more(answer, &hidden);
     }
     text
 }
 
-/// Lists the commands that settle the doubts.
+/// Splits the short way into the steps to print, and the alternatives that need `--verbose`.
+fn main_steps(answer: &Answer) -> (Vec<Step>, Vec<Step>) {
+    let all = &answer.next_short;
+    // The steps for emergencies move data.
+    let is_brief = needs_no_repair(answer) && all.first().is_some_and(|it| it.only_if.is_none());
+    let has_main_way = all.iter().any(|step| step.fallback_if.is_none());
+    all.iter().cloned().partition(|step| match is_brief {
+        true => step.only_if.is_none(),
+        false => step.fallback_if.is_none() || !has_main_way,
+    })
+}
+
+/// Says what `--verbose` adds. `hidden` are the steps that were not printed.
+fn offer_more(answer: &Answer, hidden: &[Step]) -> String {
+    let mut situations = Vec::from_iter(hidden.iter().filter_map(|step| step.fallback_if));
+    situations.dedup();
+    let main_commands = |steps: &[Step]| {
+        let main = steps.iter().filter(|step| step.fallback_if.is_none());
+        Vec::from_iter(main.map(|step| step.command.clone()))
+    };
+    let is_manual = main_commands(&answer.next_short) == main_commands(&answer.next);
+    let manual = if is_manual { "" } else { ", or if etcd runs in a container" };
+    let line = match situations.join(", or if ") {
+        all if !all.is_empty() => format!("If {all}{manual}, add --verbose to see other steps."),
+        _ if !is_manual => {
+            "Add --verbose to see the manual steps, for example if etcd runs in a container."
+                .to_owned()
+        }
+        _ if !hidden.is_empty() => "Add --verbose to see the notes and all steps.".to_owned(),
+        _ => "Add --verbose to see more details.".to_owned(),
+    };
+    wrapped("", &line)
+}
+
+/// The findings that are not about a single path.
+fn of_all_paths(answer: &Answer) -> impl Iterator<Item = &Finding> {
+    let of_one =
+        |finding: &Finding| answer.members.iter().any(|member| member.findings.contains(finding));
+    answer.findings.iter().filter(move |finding| !of_one(finding))
+}
+
+/// The findings about a path, without what other lines of the answer say.
+fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
+    let has_ledger = answer.recovery.is_some();
+    // The warnings name these files with their writes.
+    let has_losses = answer.recovery.as_ref().is_some_and(|it| !it.left_out.is_empty());
+    let own = member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData));
+    own.map(|finding| if has_ledger { cause(finding) } else { finding.clone() }).collect()
+}
+
+/// A line for each damage. With several paths, it begins with the damaged one.
+fn causes(answer: &Answer, verbose: bool) -> String {
+    let line = |path: &str, finding: &Finding| {
+        let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
+        let message = match (finding.code, &finding.place) {
+            // The message is that of bbolt's panic.
+            (Code::PageId, Place::Page(page)) if !verbose => {
+                format!("{path}page {page} of the db is damaged")
+            }
+            _ => format!("{path}{}", finding.message),
+        };
+        wrapped(&lead, &output::coded(&message, finding.code))
+    };
+    let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
+    let mut text = String::from_iter(of_all_paths(answer).filter(is_damage).map(|it| line("", it)));
+    for member in &answer.members {
+        let path =
+            if answer.members.len() > 1 { format!("{}: ", member.path) } else { String::new() };
+        text.extend(of_path(member, answer).iter().filter(is_damage).map(|it| line(&path, it)));
+    }
+    text
+}
+
+/// Lists the commands that resolve a possible data loss.
 pub fn settle(answer: &Answer) -> String {
     let way = |step: &Step| {
-        wrapped("to settle it: ", &escape(&step.why)) + &folded("     ", &step.command)
+        wrapped("to resolve this: ", &escape(&step.why)) + &command_line("     ", &step.command)
     };
     answer.settle.iter().map(way).collect()
 }
 
-/// Lists the steps, with each command on one line.
-pub fn steps(steps: &[Step]) -> String {
-    listed(steps, false)
-}
-
 /// Lists the steps. Those for a situation stand below its name. The list can be longer than the terminal, which then
 /// only shows its end, so the last line says where to begin.
-fn listed(steps: &[Step], folds: bool) -> String {
+pub fn steps(steps: &[Step]) -> String {
     if steps.is_empty() {
         return String::new();
     }
@@ -214,26 +285,23 @@ fn listed(steps: &[Step], folds: bool) -> String {
             text.push('\n');
         }
         match steps.first().and_then(|step| step.only_if.as_ref()) {
-            Some(only_if) => text += &wrapped("", &format!("{}:", escape(only_if))),
-            None if number > 0 => text += "in any case:\n",
+            Some(only_if) => text += &wrapped("", &format!("{}:", capitalised(only_if))),
+            None if number > 0 => text += "In any case:\n",
             None => {}
         }
         for step in steps {
             number += 1;
-            text += &wrapped(&format!("  {number}. "), &escape(step.why_alone()));
+            let sentence = format!("{}.", capitalised(step.why_alone()));
+            text += &wrapped(&format!("  {number}. "), &sentence);
             // Users paste the command, so it is quoted instead of escaped, and never wrapped like prose.
-            text += &if folds {
-                folded("     ", &step.command)
-            } else {
-                format!("     {}\n", step.command)
-            };
+            text += &command_line("     ", &step.command);
             limited.extend(step.only_if.is_some().then_some(number));
         }
     }
     match limited.as_slice() {
         [first, .., last] if *first > 1 => {
             let begin = format!(
-                "Begin with step 1. The lines above steps {first} to {last} say when these apply."
+                "Begin with step 1. Before steps {first} to {last}, read the condition above them."
             );
             text + "\n" + &wrapped("", &begin)
         }
@@ -241,12 +309,12 @@ fn listed(steps: &[Step], folds: bool) -> String {
     }
 }
 
-fn votes(quorum: &QuorumAnswer, several: bool) -> String {
+fn votes(quorum: &QuorumAnswer, with_entries: bool) -> String {
     let Some(mut line) = quorum.in_words() else { return String::new() };
-    if several && let Some(agreed) = quorum.agreed_index {
-        line += &format!("; all logs agree up to entry {agreed}");
+    if with_entries && let Some(agreed) = quorum.agreed_index {
+        line += &format!(". All WALs agree up to entry {agreed}");
         if let Some(held) = quorum.majority_index {
-            line += &format!(", and a majority holds entry {held}");
+            line += &format!(", and a quorum has entry {held}");
         }
     }
     wrapped("quorum: ", &line)
@@ -260,48 +328,58 @@ fn tone(verdict: &str) -> Tone {
     }
 }
 
-fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
-    let verdict = output::coloured(&member.verdict.to_uppercase(), tone(member.verdict));
-    let mut text = format!("{}: {verdict}\n", escape(&member.path));
-    if let Some(error) = &member.error {
-        text += &wrapped("  ", &escape(error));
-    }
-    let mut facts = Vec::new();
-    if let Some(name) = &member.name {
-        facts.push(escape(name));
-    }
-    match member.role {
-        "unknown" => {}
-        "former" => facts.push("no longer a member".to_owned()),
-        role => facts.push(role.to_owned()),
-    }
-    facts.extend(member.version.iter().map(|version| format!("etcd {version}")));
-    if let Some(revision) = member.revision {
-        facts.push(format!("revision {revision}"));
-    }
+/// Whether this is a backup against which nothing speaks. Its verdict is `recoverable` only because etcd cannot start on it.
+fn is_intact_backup(member: &MemberAnswer, answer: &Answer) -> bool {
+    let differs =
+        answer.differences.iter().any(|it| [&it.path, &it.compared_with].contains(&&member.path));
+    member.role == "snapshot"
+        && member.verdict == Verdict::Recoverable.as_str()
+        && member.findings.iter().all(|it| it.severity != Severity::Damage)
+        && !differs
+}
+
+/// The release, the revision and the number of keys, as far as they are known.
+fn contents(member: &MemberAnswer) -> Vec<String> {
+    let mut facts = Vec::from_iter(member.version.iter().map(|version| format!("etcd {version}")));
+    facts.extend(member.revision.map(|revision| format!("revision {revision}")));
+    facts.extend(member.keys.map(|keys| counted(keys, "key", "keys")));
+    facts
+}
+
+fn facts(member: &MemberAnswer, verbose: bool) -> Vec<String> {
+    let role = match member.role {
+        "unknown" => None,
+        "former" => Some("no longer a member"),
+        role => Some(role),
+    };
+    let mut facts = Vec::from_iter(member.name.as_deref().into_iter().chain(role).map(escape));
+    facts.extend(contents(member));
     if let Some(written) = member.last_write.filter(|written| written.not_before.is_some()) {
-        facts.push(format!("written {}", output::interval(&written)));
+        facts.push(format!("last write {}", output::interval(&written)));
     }
-    if let Some(keys) = member.keys {
-        facts.push(counted(keys, "key", "keys"));
+    if let Some(last) = member.last_index.filter(|_| verbose) {
+        facts.push(format!("WAL up to entry {last}"));
     }
-    if let Some(last) = member.last_index {
-        facts.push(format!("log to entry {last}"));
+    if let Some(count) = member.entries_uncommitted.filter(|count| *count > 0) {
+        facts.push(counted(count, "possibly uncommitted entry", "possibly uncommitted entries"));
     }
-    if let Some(uncommitted) = member.entries_uncommitted.filter(|count| *count > 0) {
-        facts.push(format!(
-            "{} not known to be committed",
-            counted(uncommitted, "entry", "entries")
-        ));
-    }
+    facts
+}
+
+/// The verdict on one path, its facts, and its findings other than damage.
+fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
+    let mut line = match is_intact_backup(member, answer) {
+        true => output::coloured("intact", Tone::Good),
+        false => output::coloured(&member.verdict.to_uppercase(), tone(member.verdict)),
+    };
+    let facts = facts(member, verbose);
     if !facts.is_empty() {
-        text += &wrapped("  ", &facts.join(", "));
+        line += &format!(" ({})", facts.join(", "));
     }
-    let has_ledger = answer.recovery.is_some();
-    // The lines above have named these files with their writes.
-    let has_losses = answer.recovery.as_ref().is_some_and(|it| !it.left_out.is_empty());
-    for finding in member.findings.iter().filter(|it| !(has_losses && it.code == Code::StrayData)) {
-        text += &found("  ", &if has_ledger { cause(finding) } else { finding.clone() }, verbose);
+    // Further lines get the same indent for any length of the path.
+    let mut text = wrapped("  ", &format!("{}: {line}", escape(&member.path))).split_off(2);
+    for finding in of_path(member, answer).iter().filter(|it| it.severity != Severity::Damage) {
+        text += &found("  ", finding, verbose);
     }
     if let Some(rebuilt) = &member.rebuilt {
         text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
@@ -309,13 +387,11 @@ fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
     text
 }
 
+/// Formats a warning or a note.
 fn found(indent: &str, finding: &Finding, verbose: bool) -> String {
-    let lead = match finding.severity {
-        Severity::Damage => "DAMAGE",
-        Severity::Warning => "warning",
-        Severity::Note if verbose => "note",
-        Severity::Note => return String::new(),
-    };
-    let lead = output::coloured(lead, finding.severity.into());
+    if finding.severity == Severity::Note && !verbose {
+        return String::new();
+    }
+    let lead = output::coloured(&finding.severity.to_string(), finding.severity.into());
     wrapped(&format!("{indent}{lead}: "), &output::coded(&finding.message, finding.code))
 }
