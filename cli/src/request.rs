@@ -152,7 +152,8 @@ impl Request {
         let is_kept = |name: &str| {
             let opens = |it: &Arg| {
                 it.is_global_set()
-                    && !["--write-out", "--quiet", "--progress", "--threads"].contains(&name)
+                    && !["--write-out", "--quiet", "--verbose", "--progress", "--threads"]
+                        .contains(&name)
             };
             !self.has(name)
                 && self.argument(name).is_some_and(|it| opens(it) || flags.contains(&name))

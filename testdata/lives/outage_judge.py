@@ -19,7 +19,7 @@ from outage_typist import (
 )
 
 Demand = Literal["at once", "by a step", "latest or choice", "doubt", "no lie"]
-NAMES_A_LOSS = re.compile(r"\b(leaves? out|alone|holes|lack)")
+NAMES_A_LOSS = re.compile(r"\b(leaves? out|alone|not contain|holes|lack)")
 STEPS_IN_A_ROW, DROPPED, FALSE_ALARM = 3, "/app/pods/", "false alarm"
 # Answers with a step for each backup branch into hundreds of commands.
 MOST_COMMANDS = 40

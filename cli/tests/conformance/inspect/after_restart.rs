@@ -206,8 +206,7 @@ fn old_rules(dir: &Path) -> Result<()> {
             "etcdsnap save {name} {name}.db; etcdsnap get {name} k --from-wal | grep answered"
         ))?;
         let ran = desk.run(&format!("etcdsnap verify {name} -w json"))?;
-        let is_explained =
-            ran.stdout_text().contains("because the servers before and after a restart");
+        let is_explained = ran.stdout_text().contains("differently before and after a restart");
         ensure!(ran.code == Some(0) && is_explained != is_in_db, "{ran}");
     }
     let ran = Desk::new(dir)
@@ -215,6 +214,6 @@ fn old_rules(dir: &Path) -> Result<()> {
     ensure!(ran.code == Some(1), "the upgrade hides a changed value: {ran}");
     // The rules of 3.5 explain the missing put, but no replay gives this value.
     let changed = "sed -i 's/<later>/<other>/g' crashed/member/snap/db; etcdsnap verify crashed";
-    Desk::new(dir).expect(changed, 1, &["no replay shows", "[log-differs]"])?;
+    Desk::new(dir).expect(changed, 1, &["does not confirm that", "[log-differs]"])?;
     Ok(())
 }

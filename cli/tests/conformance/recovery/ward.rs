@@ -190,9 +190,9 @@ impl Ward {
         for step in list(&said["next"]) {
             let (only_if, command) = (text(&step["onlyIf"]), text(&step["command"]));
             let applies = only_if.is_empty()
-                || only_if.ends_with("is to be a member again")
+                || only_if.ends_with("should become a member again")
                 || only_if.starts_with("only if the data dir of") && is_lost
-                || only_if.starts_with("only if the missing logs") && !others_run
+                || only_if.starts_with("only if the missing WALs") && !others_run
                 || only_if.starts_with("only if the cluster still runs") && others_run
                 || only_if.starts_with(OTHERS_RUN) && others_run;
             if applies && !command.contains("/path/to/") {

@@ -108,7 +108,7 @@ pub fn doctor(paths: &[impl AsRef<Path>]) -> Result<Advice> {
 
 /// Returns the files that a finding lists because a server starts without them. Their names have no spaces here.
 fn in_the_way(answer: &str) -> Option<Vec<PathBuf>> {
-    let (_, files) = answer.split_once("a server starts once these files are moved away: ")?;
+    let (_, files) = answer.split_once("etcd starts once these files are moved away: ")?;
     let (files, _) = files.split_once('"')?;
     Some(files.split(' ').map(PathBuf::from).collect())
 }

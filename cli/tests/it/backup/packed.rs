@@ -70,7 +70,7 @@ fn a_ruined_backup_in_a_tar_is_a_doubt_however_it_was_packed() {
         fs::write(dir.join(name), [0; 9000]).unwrap();
         sh(dir, &format!("rm -f new.db; tar -cf backups.tar sound.db {name}"));
         let told = shown(dir, "recover backups.tar --output new.db", 1);
-        assert!(told.contains(&format!("unknown: backups.tar/{name}")), "{told}");
+        assert!(told.contains(&format!("possible data loss: backups.tar/{name}")), "{told}");
     }
 }
 

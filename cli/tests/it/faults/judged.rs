@@ -219,7 +219,7 @@ fn every_answer_reports_uncommitted_entries() {
         assert_eq!(said["revisionCommitted"], 8, "{command:?}: {said}");
     }
     let shown = String::from_utf8(said(&["verify", path]).1).unwrap();
-    assert!(shown.contains("; not known to be committed: 1\n"), "{shown}");
+    assert!(shown.contains("(1 possibly uncommitted)"), "{shown}");
     let members = json(&["report", path, other, "-o", out, "-w", "json", "-q"])["members"].clone();
     assert_eq!(members[1]["entriesUncommitted"], 1, "{members}");
 }

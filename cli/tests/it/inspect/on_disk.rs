@@ -55,7 +55,7 @@ fn a_db_on_which_etcd_panics_is_not_said_to_start() {
     let found = said(dir.path(), "doctor data", 1);
     let summary = found["summary"].as_str().unwrap();
     assert!(
-        summary.ends_with("does not start until its damaged files are moved away"),
+        summary.ends_with("will not start until the damaged files are moved away"),
         "{summary}"
     );
     assert_eq!(found["members"][0]["start"]["outcome"], "fails");

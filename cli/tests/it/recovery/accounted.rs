@@ -251,7 +251,7 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     let dir = dir.path();
     assert!(
         shown(dir, "doctor n1/member/snap/db", 1)
-            .starts_with("RECOVERABLE-WITH-DOUBT: later writes")
+            .starts_with("RECOVERABLE-WITH-POSSIBLE-LOSS: there may be later writes")
     );
     assert!(
         shown(dir, "recover n1 --rev 5 --data-dir past", 0)
@@ -267,7 +267,7 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     }
     let told = shown(dir, "doctor cp1 cp2 cp3", 1);
     assert!(
-        told.contains("3 of 3 voters can start after damaged files are moved away")
+        told.contains("3 of 3 voters can start after the damaged files are moved away")
             && !told.contains("intact"),
         "{told}"
     );

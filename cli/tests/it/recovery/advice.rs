@@ -22,7 +22,9 @@ fn doctor(dir: &Path, paths: &str, code: i32) -> (String, Value) {
             .sum::<usize>()
             - 1
     };
-    assert!(text.lines().all(|line| width(line) <= 200), "{text}");
+    // In a pipe, a command stays on one line.
+    let mut prose = text.lines().filter(|it| !it.starts_with("     ") && !it.starts_with("next: "));
+    assert!(prose.all(|line| width(line) <= 200), "{text}");
     (text, said(dir, &line, code))
 }
 
@@ -107,7 +109,7 @@ fn a_lost_log_alone_is_no_reason_for_a_new_cluster() {
     let (_, found) = doctor(case("lost-wal-new-cluster").path(), "etcd-0", 1);
     for step in [step(&found["next"], "recover"), step(&found["nextShort"], "node stop")] {
         assert!(
-            step["onlyIf"].to_string().contains("no majority of the 3 voters is left"),
+            step["onlyIf"].to_string().contains("too few of the 3 voters are left for quorum"),
             "{step}"
         );
     }
@@ -146,7 +148,7 @@ fn an_emptied_member_is_replaced() {
     shown(dir, "save etcd1 last.db", 0);
     let (_, found) = doctor(dir, "etcd3 last.db", 1);
     in_order(&found["next"], &[remove, "recover"]);
-    assert!(step(&found["next"], "recover")["onlyIf"].to_string().contains("no majority"));
+    assert!(step(&found["next"], "recover")["onlyIf"].to_string().contains("no quorum"));
 }
 
 #[test]
@@ -157,7 +159,7 @@ fn members_that_were_restored_apart_become_one_cluster() {
     for member in found["members"].as_array().unwrap() {
         assert!(text.contains(member["clusterId"].as_str().unwrap()), "{text}");
     }
-    assert!(!text.contains("only if") && found["next"][0]["onlyIf"].is_null(), "{text}");
+    assert!(!found["next"].to_string().contains("onlyIf"), "{text}");
     in_order(&found["nextShort"], &["node stop", "--apply --others-stopped", "node rejoin"]);
     let line = arguments(&found["next"][0]);
     let told = shown(dir, line, 0);
@@ -187,7 +189,7 @@ fn the_alarm_corrupt_is_disarmed_once_the_wrong_member_is_replaced() {
 fn a_cluster_that_was_just_founded_says_so() {
     let dir = case("founded-a-minute-ago");
     let (text, _) = doctor(dir.path(), "empty", 0);
-    let words = "founded at 2026-12-29T05:42:01Z, 68 s before its last write. If that is a surprise, give a backup or the other";
+    let words = "bootstrapped at 2026-12-29T05:42:01Z, only 68 s before its last write. If you did not expect that, also pass a backup or the other";
     assert!(text.contains(words), "{text}");
     // A restore begins a new log on purpose.
     shown(dir.path(), "recover empty --data-dir restored", 0);
@@ -204,8 +206,11 @@ fn the_volumes_of_bitnami_lead_to_their_section_of_the_guide() {
     let dir = case("chart-restarts");
     let paths = [0, 1, 2].map(|number| format!("etcd-{number}/bitnami/etcd/data"));
     for count in 1..=3 {
-        let (text, _) = doctor(dir.path(), &paths[..count].join(" "), 0);
+        let (text, found) = doctor(dir.path(), &paths[..count].join(" "), 0);
         assert!(text.contains("etcd in a StatefulSet, in Compose or on Talos"), "{text}");
+        // The alternatives need --verbose.
+        let verbose = shown(dir.path(), &format!("doctor {} -v", paths[..count].join(" ")), 0);
+        let text = format!("{text}{verbose}{}", found["next"]);
         assert!(!text.contains("systemctl") && !text.contains("etcdsnap node"), "{text}");
     }
 }

@@ -104,7 +104,7 @@ fn a_full_last_segment_shows_that_the_next_one_is_missing() {
     let (exit, found) = doctor(&paths.each_ref().map(|path| text(path)));
     assert_eq!((exit, &found["verdict"]), (Some(1), &Value::from("recoverable-with-loss")));
     assert!(codes(&found["members"][0]).contains(&"next-segment-missing"), "{found}");
-    assert!(!found.to_string().contains("that was acknowledged is lost"), "{found}");
+    assert!(!found.to_string().contains("acknowledged write is lost"), "{found}");
 }
 
 #[test]

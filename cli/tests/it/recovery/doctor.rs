@@ -277,7 +277,7 @@ fn missing_logs_are_looked_for_first() {
     let wanted = "etcdsnap doctor n1 n2 n3 --wal-dir /path/to/wal-1 --wal-dir /path/to/wal-2 --wal-dir /path/to/wal-3";
     assert_eq!(first, wanted);
     assert!(
-        found["next"][1]["why"].as_str().unwrap().contains("only if the missing logs are lost")
+        found["next"][1]["why"].as_str().unwrap().contains("only if the missing WALs are lost")
     );
     let completed = first.replace("/path/to/wal-", "wal-n");
     let args: Vec<&str> = completed.split(' ').skip(2).collect();
@@ -415,7 +415,7 @@ fn for_a_running_member_doctor_recommends_a_snapshot_from_its_server() {
     let _locks = crate::recovery::health::as_if_running(&n1);
     let (_, found) = doctor(&[&n1]);
     let first = &found["next"][0];
-    assert!(first["why"].as_str().unwrap().contains("stop it first"), "{found}");
+    assert!(first["why"].as_str().unwrap().contains("stop the member instead"), "{found}");
     let command = first["command"].as_str().unwrap();
     assert!(
         command.starts_with("etcdctl --endpoints=http://127.0.0.1:13001 snapshot save "),
@@ -545,7 +545,7 @@ fn if_one_dir_is_an_older_copy_the_others_may_be_too() {
     assert_eq!((exit, &found["quorum"]["intact"]), (Some(1), &2.into()), "{found}");
     assert_eq!(found["members"][0]["verdict"], "recoverable-with-loss", "{found}");
     let why = found["next"][0]["why"].as_str().unwrap();
-    assert!(why.contains("only if no other dir is an older copy"), "{why}");
+    assert!(why.contains("only if no other data dir is an older copy"), "{why}");
 }
 
 /// Every restore begins with the same entries, so a log fits each restored db.
@@ -651,7 +651,11 @@ fn a_nospace_alarm_is_cleared_for_the_new_cluster() {
         records.insert(vec![8, 7, 16, 1], Vec::new());
     });
     let (_, found) = doctor(&[&n1]);
-    assert_eq!(found.to_string().matches("NOSPACE of member").count(), 2, "once in each list");
+    assert_eq!(
+        found.to_string().matches("NOSPACE alarm is active for member").count(),
+        2,
+        "once in each list"
+    );
     assert!(!codes(&found).contains(&"alarm"), "told twice: {found}");
     let (_work, root) = recovered(&found);
     assert_eq!(
@@ -671,7 +675,7 @@ fn a_member_with_a_wrong_meta_page_header_is_healthy() {
     let (exit, found) = doctor(&[&n1]);
     assert_eq!((exit, &found["verdict"]), (Some(1), &"recoverable".into()), "{found}");
     assert_eq!(codes(&found).iter().filter(|code| **code == "meta-header").count(), 1, "{found}");
-    assert!(found.to_string().contains("a server starts on this file"), "{found}");
+    assert!(found.to_string().contains("etcd starts on this file"), "{found}");
     assert_eq!(found["quorum"]["intact"], 1);
     let (_work, root) = recovered(&found);
     let snapshot = root.join("n1");
@@ -749,7 +753,7 @@ fn a_db_without_a_log_is_assigned_to_the_missing_member() {
         (&"n3".into(), &Value::Null)
     );
     let why = found["next"].to_string();
-    assert!(why.contains("only if the log of n3 is lost for good"), "{why}");
+    assert!(why.contains("only if the WAL of n3 is lost for good"), "{why}");
     // Two of them belong to two members, but it is unknown which is whose.
     without_log("n2");
     let (exit, found) = doctor(&[&member("n3"), &member("n1"), &member("n2")]);
@@ -784,7 +788,7 @@ fn a_snapshot_is_chosen_if_it_is_newer_than_the_only_dir() {
     assert!(codes(&found).contains(&"snapshot-newer"), "{found}");
     let lacking = &found["lacking"][0];
     assert_eq!((&lacking["path"], &lacking["heldBy"]), (&text(&n1).into(), &text(&new).into()));
-    assert!(found["reason"].as_str().unwrap().contains("same history"), "{found}");
+    assert!(found["reason"].as_str().unwrap().contains("same timeline"), "{found}");
     let (_work, root) = recovered(&found);
     let restored = root.join("n2");
     assert_eq!(keys(&restored).pop().unwrap()["key"], "azg=");
@@ -820,6 +824,28 @@ fn text_output_fits_the_terminal() {
         assert_eq!(long, None);
         crate::support::golden::assert_golden(&format!("doctor/{columns}.txt"), &text);
     }
+}
+
+#[test]
+fn one_damaged_member_fits_one_screen_and_its_alternatives_need_verbose() {
+    use std::os::unix::fs::FileExt as _;
+    let dir = unpack("kube-36");
+    let db = File::options().write(true).open(dir.path().join("data/member/snap/db")).unwrap();
+    db.write_all_at(&[0; 3 * 4096], 100 * 4096).unwrap();
+    let screen = |args: &[&str]| {
+        let mut doctor = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let ran = doctor.arg("doctor").args(args).current_dir(&dir).env("COLUMNS", "80").output();
+        let ran = ran.unwrap();
+        String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap()
+    };
+    let with_backup = screen(&["data", "snapshot.db"]);
+    assert!(with_backup.contains("\nsnapshot.db: intact "), "{with_backup}");
+    for text in [screen(&["data"]), with_backup] {
+        assert!(text.lines().count() <= 24 && text.lines().all(|it| it.len() <= 80), "{text}");
+        assert!(text.contains("\ncause: ") && text.contains("[newly-founded]"), "{text}");
+        assert!(text.contains("--verbose") && !text.contains("etcdsnap recover"), "{text}");
+    }
+    assert!(screen(&["data", "--verbose"]).contains("etcdsnap recover"));
 }
 
 /// The server committed the removal of the other voter, but had not written to its log that it did. Up to 3.6, it starts with

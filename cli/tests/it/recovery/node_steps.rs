@@ -233,7 +233,7 @@ fn the_old_wal_dir_is_named() {
 fn no_server_of_k3s_founds_a_second_cluster() {
     let dir = case("k3s-steps");
     let dir = dir.path();
-    let told = shown(dir, "doctor srv1 srv2", 0);
+    let told = shown(dir, "doctor srv1 srv2 --verbose", 0);
     let moves: Vec<&str> = told.lines().filter(|line| line.contains("db.old")).collect();
     assert!(moves.len() >= 2 && moves.iter().all(|line| line.contains("^server:")), "{told}");
     assert!(told.contains("--etcd-s3=false\n"), "{told}");
@@ -243,7 +243,7 @@ fn no_server_of_k3s_founds_a_second_cluster() {
         "{told}"
     );
     replace(dir, "srv1/config", "/var/lib/rancher", "/data");
-    let told = shown(dir, "doctor srv1 srv2", 0);
+    let told = shown(dir, "doctor srv1 srv2 --verbose", 0);
     assert!(
         told.contains("--data-dir=/data/k3s\n") && told.contains("mv -T /data/k3s/server/db "),
         "{told}"

@@ -131,7 +131,7 @@ fn the_log_of_a_restored_member_does_not_replace_its_db() {
     assert_eq!(code(&["save", "--data-dir", text(&restored), "--from-wal", text(&saved)]), Some(0));
     let next = next(&restored);
     assert_eq!(next.len(), 1, "{next:?}");
-    assert!(next[0].0.contains("pass that backup too"), "{next:?}");
+    assert!(next[0].0.contains("pass the backup that it was restored from too"), "{next:?}");
     let command = format!("etcdsnap save --data-dir {} --from-wal ", text(&restored));
     assert!(next[0].1.starts_with(&command), "{next:?}");
 }
@@ -217,7 +217,7 @@ fn a_received_db_is_not_to_be_removed_if_the_own_db_is_missing() {
     let output = etcdsnap(&["doctor", text(&data), "--verbose"]);
     let shown = String::from_utf8(output.stdout).unwrap();
     let flat = shown.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(flat.contains("every command here uses it. No server starts"), "{shown}");
+    assert!(flat.contains("etcdsnap uses it. etcd does not start"), "{shown}");
     assert!(!flat.contains("rm -r"), "{shown}");
 }
 
@@ -257,8 +257,8 @@ fn a_list_of_keys_says_how_many_more_there_are() {
     fs::write(data.join("member/snap/db"), &bytes[..bytes.len() - 32]).unwrap();
     change_values(&data, 16);
     let shown = flat(&["doctor", text(&data)]);
-    assert!(shown.contains(" records in the db differ from what the log wrote"), "{shown}");
-    assert!(shown.contains(" more; the log has"), "{shown}");
+    assert!(shown.contains(" records in the db differ from what the WAL wrote"), "{shown}");
+    assert!(shown.contains(" more. The WAL contains"), "{shown}");
 }
 
 /// An entry that was acknowledged, although no file proves that it was committed.

@@ -188,8 +188,8 @@ fn two_of_five_members_are_no_majority() {
         (&found["verdict"], &found["quorum"]["majority"]),
         (&"recoverable".into(), &false.into())
     );
-    assert!(shown(dir, "doctor cp2 cp3", 0).lines().next().unwrap().contains("no majority"));
-    assert!(shown(dir, "report cp2 cp3 -o -", 0).contains("No majority is here"));
+    assert!(shown(dir, "doctor cp2 cp3", 0).lines().next().unwrap().contains("no quorum"));
+    assert!(shown(dir, "report cp2 cp3 -o -", 0).contains("There is no quorum in these files"));
     let written = said(dir, "recover cp2 cp3 --all-members new", 0);
     assert_eq!((&written["sourceRevision"], &written["keys"]), (&591.into(), &590.into()));
     assert_eq!(
@@ -197,7 +197,7 @@ fn two_of_five_members_are_no_majority() {
         (5, &"no-majority".into())
     );
 
-    let mistyped = shown(dir, "doctor cp2 cp33", 1);
+    let mistyped = shown(dir, "doctor cp2 cp33 --verbose", 1);
     assert!(
         mistyped.lines().next().unwrap().contains("cp33") && !mistyped.contains("etcdsnap recover"),
         "{mistyped}"
@@ -312,7 +312,7 @@ fn a_healthy_cluster_takes_a_few_lines() {
     assert!(
         lines.len() <= 10
             && lines[0].starts_with("HEALTHY: ")
-            && lines[1].starts_with("next: start "),
+            && short.contains(" on their nodes.\nnext: systemctl start etcd\n"),
         "{short}"
     );
     assert!(

@@ -37,9 +37,9 @@ pub fn next(answer: &Answer) -> Markup {
                         @for (place, step) in steps.iter().enumerate() {
                             li {
                                 @if let (0, Some(only_if)) = (place, &step.only_if) {
-                                    p { b { (strange(only_if.as_bytes())) ":" } }
+                                    p { b { (strange(super::verdict::titled_sentence(only_if).as_bytes())) ":" } }
                                 }
-                                (strange(step.why_alone().as_bytes()))
+                                (strange(super::verdict::titled_sentence(step.why_alone()).as_bytes())) "."
                                 pre { code { (command(&step.command)) } }
                             }
                         }

@@ -156,7 +156,7 @@ pub(super) fn lacks_majority(answer: &Answer) -> bool {
     answer.quorum.as_ref().is_some_and(|quorum| !quorum.majority && quorum.voters > 1)
 }
 
-fn titled_sentence(sentence: &str) -> String {
+pub(super) fn titled_sentence(sentence: &str) -> String {
     let mut word = sentence.to_owned();
     word.get_mut(..1).into_iter().for_each(str::make_ascii_uppercase);
     word
