@@ -12,81 +12,123 @@ use super::{
     undo::{ARCHIVE_HELP, PUT_BACK_HELP},
 };
 
-const RESTORE_HELP: &str = "--keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history: the remaining keys are \
-compacted to the restored revision. The revision of the store stays the same. No data dir appears until restore has verified the input and checked the free space. \
-With --apply, it also takes --endpoints, --cacert and the other connection flags of `save`.
+const RESTORE_HELP: &str = "Without --apply, restore only creates new data dirs, and a running etcd is unchanged. No data dir appears until restore has verified the \
+input and checked the free space.
+
+--keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history. The remaining keys are compacted to the restored revision, \
+and the revision stays the same.
 
 Example:
-  etcdsnap restore backup.db --apply
-  etcdsnap restore backup.db --data-dir /var/lib/etcd
-  etcdsnap restore backup.db --all-members /restored --initial-cluster-token again-1 \\
-    --initial-cluster cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380,cp3=https://10.0.0.3:2380
-  etcdsnap restore backup.db --manifest /etc/kubernetes/manifests/etcd.yaml
-  etcdsnap restore backup.db --plan-from cp1.yaml cp2.yaml cp3.yaml --all-members /restored
+  etcdsnap restore backup.db --data-dir /var/lib/etcd-restored
+  etcdsnap restore backup.db --apply    # replace the data of this node's etcd
   etcdsnap restore backup.db --data-dir /restored --rev 81234 --dry-run
-  etcdsnap restore backup.db --data-dir /restored --drop-prefix /registry/events/ --compact";
+  etcdsnap restore backup.db --manifest /etc/kubernetes/manifests/etcd.yaml
+  etcdsnap restore backup.db --plan-from cp1.yaml cp2.yaml --all-members /new
+  etcdsnap restore backup.db --all-members /restored \\
+    --initial-cluster cp1=https://10.0.0.1:2380,cp2=https://10.0.0.2:2380 \\
+    --initial-cluster-token restore-1
+  etcdsnap restore backup.db --data-dir /restored \\
+    --drop-prefix /registry/events/ --compact";
 
-const RECOVER_HELP: &str = "Recover builds the state that doctor describes, and checks it against every input. It takes damaged values \
-from the log, keeps the names and URLs of the members, raises the revision, and leaves out history and alarms. Exit code 0: it has every write \
-that an input holds. Exit code 1: it names what it left out, or it wrote nothing because the inputs contradict each other. With --apply, \
-this node's own data is an input too, and recover takes --endpoints, --cacert and the other connection flags of `save`.
+const RECOVER_HELP: &str = "Recover builds the data that `doctor` describes, and checks it against every input. It repairs damaged values from the WAL, keeps the \
+names and URLs of the members, bumps the revision, and leaves out the history and the alarms. With --apply, this node's own data is an input too.
+
+Exit code 0 means that the recovered data contains every write found in the inputs. Exit code 1 means that recover left something out, which it lists, or that it \
+wrote nothing because the inputs contradict each other.
 
 Example:
-  etcdsnap recover last.db --apply
+  etcdsnap recover /backup/cp1 last.db --output recovered.db
   etcdsnap recover /backup/cp1 /backup/cp2 last.db --all-members /restored
-  etcdsnap recover /backup/cp1 last.db --manifest /etc/kubernetes/manifests/etcd.yaml
-  etcdsnap recover /backup/cp1 --output night.db";
+  etcdsnap recover last.db --apply    # replace the data of this node's etcd
+  etcdsnap recover /backup/cp1 --manifest /etc/kubernetes/manifests/etcd.yaml";
 
-const SAVE_HELP: &str = "For a running member, save takes etcdctl's flags and ETCDCTL_* variables: --endpoints, --cacert, --cert, --key, --user, --password, \
---insecure-skip-tls-verify, --insecure-transport, --discovery-srv, --dial-timeout, --command-timeout. `age -d` and `zstd -d` turn every output back into a plain snapshot.
+const SAVE_HELP: &str = "For a running member, save takes the same connection flags and ETCDCTL_* variables as etcdctl. You do not need etcdsnap to read the output: \
+`age -d` and `zstd -d` turn it back into a plain snapshot.
 
 Example:
   etcdsnap save /var/lib/etcd backup.db
-  etcdsnap save --endpoints https://127.0.0.1:2379 --cacert ca.crt --cert client.crt \\
-    --key client.key backup.db.zst";
+  etcdsnap save --endpoints https://127.0.0.1:2379 --cacert ca.crt \\
+    --cert client.crt --key client.key backup.db.zst";
 
-const PRUNE_HELP: &str = "The rules are those of `restic forget`, in UTC, and apply to each cluster on its own. N can be `unlimited`. Prune only removes \
-compressed snapshots whose manifest it can read, and never the newest intact one. A damaged backup does not count for a rule.
+const STATUS_HELP: &str = "The output is that of `etcdutl snapshot status`. For scripts that were written for etcdctl, status accepts --endpoints, --cacert, --cert, \
+--key and the other connection flags of `save`, but it never connects to a server.
 
 Example:
-  etcdsnap prune /backups --keep-last 3 --keep-daily 7 --keep-weekly 4 --dry-run";
+  etcdsnap status backup.db -w json";
 
-const REDACT_HELP: &str = "Redact removes values, password hashes, names and addresses of members, everything on free pages and in unused space that is \
-not a record, and everything that it does not recognise. It keeps pages, sizes, revisions, leases, ids, versions, names of buckets, users and roles, and the keys unless \
-you give --redact-keys. The copy has the same findings as the original; redact reports any difference. The digest of the copy is valid only if the \
-digest of the original was.
+const PRUNE_HELP: &str = "The rules are those of `restic forget`. They use UTC, and apply to each cluster separately. N can be `unlimited`.
+
+By default, prune only removes compressed snapshots whose metadata it can read. It never removes the newest intact backup. A damaged backup does not count \
+towards any rule.
+
+Example:
+  etcdsnap prune /backups --keep-daily 7 --keep-weekly 4 --dry-run";
+
+const REDACT_HELP: &str = "Redact removes values, password hashes, and the names and addresses of members. It also removes everything on free pages and in unused space that \
+is not a record, and everything that it does not recognise.
+
+It keeps pages, sizes, revisions, leases, IDs, versions, and the names of buckets, users and roles. It also keeps the keys, unless you pass --redact-keys.
+
+The copy should have the same findings as the original, and redact reports any difference. The SHA-256 checksum of the copy is valid only if the checksum of the \
+original was valid.
 
 Example:
   etcdsnap redact /var/lib/etcd/member/snap/db to-share.db --redact-keys";
 
 #[cfg(feature = "serve")]
-const SERVE_HELP: &str = "Every client of etcd can read the store: etcdctl, an API server with kubectl, dashboards. Nothing is restored and the file never changes; \
-writes are refused. With --scratch, writes are accepted but only kept in memory; --save writes the result as a snapshot when the server ends. Leases only expire with --expire-leases. Without --auth, clients need no password. With --rev or --at, reads see that revision, and watches go on through the later ones; lists of members, users, leases and alarms are \
-the latest ones. Ctrl-C ends the server.
+const SERVE_HELP: &str = "Any etcd client can read the data, such as etcdctl, a dashboard, or an API server with kubectl. Nothing is restored, and the file never changes. \
+Press Ctrl-C to stop the server.
+
+Writes are refused, unless you pass --scratch, which keeps them in memory. Add --save to write the result as a snapshot when the server stops. Leases only expire with \
+--expire-leases. Without --auth, clients need no password.
+
+With --rev or --at, reads see that revision, and watches continue through the later ones. The lists of members, users, leases and alarms are always the latest ones.
 
 Example:
   etcdsnap serve backup.db
   etcdsnap serve backup.db --scratch --save repaired.db
-  ETCDCTL_API=3 etcdctl --endpoints 127.0.0.1:2379 get --prefix /registry/namespaces/ --keys-only";
+  etcdctl --endpoints 127.0.0.1:2379 get --prefix /registry/ --keys-only";
 
-const SALVAGE_HELP: &str = "Salvage reads the pages that the tree still reaches, and fills missing ranges of keys with pages that it recognises by their \
-content. It skips a record on a free page if a newer record or a compaction contradicts it. A WAL with every entry since the first \
-replaces a db that lacks records. Exit code 1 means that the db has lost data or has doubtful keys; the report lists them. Run it with --dry-run first.
+const SALVAGE_HELP: &str = "Salvage is the last resort. If you have a backup or another member, use `recover`. Run salvage with --dry-run first.
+
+It reads the pages that the B+tree still reaches, and fills missing ranges of keys from pages that it recognises by their content. It skips a record on a free page if a \
+newer record or a compaction contradicts that record. If the db has lost records and the WAL has every entry since the first, salvage uses the WAL instead of the db.
+
+Exit code 1 means that the db has lost data or has unverified keys. The report lists them.
 
 Example:
-  etcdsnap salvage /backup/evidence-cp1 --output /restored --dry-run
-  etcdsnap salvage broken.db --output /restored --name cp1 --initial-cluster cp1=https://10.0.0.1:2380 \\
-    --initial-advertise-peer-urls https://10.0.0.1:2380 --initial-cluster-token again-1 -w json > loss.json
-  etcdsnap salvage broken.db --output saved.db";
+  etcdsnap salvage /backup/cp1 --output /restored --dry-run
+  etcdsnap salvage broken.db --output saved.db
+  etcdsnap salvage broken.db --output /restored --name cp1 \\
+    --initial-cluster cp1=https://10.0.0.1:2380 \\
+    --initial-advertise-peer-urls https://10.0.0.1:2380 \\
+    --initial-cluster-token restore-1 -w json > loss.json";
 
-/// Inspect, verify, snapshot and restore etcd data from its files, without a running etcd.
+const BENCH_HELP: &str = "The basic jobs are status, hashkv, check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
+compact, compress and save-live (from a running server).
+
+Three jobs restore with a bumped revision: first-write (from the start of the restore until etcd accepts a write), etcd-start (only the part after the restore) and compacted \
+(until etcd has finished compacting). Add -3 to their names for three members. The jobs restore-serve and etcd-start-plain restore without flags. The jobs info, doctor, \
+recover, kube-get and kube-export only run if you list them in --job.
+
+Each job runs alone, as a separate command, with the input in the page cache. etcdsnap and the other tools on PATH take turns. The times of etcd's tools include `age -d` and \
+`zstd -d` if the input needs them. If the input is a data dir, those tools get only its db.
+
+SPREAD is the slowest round minus the fastest, as a share of the median. RSSANON is the peak memory use, without mapped files. Ctrl-C prints the rounds that have finished.
+
+Example:
+  etcdsnap bench backup.db --rounds 7
+  etcdsnap bench backup.db --cold --scaling --etcd /opt/etcd-3.5,/opt/etcd-3.7
+  etcdsnap bench --compare old.json new.json";
+
+/// Back up, inspect and recover etcd from its files.
 #[derive(Debug, Parser)]
 #[command(
     version = concat!(env!("CARGO_PKG_VERSION"), " (commit ", env!("COMMIT"), ")"),
     max_term_width = 100,
     subcommand_required = true,
     arg_required_else_help = false,
-    after_help = "Exit codes: 0 success; 1 found damage or a difference; 2 failed. Most commands check only what they read: use `verify` to learn whether an input is intact.\n\nExample:\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap verify backup.db"
+    after_help = "The exit code is 0 on success, 1 if the command found damage or a difference, and 2 if it failed. Most commands check only what they read, so use `verify` to find out whether an input is intact.\n\nExample:\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap verify backup.db"
 )]
 pub struct Arguments {
     /// Flags of every command.
@@ -103,72 +145,82 @@ pub struct Arguments {
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
-    /// Save a snapshot from the files of a stopped or crashed member, or from a running member.
+    /// Save a snapshot of a running, stopped or crashed member.
     #[command(
         override_usage = "etcdsnap save [OPTIONS] <PATH> <OUT>\n       etcdsnap save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap save [OPTIONS] --endpoints <URL> <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),
-    /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`. To learn whether a backup is intact, use `verify`.
-    #[command(after_help = "Example:\n  etcdsnap status backup.db -w json")]
+    /// Print the hash, revision, key count and size. To check a backup, use `verify`.
+    #[command(after_help = STATUS_HELP)]
     Status(InputAt),
-    /// Verify everything that can be checked without a restore: digest, page tree, key space, records, members.
-    #[command(after_help = "Example:\n  etcdsnap verify backups/*.db")]
+    /// Check that a backup or data dir is intact.
+    #[command(
+        after_help = "Verify checks everything that can be checked without a restore: the SHA-256 checksum, the pages of the db, the keys, the records and the members.\n\nExample:\n  etcdsnap verify backup.db\n  etcdsnap verify /var/lib/etcd\n  etcdsnap verify /backups --max-age 26h"
+    )]
     Verify(Verify),
-    /// Restore a new data dir for one member, or for every member of a new cluster.
+    /// Restore a backup into new data dirs, or onto this node with --apply.
     #[command(after_help = RESTORE_HELP)]
     Restore(Box<Restore>),
-    /// Write a smaller copy without free pages, and optionally with compacted history.
+    /// Write a smaller copy without free pages, and optionally compact its history.
     #[command(
-        after_help = "The copy of a snapshot is a snapshot. The copy of a db or a data dir is a db. Do not replace a member's db with it, because it may contain uncommitted writes from the WAL: use `defrag` for that.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
+        after_help = "The copy of a snapshot is a snapshot, and the copy of a db or a data dir is a db. Do not replace a member's db with the copy, because the copy may contain uncommitted writes from the WAL. Use `defrag` for that.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
     )]
     Compact(Compact),
     /// Defragment the db of a stopped member in place, like `etcdutl defrag`.
     #[command(after_help = DEFRAG_HELP)]
     Defrag(Defrag),
-    /// Compress, encrypt or unpack a snapshot. Unpacking gives back exactly the same bytes.
-    #[command(after_help = "Example:\n  etcdsnap convert backup.db backup.db.zst")]
+    /// Compress, encrypt, decompress or decrypt a snapshot.
+    #[command(
+        after_help = "Converting a snapshot back gives exactly the original bytes.\n\nExample:\n  etcdsnap convert backup.db backup.db.zst\n  etcdsnap convert backup.db.zst.age backup.db --identity key.txt"
+    )]
     Convert(Convert),
-    /// List the backups in a directory: time, cluster, revision, keys, size, when verified.
-    #[command(after_help = "Example:\n  etcdsnap list /backups --state /backups/verified.json")]
+    /// List the backups in a directory, with their time, cluster, revision and size.
+    #[command(
+        after_help = "Example:\n  etcdsnap list /backups\n  etcdsnap list /backups --state /backups/verified.json"
+    )]
     List(List),
-    /// Remove the backups in a directory that no rule keeps.
+    /// Remove old backups from a directory, except those that a --keep rule keeps.
     #[command(after_help = PRUNE_HELP)]
     Prune(Prune),
-    /// Keep a continuous archive of a running member, from which you can restore any point in time.
+    /// Back up a running member continuously, for point-in-time recovery.
     #[command(override_usage = "etcdsnap archive [OPTIONS] <DATA-DIR> <DEST> --endpoints <URL>", after_help = ARCHIVE_HELP)]
     Archive(Archive),
-    /// Write keys from a backup, an archive or a data dir back into a running etcd.
+    /// Write keys from a backup or data dir back into a running etcd.
     #[command(override_usage = "etcdsnap put-back [OPTIONS] <PATH> --prefix <PREFIX> --endpoints <URL>", after_help = PUT_BACK_HELP)]
     PutBack(PutBack),
     /// Compute etcd's HashKV at the latest or an older revision.
     #[command(after_help = "Example:\n  etcdsnap hashkv backup.db --rev 1200")]
     Hashkv(HashKv),
-    /// Check only the page tree, and print findings in bbolt's words. This misses a changed value, so use `verify` to check a backup.
-    #[command(after_help = "Example:\n  etcdsnap check /var/lib/etcd/member/snap/db")]
+    /// Check only the pages of a db, like `bbolt check`. For a backup, use `verify`.
+    #[command(
+        after_help = "The findings are in bbolt's words. This check does not notice a changed value, which `verify` does look for.\n\nExample:\n  etcdsnap check /var/lib/etcd/member/snap/db"
+    )]
     Check(File),
-    /// Describe a file or data dir: kind, revisions, raft position, versions.
+    /// Show the revision, size, raft position and versions of a file or data dir.
     #[command(after_help = "Example:\n  etcdsnap info /var/lib/etcd")]
     Info(InputAt),
-    /// List keys in order; -w json prints what etcdctl prints, with values.
-    #[command(after_help = "Example:\n  etcdsnap keys /var/lib/etcd /registry/secrets/")]
-    Keys(Keys),
-    /// Get keys and values, like `etcdctl get`.
+    /// List keys in order.
     #[command(
-        after_help = "Example:\n  etcdsnap get backup.db /registry/namespaces/default --rev 1200"
+        after_help = "With -w json, the output is the same as that of etcdctl, and includes the values.\n\nExample:\n  etcdsnap keys /var/lib/etcd /registry/secrets/"
+    )]
+    Keys(Keys),
+    /// Read keys and values, like `etcdctl get`.
+    #[command(
+        after_help = "Example:\n  etcdsnap get backup.db /app/config\n  etcdsnap get /var/lib/etcd /app/ --prefix --rev 1200"
     )]
     Get(Get),
-    /// Search keys and values for a text, also in Kubernetes objects and in what is packed into them.
+    /// Search keys, values and Kubernetes objects for text, like grep.
     #[command(after_help = FIND_HELP)]
     Find(Box<Find>),
     /// Show every put and deletion of a key that is still in the file.
     #[command(
-        after_help = "PATH can also be a folder of backups. The command then shows in which one the key appeared, changed and was last seen, and how to get it back. Exit code 1 means that a backup could not be read.\n\nExample:\n  etcdsnap history backup.db /registry/deployments/shop/web\n  etcdsnap history /backups /app/config --values"
+        after_help = "PATH can also be a directory of backups. The command then shows in which backup the key appeared, changed and was last seen, and how to get it back. Exit code 1 means that a backup could not be read.\n\nExample:\n  etcdsnap history backup.db /registry/deployments/shop/web\n  etcdsnap history /backups /app/config --values"
     )]
     History(History),
     /// List all changes in revision order.
     #[command(
-        after_help = "--from prints what a watch from that revision receives, and must not be below the compacted revision. Without --from, the list includes compacted changes that are still in the file.\n\nExample:\n  etcdsnap log /var/lib/etcd --from 81000 /registry/secrets/ -w json"
+        after_help = "With --from, the command prints what a watch from that revision would receive. That revision must not be below the compacted revision. Without --from, the list includes compacted changes that are still in the file.\n\nExample:\n  etcdsnap log /var/lib/etcd --since 1h\n  etcdsnap log /var/lib/etcd /registry/secrets/ --from 81000 -w json"
     )]
     Log(Log),
     /// Compare the keys of two inputs, or of two revisions of one input.
@@ -179,85 +231,88 @@ pub enum Command {
     /// List every page of the file, like `bbolt pages`.
     #[command(after_help = "Example:\n  etcdsnap pages /var/lib/etcd -w table")]
     Pages(File),
-    /// Show one page: header, elements, bytes. Works for free and overflow pages too.
+    /// Show the header, elements and bytes of one page, even a free or overflow page.
     #[command(after_help = "Example:\n  etcdsnap page backup.db 4711")]
     Page(Page),
     /// List the buckets and their pages.
     #[command(after_help = "Example:\n  etcdsnap buckets backup.db -w table")]
     Buckets(File),
-    /// Show what uses space: bytes by key prefix, live and historical, and what compaction and defragmentation would free.
+    /// Show which key prefixes use the space, and how much of it can be freed.
     #[command(
-        after_help = "--depth sets how many parts of a key form a prefix. A prefix ends with the separator; a separator at the start of a key does not count. A key with fewer parts is counted under the parts it has. For keys without a separator, --separator '' --depth 3 groups by the first three bytes.\n\nExample:\n  etcdsnap top backup.db --depth 3 --prefix /registry/"
+        after_help = "The command shows the live and historical bytes of each prefix, and what a compaction and a defragmentation would free.\n\n--depth sets how many parts of a key form a prefix. A prefix ends with the separator, and a separator at the start of a key does not count. A key with fewer parts is counted under the parts that it has. For keys without a separator, --separator '' --depth 3 groups them by their first three bytes.\n\nExample:\n  etcdsnap top backup.db\n  etcdsnap top backup.db --depth 3 --prefix /registry/"
     )]
     Top(Top),
     /// List the leases and the keys attached to them.
     #[command(after_help = "Example:\n  etcdsnap leases backup.db")]
     Leases(InputAt),
-    /// Show whether auth is enabled, users with their roles, and roles with their permissions.
+    /// Show whether auth is enabled, and list the users, roles and permissions.
     #[command(after_help = "Example:\n  etcdsnap auth backup.db")]
     Auth(InputAt),
     /// List the active alarms.
     #[command(after_help = "Example:\n  etcdsnap alarms backup.db")]
     Alarms(InputAt),
-    /// List the members in the database, and raft's conf state.
+    /// List the members that the db records, and raft's conf state.
     #[command(after_help = "Example:\n  etcdsnap members backup.db")]
     Members(InputAt),
     /// List the records of a member's WAL with their requests.
     #[command(
-        after_help = "Record types: metadata, entry, state, crc, snapshot. Entry types: put, delete-range, txn, range, compaction, lease-grant, lease-revoke, lease-checkpoint, alarm, auth-…, cluster-…, downgrade-…, conf-change, v2, empty.\n\nExample:\n  etcdsnap wal /var/lib/etcd --type put,txn --key-prefix /registry/secrets/ -w json"
+        after_help = "The record types are metadata, entry, state, crc and snapshot. The entry types are put, delete-range, txn, range, compaction, lease-grant, lease-revoke, lease-checkpoint, alarm, auth-…, cluster-…, downgrade-…, conf-change, v2 and empty.\n\nExample:\n  etcdsnap wal /var/lib/etcd --tail 20\n  etcdsnap wal /var/lib/etcd --type put,txn --key-prefix /registry/secrets/"
     )]
     Wal(Wal),
-    /// Export the keys of the v2 API (up to etcd 3.5) as JSON. Only snapfiles and the WAL hold them.
+    /// Export the keys of the v2 API (up to etcd 3.5) from a data dir as JSON.
     #[command(
         name = "export-v2",
-        after_help = "Prints one object: the index of the store, and all keys and directories ordered by path, including hidden ones. A path or value that is not UTF-8 is printed in base64, as pathBase64 or valueBase64. etcd 3.6 does not start on a data dir with v2 keys, and snapshots do not contain them.\n\nExample:\n  etcdsnap export-v2 /var/lib/etcd > v2-keys.json"
+        after_help = "Only raft snapshots (.snap files) and the WAL contain v2 keys, so a backup snapshot has none. etcd 3.6 does not start on a data dir with v2 keys.\n\nThe command prints one object with the index of the v2 store, and all keys and directories ordered by path, including hidden ones. A path or value that is not UTF-8 is printed in base64, as pathBase64 or valueBase64.\n\nExample:\n  etcdsnap export-v2 /var/lib/etcd > v2-keys.json"
     )]
     ExportV2(Input),
-    /// Diagnose this node, or one or more data dirs, and print the next command to run.
+    /// Find out what is wrong with this node or with data dirs, and what to run next.
     #[command(
-        after_help = "Checks db, WAL, snapfiles and membership, builds the best state of all inputs, and checks that against each of them. The first line is the verdict, and the second the next step. Without a path, doctor examines this node, and asks its etcd and the other members; with one, it opens no connection.\n\nWithout a path, it also takes --endpoints and the other connection flags of `save`.\n\nExample:\n  etcdsnap doctor\n  etcdsnap doctor /backup/cp1 /backup/cp2 /backup/cp3"
+        after_help = "Doctor checks the db, the WAL, the raft snapshots and the membership. It works out which data can be recovered from all inputs together, and checks that data against each input. The first line of its answer is the verdict.\n\nWithout a path, doctor examines this node, and connects to its etcd and to the other members. With a path, it opens no connection.\n\nExample:\n  etcdsnap doctor    # this node's etcd\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap doctor /backup/cp1 /backup/cp2 /backup/cp3 last.db"
     )]
     Doctor(Doctor),
-    /// Write the best state of all data dirs and backups, as data dirs for a new cluster or as a snapshot.
-    #[command(after_help = RECOVER_HELP)]
+    /// Rebuild a cluster from its data dirs and backups, keeping the latest writes.
+    #[command(
+        override_usage = "etcdsnap recover [OPTIONS] <PATH>... --output <FILE>\n       etcdsnap recover [OPTIONS] <PATH>... --data-dir <DIR>\n       etcdsnap recover [OPTIONS] <PATH>... --all-members <ROOT>\n       etcdsnap recover [OPTIONS] [PATH]... --apply",
+        after_help = RECOVER_HELP
+    )]
     Recover(Box<Recover>),
-    /// Stop or start this node's etcd with its control plane, or let it join its cluster again.
+    /// Stop or start this node's etcd and control plane, or rejoin its cluster.
     #[command(subcommand, after_help = "Example:\n  etcdsnap node stop\n  etcdsnap node rejoin")]
     Node(Node),
-    /// Write a copy for a bug report, with the same structure, sizes and revisions but without values.
+    /// Write a copy without values for a bug report, keeping structure and sizes.
     #[command(after_help = REDACT_HELP)]
     Redact(Redact),
-    /// Write a copy of a data dir in which the db lists the members that raft knows.
+    /// Copy a data dir, and correct the member list in its db to match raft's.
     #[command(
-        after_help = "etcd 3.5.0 to 3.5.19 did not record promotions of learners in the db, and restores with etcd 3.4 left members of the old cluster in it. etcd 3.6 refuses such a db: repair the data dir of every member before you start etcd 3.6. The command changes nothing else, and writes nothing if the members are right.\n\nExample:\n  etcdsnap repair-membership /var/lib/etcd /var/lib/etcd.mended"
+        after_help = "etcd 3.5.0 to 3.5.19 did not record the promotion of a learner in the db, and a restore with etcd 3.4 left the members of the old cluster in it. etcd 3.6 refuses such a db, so repair the data dir of every member before you start etcd 3.6. The command changes nothing else, and writes nothing if the member list is correct.\n\nExample:\n  etcdsnap repair-membership /var/lib/etcd /var/lib/etcd.repaired"
     )]
     RepairMembership(RepairMembership),
-    /// Write a self-contained HTML report: verdict, page map, space, history, members, findings.
+    /// Write a report on health, space, history and members as one HTML page.
     #[command(
-        after_help = "The page loads nothing and sends nothing. It shows keys but no values.\n\nExample:\n  etcdsnap report /var/lib/etcd -o report.html"
+        after_help = "The page is self-contained: it loads nothing and sends nothing. It shows keys, but no values.\n\nExample:\n  etcdsnap report /var/lib/etcd -o report.html"
     )]
     Report(Report),
     /// List deleted, compacted and overwritten key records that are still in the file.
     #[command(
-        after_help = "Searches free pages, the tree of the older meta page, remains of overwritten pages, unused space in pages, and bytes after the end of the database. Of a data dir it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (one of these two), uncommitted, live (only in a damaged db) or unknown. Its tier says how well that is known: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
+        after_help = "Carve searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. Its tier says how sure that state is: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
     )]
     Carve(Carve),
-    /// Save what a damaged db still has, and report what is lost. This is the last resort: if you have a backup or another member, use `recover`.
+    /// Save what is left of a damaged db, as a last resort. Try `recover` first.
     #[command(after_help = SALVAGE_HELP)]
     Salvage(Box<Salvage>),
-    /// Serve a file to etcd's clients over gRPC, without changing it.
+    /// Serve a file to etcd clients over gRPC, without changing the file.
     #[cfg(feature = "serve")]
     #[command(after_help = SERVE_HELP)]
     Serve(Box<super::Serve>),
     /// Show, export and check the Kubernetes objects in a file.
     #[command(
         subcommand,
-        after_help = "Example:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d"
+        after_help = "Example:\n  etcdsnap kube get backup.db pods -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d"
     )]
     Kube(Kube),
-    /// Measure how long each job takes, and compare with etcd's tools, bbolt, zstd, openssl and others.
+    /// Measure etcdsnap's speed, and compare it with etcd's tools and others.
     #[command(
-        after_help = "Jobs: status, hashkv, check, verify, top, carve, diff (with a copy without digest), save, restore, restore-all (three members), compact, compress, save-live (from a running server). With a raised revision: first-write (restore until etcd takes a write), etcd-start (the part after the restore), compacted (until etcd has no compaction left), and each with -3 for three members. Without flags: restore-serve, etcd-start-plain. info, doctor, recover, kube-get and kube-export run only if --job names them. The times of etcd's tools include `age -d` and `zstd -d` if the input needs them; of a data dir, they get only the db. Each job runs alone, as a command, with the input in the page cache; etcdsnap and the other tools on PATH take turns. SPREAD is the slowest minus the fastest round, as a share of the median. RSSANON is the peak of memory that maps no file. Ctrl-C prints the rounds that are done.\n\nExample:\n  etcdsnap bench backup.db --rounds 7\n  etcdsnap bench backup.db --cold --scaling --etcd /opt/etcd-3.5,/opt/etcd-3.7\n  etcdsnap bench --compare old.json new.json"
+        after_help = BENCH_HELP
     )]
     Bench(Bench),
     /// Explain a finding, an error or etcd's log, and what to do about it.
@@ -265,10 +320,10 @@ pub enum Command {
         after_help = "Without an argument, explain lists all codes.\n\nExample:\n  etcdsnap explain multiple-references\n  etcdsnap explain 'walpb: crc mismatch'\n  etcdsnap explain 'Error: snapshot missing hash'\n  journalctl -u etcd | etcdsnap explain -"
     )]
     Explain(Explain),
-    /// Recover a damaged member that ships with the program, and check that no write is lost.
+    /// Recover a damaged sample member, and check that no write is lost.
     #[command(after_help = "Example:\n  etcdsnap demo")]
     Demo {
-        /// Work in this new directory and keep it, to try other commands on its files.
+        /// Work in this new directory and keep it, so that you can try other commands on its files.
         #[arg(long, value_name = "DIR")]
         keep: Option<std::path::PathBuf>,
     },
@@ -277,10 +332,10 @@ pub enum Command {
     Version,
     /// Print a completion script for a shell.
     #[command(
-        after_help = "In bash, zsh and fish, Tab also completes keys and prefixes from the file on the command line. It gives up after 2s, or after ETCDSNAP_COMPLETION_TIMEOUT.\n\nExample:\n  etcdsnap completion bash > /etc/bash_completion.d/etcdsnap"
+        after_help = "In bash, zsh and fish, Tab also completes keys and prefixes from the file on the command line. The search for keys stops after 2 seconds, or after the time in ETCDSNAP_COMPLETION_TIMEOUT.\n\nExample:\n  etcdsnap completion bash > /etc/bash_completion.d/etcdsnap"
     )]
     Completion {
-        /// The shell.
+        /// The shell to print the script for.
         #[arg(value_enum)]
         shell: clap_complete::Shell,
         /// The command line that the script wants to complete.
@@ -293,10 +348,10 @@ pub enum Command {
     /// Write a man page for each command.
     #[command(after_help = "Example:\n  etcdsnap man /usr/local/share/man/man1")]
     Man {
-        /// An existing directory. Older pages in it are overwritten.
+        /// An existing directory. Man pages of the same name in it are overwritten.
         dir: std::path::PathBuf,
     },
-    /// Run save, status or restore with the spelling of etcdctl and etcdutl.
+    /// Run save, status or restore under the names that etcdctl and etcdutl use.
     #[command(subcommand, after_help = "Example:\n  etcdsnap snapshot status backup.db")]
     Snapshot(Snapshot),
 }
@@ -304,16 +359,16 @@ pub enum Command {
 /// Commands with etcdutl's spelling.
 #[derive(Debug, Subcommand)]
 pub enum Snapshot {
-    /// Save a snapshot from the files of a stopped or crashed member, or from a running member.
+    /// Save a snapshot of a running, stopped or crashed member.
     #[command(
         override_usage = "etcdsnap snapshot save [OPTIONS] <PATH> <OUT>\n       etcdsnap snapshot save [OPTIONS] --data-dir <DIR> <OUT>\n       etcdsnap snapshot save [OPTIONS] --endpoints <URL> <OUT>",
         after_help = SAVE_HELP
     )]
     Save(Save),
-    /// Print hash, revision, number of keys and size, like `etcdutl snapshot status`. To learn whether a backup is intact, use `verify`.
-    #[command(after_help = "Example:\n  etcdsnap status backup.db -w json")]
+    /// Print the hash, revision, key count and size. To check a backup, use `verify`.
+    #[command(after_help = STATUS_HELP)]
     Status(InputAt),
-    /// Restore a new data dir for one member, or for every member of a new cluster.
+    /// Restore a backup into new data dirs, or onto this node with --apply.
     #[command(after_help = RESTORE_HELP)]
     Restore(Box<Restore>),
 }

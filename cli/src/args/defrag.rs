@@ -5,10 +5,10 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 
 pub const DEFRAG_HELP: &str = "\
-Stop etcd first, and defragment one member at a time. The disk needs room for the new db beside the old one. The new db has \
-the same records, owner and mode; the WAL is neither applied nor changed.
+Stop etcd first, and defragment one member at a time. The disk needs room for the new db next to the old one. The new db has \
+the same records, owner and mode. The WAL is neither applied nor changed.
 
-Exit code 1 means that the db is damaged, and 2 that it is in use or could not be replaced.
+Exit code 1 means that the db is damaged. Exit code 2 means that it is in use, or could not be replaced.
 
 Example:
   etcdsnap defrag --data-dir /var/lib/etcd";
@@ -16,10 +16,10 @@ Example:
 /// Arguments of `defrag`.
 #[derive(Debug, Args)]
 pub struct Defrag {
-    /// The data dir of a stopped member.
+    /// The data dir of the member. Stop its etcd first.
     #[arg(long, value_name = "DIR")]
     pub data_dir: PathBuf,
-    /// Wait this long for the lock on the db, such as 10s; 0 waits without a limit. Without this, a locked db is refused at once.
+    /// Wait this long for the lock on the db, such as 10s, or 0 for no limit. By default, a locked db is refused at once.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub timeout: Option<Duration>,
     /// Verify the db and show its new size, without changing it.

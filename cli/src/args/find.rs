@@ -6,31 +6,32 @@ use clap::Args;
 
 use super::{Period, Reading, When};
 
-pub const FIND_HELP: &str = "Find looks into Kubernetes objects, JSON, base64, gzip, Helm releases and the names in certificates. It prints the key, the field and \
-the matching line. For a folder of backups, it shows in which one a match appeared, changed and was last seen.
+pub const FIND_HELP: &str = "Find looks inside Kubernetes objects, JSON, base64, gzip, Helm releases and the names in certificates. It prints the key, the field and \
+the matching line. For a directory of backups, it shows in which backup a match appeared, changed and was last seen.
 
-Exit codes, as in grep: 0 a match; 1 no match; 2 failed, or no match while something could not be opened.
+As in grep, the exit code is 0 if there is a match, and 1 if there is none. It is 2 if the command failed, or if there is no match and something could not be opened.
 
 Example:
-  etcdsnap find backup.db -F 10.0.0.5 --encryption-config /etc/kubernetes/enc.yaml
+  etcdsnap find /backups -i 'old-registry' -n shop
   etcdsnap find /var/lib/etcd -F hunter2 --past
-  etcdsnap find /backups -i 'old-registry' -n shop";
+  etcdsnap find backup.db -F 10.0.0.5 \\
+    --encryption-config /etc/kubernetes/enc.yaml";
 
 /// Arguments of `find`.
 #[derive(Debug, Args)]
-#[command(mut_arg("since", |since| since.help("For a folder: only the backups from this time on, such as -7d")))]
+#[command(mut_arg("since", |since| since.help("In a directory of backups, search only the backups from this time on, such as 7d")))]
 pub struct Find {
-    /// A data dir, a member dir, a db file, a snapshot, a continuous archive, or a folder of backups.
+    /// A data dir, member dir, db file, snapshot, continuous archive, or directory of backups.
     pub path: PathBuf,
-    /// A regular expression, or one on each line. Put -- before one that begins with a dash.
+    /// A regular expression, or several on separate lines. If it begins with a dash, put -- before it.
     pub pattern: String,
-    /// PATTERN is plain text.
+    /// Treat PATTERN as plain text.
     #[arg(short = 'F', long)]
     pub fixed_strings: bool,
     /// Accepted as in grep; patterns always have the extended syntax.
     #[arg(short = 'E', long, hide = true, conflicts_with = "fixed_strings")]
     pub extended_regexp: bool,
-    /// Ignore the case of letters.
+    /// Ignore upper and lower case.
     #[arg(short, long)]
     pub ignore_case: bool,
     /// Print only the keys that have a match.
@@ -39,16 +40,16 @@ pub struct Find {
     /// Also search old revisions, the WAL, free pages and all other bytes of the files.
     #[arg(long)]
     pub past: bool,
-    /// Only keys with this prefix.
+    /// Include only keys with this prefix.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: OsString,
-    /// Only this Kubernetes namespace and the objects in it.
+    /// Search only this Kubernetes namespace and the objects in it.
     #[arg(short, long, value_name = "NS", conflicts_with = "all_namespaces")]
     pub namespace: Option<String>,
-    /// All namespaces; this is the default.
+    /// Include all namespaces, which is the default.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// The API server's encryption configuration, to decrypt objects.
+    /// Decrypt objects with this encryption configuration of the API server.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
     /// Show the matching text of Secrets.

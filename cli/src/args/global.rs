@@ -14,10 +14,10 @@ const HEADING: &str = "Global options";
 /// Flags of every command.
 #[derive(Debug, Args)]
 pub struct Global {
-    /// Output format. -o works too, unless the command has another use for it.
+    /// Output format. You can also write -o, unless the command uses -o for something else.
     #[arg(short = 'w', long = "write-out", value_enum, default_value = "simple", global = true, help_heading = HEADING)]
     pub format: Format,
-    /// Number of threads, at most 1024. The result is the same for any number. [default: all cores]
+    /// Number of threads, at most 1024. The result is the same for any number. [default: one for each CPU core]
     #[arg(long, global = true, help_heading = HEADING, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
     pub threads: Option<u16>,
     /// Print no progress and no warnings on stderr.
@@ -32,16 +32,16 @@ pub struct Global {
     /// Read files instead of mapping them into memory.
     #[arg(long, global = true, help_heading = HEADING)]
     pub no_mmap: bool,
-    /// An age identity that decrypts the input. Can be repeated.
+    /// Decrypt the input with the age identity (private key) in this file. Can be repeated.
     #[arg(long, global = true, help_heading = HEADING, value_name = "FILE")]
     pub identity: Vec<PathBuf>,
-    /// Fail rather than put the content of an encrypted backup into a temporary file on a disk.
+    /// Fail instead of writing the decrypted content of a backup to a temporary file on disk.
     #[arg(long, global = true, help_heading = HEADING)]
     pub no_plaintext_temp: bool,
-    /// The backup to read in a tar or zip archive that has several.
+    /// The backup to read, if a tar or zip file contains several.
     #[arg(long, global = true, help_heading = HEADING, value_name = "NAME")]
     pub entry: Option<String>,
-    /// How far a compressed input may expand, such as 200GiB. [default: derived from its size]
+    /// The largest size to which a compressed input may expand, such as 200GiB. [default: derived from its size]
     #[arg(long, global = true, help_heading = HEADING, value_name = "SIZE", value_parser = |text: &str| parse_size::parse_size(text))]
     pub max_unpacked: Option<u64>,
 }
@@ -64,9 +64,9 @@ impl Global {
 /// Output formats, with etcdutl's names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Format {
-    /// A few lines for people.
+    /// Plain text.
     Simple,
-    /// A table for people.
+    /// A table.
     Table,
     /// JSON for scripts, with stable field names.
     Json,

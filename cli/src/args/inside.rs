@@ -9,10 +9,10 @@ use super::{At, File, Input, Period, ReadingWhole, Sides, When};
 /// A prefix of keys, with or without the flag that other commands have for it.
 #[derive(Debug, Args)]
 pub struct Prefix {
-    /// Only keys with this prefix.
+    /// Include only keys with this prefix.
     #[arg(default_value = "", hide_default_value = true)]
     prefix: OsString,
-    /// The same as the argument PREFIX. As in etcdctl, it may also follow that argument.
+    /// The same as the PREFIX argument. As in etcdctl, you can also write this flag after that argument, without a value.
     #[arg(long = "prefix", value_name = "PREFIX", num_args = 0..=1, default_missing_value = "")]
     flag: Option<OsString>,
 }
@@ -23,7 +23,7 @@ impl Prefix {
         let flag = self.flag.as_ref().filter(|flag| !flag.is_empty());
         anyhow::ensure!(
             flag.is_none() || self.prefix.is_empty(),
-            "there are two prefixes: give only one"
+            "there are two prefixes: pass only one, either as an argument or with --prefix"
         );
         Ok(flag.unwrap_or(&self.prefix).as_encoded_bytes().to_vec())
     }
@@ -55,12 +55,12 @@ pub struct Get {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// The key.
+    /// The key, such as /app/config.
     pub key: OsString,
-    /// Get all keys with the prefix KEY.
+    /// Read all keys that begin with KEY.
     #[arg(long)]
     pub prefix: bool,
-    /// With a compacted revision or time: read the key from the WAL.
+    /// Read the key from the WAL if the requested revision or time has been compacted.
     #[arg(long, conflicts_with = "prefix")]
     pub past: bool,
     /// Print only values.
@@ -80,7 +80,7 @@ pub struct Get {
 /// How to print keys.
 #[derive(Debug, Args)]
 pub struct Showing {
-    /// Use the key space at this revision; 0 is the latest.
+    /// Read the keys as they were at this revision. 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rev: i64,
     /// Selects the revision by time.
@@ -94,10 +94,10 @@ pub struct Showing {
 /// Selects keys, with etcdctl's names.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Choosing {
-    /// Show at most this many keys; 0 shows all.
+    /// Show at most this many keys. 0 means all.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub limit: u64,
-    /// Show only keys; JSON has no values either.
+    /// Show only the keys, without values, also in JSON.
     #[arg(long)]
     pub keys_only: bool,
     /// Show only the number of keys.
@@ -111,7 +111,7 @@ pub struct HashKv {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// Revision to hash at; 0 is the latest.
+    /// Compute the hash at this revision. 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rev: i64,
     /// Selects the revision by time.
@@ -125,15 +125,19 @@ pub struct History {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// The key.
+    /// The key, such as /app/config.
     pub key: OsString,
-    /// Show all keys with the prefix KEY. For one input, this prints what `log` prints.
+    /// Show all keys that begin with KEY.
+    ///
+    /// For a single input, this prints the same as `log`.
     #[arg(long)]
     pub prefix: bool,
-    /// Also list compacted changes that the WAL still has. For a folder of backups: also read the old revisions in each.
+    /// Also list compacted changes that are still in the WAL.
+    ///
+    /// For a directory of backups, also read the old revisions in each backup.
     #[arg(long)]
     pub past: bool,
-    /// Show the history up to this revision; 0 is the latest.
+    /// Show the history up to this revision. 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rev: i64,
     /// Selects the revision by time.
@@ -153,7 +157,7 @@ pub struct History {
 /// Arguments of `log`.
 #[derive(Debug, Args)]
 pub struct Log {
-    /// A data dir, a member dir, a db file, a snapshot or a continuous archive.
+    /// A data dir, member dir, db file, snapshot or continuous archive.
     pub path: PathBuf,
     /// Selects the state to read.
     #[command(flatten)]
@@ -161,22 +165,24 @@ pub struct Log {
     /// Which keys.
     #[command(flatten)]
     pub prefix: Prefix,
-    /// Also list compacted changes that the WAL still has.
+    /// Also list compacted changes that are still in the WAL.
     #[arg(long)]
     pub past: bool,
     /// List only the last N changes.
     #[arg(long, value_name = "N")]
     pub tail: Option<usize>,
     /// First revision to list.
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(1..))]
+    #[arg(long, value_name = "REV", value_parser = clap::value_parser!(i64).range(1..))]
     pub from: Option<i64>,
     /// Last revision to list.
-    #[arg(long, value_name = "R", conflicts_with_all = ["rev", "at", "before", "until"], value_parser = clap::value_parser!(i64).range(1..))]
+    ///
+    /// In `history` and most other commands, --to is a raft index instead.
+    #[arg(long, value_name = "REV", conflicts_with_all = ["rev", "at", "before", "until"], value_parser = clap::value_parser!(i64).range(1..))]
     pub to: Option<i64>,
     /// Selects the moment to read.
     #[command(flatten)]
     pub when: When,
-    /// Print events for another program, one per line. Without --values they have no values; values of Secrets are always omitted.
+    /// Print one event per line, in the format of another program. Values are only included with --values, and those of Secrets never are.
     #[arg(short, long, value_enum, value_name = "PROGRAM")]
     pub output: Option<Events>,
     /// How to print changes.
@@ -196,7 +202,7 @@ pub struct Diff {
     /// The two states.
     #[command(flatten)]
     pub sides: Sides,
-    /// Only keys with this prefix.
+    /// Include only keys with this prefix.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: OsString,
     /// Show the values of both inputs.
@@ -234,10 +240,10 @@ pub struct Top {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// Number of key parts in a prefix.
+    /// How many parts of a key form a prefix.
     #[arg(long, default_value_t = 2, value_name = "N")]
     pub depth: usize,
-    /// Only keys with this prefix; --depth counts from its end.
+    /// Include only keys with this prefix. --depth then counts from the end of the prefix.
     #[arg(long, default_value = "", hide_default_value = true, value_name = "PREFIX")]
     pub prefix: OsString,
     /// Separator between the parts of a key.
@@ -246,7 +252,7 @@ pub struct Top {
     /// Number of prefixes, values and keys to list.
     #[arg(long, default_value_t = 20, value_name = "N", value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(0..=100_000))]
     pub limit: usize,
-    /// Use the key space at this revision; 0 is the latest.
+    /// Read the keys as they were at this revision. 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rev: i64,
     /// Selects the revision by time.
@@ -269,7 +275,7 @@ pub struct Page {
     /// The file.
     #[command(flatten)]
     pub file: File,
-    /// Page id.
+    /// The page number.
     pub id: u64,
     /// Print keys and values in hex, like etcdctl.
     #[arg(long)]
@@ -279,7 +285,7 @@ pub struct Page {
 /// Arguments of `carve`.
 #[derive(Debug, Args)]
 pub struct Carve {
-    /// A data dir, a member dir, a db file or a snapshot, damaged or not.
+    /// A data dir, member dir, db file or snapshot, which may be damaged.
     pub path: PathBuf,
     /// Which keys.
     #[command(flatten)]

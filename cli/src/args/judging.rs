@@ -16,31 +16,35 @@ pub struct Verify {
     /// What to verify.
     #[command(flatten)]
     pub inputs: Inputs,
-    /// List the comparison with the WAL even if the input has no WAL. Verify always compares the db of a data dir with its WAL.
+    /// Show the comparison with the WAL even if the input has no WAL. Verify always compares the db of a data dir with its WAL.
     #[arg(long, conflicts_with_all = ["no_wal", "from_wal"])]
     pub against_wal: bool,
-    /// Count a backup without node files as damaged. Verify always checks those that are there.
+    /// Treat a backup as damaged if it has no certificate and configuration bundle. Verify always checks a bundle that exists.
     #[arg(long)]
     pub node_files: bool,
     /// Check only this share of the chunks of each compressed snapshot, such as 5%.
     #[arg(long, value_name = "PERCENT", value_parser = share)]
     pub subset: Option<f64>,
-    /// Check chunks of compressed snapshots only for this long, such as 10m.
+    /// Stop checking the chunks of compressed snapshots after this time, such as 10m.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub max_duration: Option<Duration>,
     /// Record in this file what was verified, and continue where the last run stopped.
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
-    /// Exit with 1 if the newest intact backup of a job, or the newest point in time of an archive, is older than this, such as 26h.
+    /// Exit with 1 if the newest intact backup of a backup series is older than this, such as 26h.
+    ///
+    /// For a continuous archive, its newest point in time counts.
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration)]
     pub max_age: Option<Duration>,
-    /// Restore the newest intact backup of each job to a temporary directory, start this program of etcd on it, and write a key.
+    /// Run a test restore with this etcd binary.
+    ///
+    /// The test restores the newest intact backup of each backup series to a temporary directory, starts etcd on it, and writes a key.
     #[arg(long, value_name = "ETCD")]
     pub rehearse: Option<PathBuf>,
-    /// Verify only share I of N of the jobs, counted from 0.
+    /// Divide the backup series into N groups, and verify only group I, counted from 0.
     #[arg(long, value_name = "I/N")]
     pub shard: Option<Shard>,
-    /// Write the result to this file for Prometheus' textfile collector, also after a failure.
+    /// Write the result to this file for the Prometheus textfile collector, even after a failure.
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Add this label to the metrics. Can be repeated.
@@ -50,7 +54,7 @@ pub struct Verify {
 
 fn share(text: &str) -> Result<f64, &'static str> {
     let share = text.strip_suffix('%').and_then(|number| Some(number.parse::<f64>().ok()? / 100.0));
-    share.filter(|share| *share > 0.0 && *share <= 1.0).ok_or("expected a share such as 5%")
+    share.filter(|share| *share > 0.0 && *share <= 1.0).ok_or("expected a percentage, such as 5%")
 }
 
 /// Arguments of `doctor`.
@@ -59,13 +63,17 @@ pub struct Doctor {
     /// The inputs.
     #[command(flatten)]
     pub evidence: Evidence,
-    /// The release of etcd that is to start on the data dirs, such as 3.6. [default: that of the manifest, or the one that wrote them]
+    /// The etcd release that you want to start on the data dirs, such as 3.6.
+    ///
+    /// [default: the release in the manifest, or the one that wrote the data dirs]
     #[arg(long, value_name = "VERSION", value_parser = release)]
     pub for_etcd: Option<Server>,
-    /// The static pod or systemd unit of etcd, for the steps. A pod's image names the release.
+    /// The static pod manifest or systemd unit of etcd, to use in the printed steps.
+    ///
+    /// The image of a static pod also tells doctor the etcd release.
     #[arg(long, value_name = "FILE")]
     pub manifest: Option<PathBuf>,
-    /// Without a path: the systemd unit that runs etcd, if this node has several.
+    /// The systemd unit that runs etcd, if this node has several. Only valid without a path.
     #[arg(long, value_name = "NAME", conflicts_with = "paths")]
     pub unit: Option<String>,
 }
@@ -78,17 +86,16 @@ fn release(text: &str) -> Result<Server, &'static str> {
 /// Arguments of `doctor`, which `recover` has too.
 #[derive(Debug, Default, Args)]
 pub struct Evidence {
-    /// Everything that is left of one cluster: data dirs, member dirs, backups and their folders.
+    /// Everything that is left of one cluster: data dirs, member dirs, backups, and directories of backups.
     #[arg(value_name = "PATH")]
     pub paths: Vec<PathBuf>,
-    /// WAL directory, if it is outside the member dir. For several data dirs, repeat the option once for each, in the
-    /// same order.
+    /// The WAL directory to read, if it is outside the member dir. For several data dirs, repeat the flag once for each, in the same order. In `restore` and `salvage`, --wal-dir is the directory to write instead.
     #[arg(long, value_name = "DIR", alias = "source-wal-dir", help_heading = super::reading::WAL)]
     pub wal_dir: Vec<PathBuf>,
-    /// The --bump-revision of the restore that created these members, or 0. Only needed if their dbs are lost, and their logs do not show it.
+    /// The --bump-revision of the restore that created these members, or 0. You only need this if their dbs are lost and their WALs do not show the bump.
     #[arg(long, value_name = "N")]
     pub restored_with_bump: Option<u64>,
-    /// The quota of the servers, which the state must fit. [default: that of the manifest, or 2 GiB]
+    /// The quota of the servers, within which the recovered data must fit. [default: the quota in the manifest, or 2 GiB]
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     pub quota_backend_bytes: Option<u64>,
 }
@@ -99,10 +106,10 @@ pub struct Report {
     /// The inputs.
     #[command(flatten)]
     pub input: Inputs,
-    /// File to write the page to; `-` is standard output.
+    /// The HTML file to write, or `-` for standard output.
     #[arg(short, long = "output", value_name = "FILE")]
     pub out: PathBuf,
-    /// The API server's encryption configuration, to include the certificates in encrypted Secrets.
+    /// Decrypt Secrets with this encryption configuration of the API server, to include their certificates.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
     /// Read everything and show what would be written, without writing it.
@@ -113,7 +120,9 @@ pub struct Report {
 /// Arguments of `explain`.
 #[derive(Debug, Args)]
 pub struct Explain {
-    /// Code of the finding: the word in brackets after its message, or `code` in JSON. Or an error of etcd, etcdctl, etcdutl or the API server, in quotes. Or a file with a log; `-` reads standard input.
+    /// The code of a finding, a quoted error message, or a log file (`-` for standard input).
+    ///
+    /// The code is the word in brackets after a finding, or the field `code` in JSON. The error can come from etcd, etcdctl, etcdutl or the API server.
     #[arg(value_name = "CODE|TEXT|FILE", value_parser = QuestionParser, hide_possible_values = true)]
     pub question: Option<Question>,
     /// List the messages that explain knows.

@@ -9,70 +9,70 @@ use super::{At, Format, Period, Reading, Sides};
 /// Questions about the Kubernetes objects in a file.
 #[derive(Debug, Subcommand)]
 pub enum Kube {
-    /// Show objects like `kubectl get`.
+    /// Show objects, like `kubectl get`.
     #[command(
-        after_help = "TYPE is a resource as kubectl accepts it: pods, po, deployments.apps, or a custom resource. Without TYPE, or with `all`, the command shows every resource. Together with --clean, it then prints what brings the namespace back: first the Namespace, and neither Events nor objects that the cluster creates again. The exit code is 1 if an object is missing or encrypted, or an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
+        after_help = "TYPE is a resource as kubectl accepts it, such as pods, po, deployments.apps or a custom resource. Without TYPE, or with `all`, the command shows every resource. If you also pass --clean, it prints what you need to bring the namespace back: the Namespace comes first, and Events and objects that the cluster recreates are left out.\n\nThe exit code is 1 if an object is missing or encrypted, or if an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
     )]
     Get(Box<Get>),
-    /// List deleted objects, and print them as YAML for `kubectl apply`.
+    /// List deleted objects, or print them as YAML for `kubectl apply`.
     #[command(
-        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the database. So a data dir has more of them than a snapshot; make a copy of it soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out. With --clean and without TYPE, objects that the cluster creates again, such as the pods of a Deployment, are left out, too, and a deleted namespace is printed as it was when its deletion began. TYPE `all` includes Events. The exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
+        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the db. A data dir therefore contains more of them than a snapshot. Copy the data dir soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out, while the TYPE `all` includes them. With --clean and without TYPE, objects that the cluster recreates, such as the Pods of a Deployment, are left out too, and a deleted namespace is printed as it was when its deletion began.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
-    /// Find the objects that an API server cannot read, and print how to repair them.
+    /// Find objects that an API server cannot read, and show how to repair them.
     #[command(
-        after_help = "One such object makes every list of its resource fail, and `kubectl delete` cannot remove it. A field or kind that may come from a newer release is only a warning. The exit code is 1 if an object is broken, or is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "One such object makes every list of its resource fail, and `kubectl delete` cannot remove it. A field or kind that may come from a newer release only causes a warning. The exit code is 1 if an object is broken, or if it is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Check(Survey),
-    /// Show which resources, namespaces and objects use the space, and which clients write most.
+    /// Show which objects use the space, and which clients write the most.
     #[command(
-        after_help = "Bytes are those of the records in the database. History is what a compaction removes: older versions, and deleted objects. The size of the file only shrinks with a defragmentation.\n\nExample:\n  etcdsnap kube top /var/lib/etcd --limit 10"
+        after_help = "The sizes are those of the records in the db, by resource, namespace and object. History is what a compaction removes: older versions and deleted objects. The file itself only shrinks with a defragmentation.\n\nExample:\n  etcdsnap kube top /var/lib/etcd --limit 10"
     )]
     Top(Top),
     /// Write every object to its own YAML file.
     #[command(
-        after_help = "Cluster-scoped objects go to DIR/cluster/RESOURCE, and namespaced objects to DIR/namespaces/NAMESPACE/RESOURCE. With -n and --clean, Events and objects that the cluster creates again are left out. DIR only appears when all objects are written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db cluster-as-yaml --clean --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube export backup.db shop -n shop --clean"
+        after_help = "Cluster-scoped objects go to DIR/cluster/RESOURCE, and namespaced objects go to DIR/namespaces/NAMESPACE/RESOURCE. With -n and --clean, Events and objects that the cluster recreates are left out. DIR only appears once all objects are written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db shop -n shop --clean\n  etcdsnap kube export backup.db cluster-as-yaml --clean \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Export(Export),
-    /// Show how objects changed: when, by which client, and the old and new values of each field.
+    /// Show when objects changed, which client changed them, and how.
     #[command(
-        after_help = "The command shows every version that the file still has. Kubernetes compacts the history every five minutes; --past adds older versions from the WAL. Of still older changes, it shows what each client last wrote. A client that deletes an object or only removes fields leaves no name. Without TYPE, it shows all changes in the namespace, except of Events and Leases.\n\nPATH can also be a folder of backups. The command then shows in which one an object appeared, changed and was last seen, and how to get it back.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --at -10m"
+        after_help = "The command shows every version that is still in the file, with the old and new value of each field. Kubernetes compacts the history every five minutes, but --past adds older versions from the WAL. For changes that are older still, the command shows what each client wrote last. Kubernetes does not record the name of a client that deletes an object or only removes fields. Without TYPE, the command shows all changes in the namespace, except those of Events and Leases.\n\nPATH can also be a directory of backups. The command then shows in which backup an object appeared, changed and was last seen, and how to get it back.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --since 10m"
     )]
     History(Box<History>),
-    /// Compare the objects of two inputs, or of two revisions of one: created, changed and deleted, field by field.
+    /// Compare the objects of two inputs or two revisions, field by field.
     #[command(
-        after_help = "Events, and fields that change all the time, are only compared with --all-fields. The exit code is 1 if objects differ.\n\nExample:\n  etcdsnap kube diff yesterday.db today.db\n  etcdsnap kube diff /var/lib/etcd --from 81234 -n shop"
+        after_help = "The command lists created, changed and deleted objects. Events, and fields that change all the time, are only compared with --all-fields. The exit code is 1 if any objects differ.\n\nExample:\n  etcdsnap kube diff yesterday.db today.db\n  etcdsnap kube diff /var/lib/etcd --from 81234 -n shop"
     )]
     Diff(Box<Diff>),
-    /// Print changes of objects as events of an audit log, for programs that read such logs.
+    /// Print the changes of objects as a Kubernetes audit log.
     #[command(
-        after_help = "Each line is an event of audit.k8s.io/v1 in JSON. The file does not say who sent a request, so that `user` is always empty; `userAgent` is the client's name in managedFields, and a patch appears as an update. Of compacted versions, the creation and the last change of each client are left; sort by `stageTimestamp` to see all in order. The annotations mark each event as reconstructed, and say between which times it happened. Requests that only read or failed are not in the file.\n\nExample:\n  etcdsnap kube audit /var/lib/etcd > audit.jsonl\n  etcdsnap kube audit backup.db | jq -c 'select(.objectRef.resource == \"clusterrolebindings\")'"
+        after_help = "Each line is an audit.k8s.io/v1 event in JSON. etcd does not record who sent a request, so `user` is always empty. `userAgent` is the client's name in managedFields, and a patch appears as an update. Requests that only read, or that failed, are not in the file.\n\nFor compacted versions, only the creation and the last change by each client are left. Sort by `stageTimestamp` to see all events in order. The annotations mark each event as reconstructed, and state the interval in which it happened.\n\nExample:\n  etcdsnap kube audit /var/lib/etcd > audit.jsonl\n  etcdsnap kube audit backup.db | jq 'select(.objectRef.resource == \"secrets\")'"
     )]
     Audit(Audit),
-    /// List certificates in Secrets, ConfigMaps, webhooks and other objects, with signer, use and expiry date.
+    /// List the certificates in objects, with their signer, use and expiry date.
     #[command(
-        after_help = "The exit code is 1 if a certificate has expired, or expires within --warn-before, or if an object cannot be read despite --encryption-config. With --strict, it is 1 whenever something could not be read. The command never shows private keys.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "The command looks in Secrets, ConfigMaps, webhooks and other objects. It never shows private keys.\n\nThe exit code is 1 if a certificate has expired or expires within --warn-before, or if an object cannot be read despite --encryption-config. With --strict, it is 1 whenever something could not be read.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Certs(Certs),
-    /// List the users, groups and service accounts that the stored RBAC objects allow to do something.
+    /// List the users, groups and service accounts that RBAC allows to do something.
     #[command(
-        after_help = "Other authorizers, such as the node authorizer, may allow more.\n\nExample:\n  etcdsnap kube who-can backup.db get secrets/db-password -n shop"
+        after_help = "The answer comes from the RBAC objects in the file. Other authorizers, such as the node authorizer, may allow more.\n\nExample:\n  etcdsnap kube who-can backup.db get secrets/db-password -n shop"
     )]
     WhoCan(WhoCan),
-    /// Print whether a user may do something, like `kubectl auth can-i --as`: yes or no.
+    /// Show whether a user may do something, like `kubectl auth can-i --as`.
     #[command(
-        after_help = "The exit code is 0 for both answers.\n\nExample:\n  etcdsnap kube can-i backup.db system:serviceaccount:shop:robot get secrets -n shop\n  etcdsnap kube can-i backup.db --list --as ann --as-group dev"
+        after_help = "The command prints yes or no. The exit code is 0 for both answers.\n\nExample:\n  etcdsnap kube can-i backup.db ann get secrets -n shop\n  etcdsnap kube can-i backup.db --list --as ann --as-group dev"
     )]
     CanI(CanI),
-    /// Show which objects are encrypted, with which provider and key, and which are plain.
+    /// Show which objects are encrypted, and with which provider and key.
     #[command(
-        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or would store it differently today: with another key, or encrypted instead of plain.\n\nExample:\n  etcdsnap kube encryption backup.db --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or if it would now store the object differently: with another key, or encrypted instead of plain.\n\nExample:\n  etcdsnap kube encryption backup.db \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Encryption(Survey),
-    /// Start a kube-apiserver that shows the objects in a file to kubectl, without changing it.
+    /// Start a kube-apiserver on a file, so that kubectl can read its objects.
     #[cfg(feature = "serve")]
     #[command(
-        after_help = "Without --scratch, the kube-apiserver must have the version that wrote the objects: another one tries to create objects, and does not start. With --scratch, kubectl can also write; the file never changes. The API server calls nothing that the file names, so writes skip the admission webhooks. Credentials and log are in a temporary directory, which is removed at the end.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
+        after_help = "The file never changes. Without --scratch, the kube-apiserver must have the version that wrote the objects, because any other version tries to create objects and fails to start. With --scratch, kubectl can also write.\n\nBy default, the API server calls no address that it finds in the file, so writes skip the admission webhooks. Its credentials and its log are in a temporary directory, which is removed on exit.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver \\\n    --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
     )]
     Up(Box<Up>),
 }
@@ -84,10 +84,10 @@ pub struct Up {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// The program kube-apiserver. [default: the one on PATH]
+    /// The kube-apiserver binary. [default: the one on PATH]
     #[arg(long, value_name = "FILE")]
     pub apiserver: Option<PathBuf>,
-    /// Let the API server call the webhooks, aggregated APIs, nodes and Pods that the file names. They may be those of production.
+    /// Let the API server call the webhooks, aggregated APIs, nodes and Pods that it finds in the file. These may be your production systems.
     #[arg(long)]
     pub allow_calls: bool,
     /// What clients may do, and where it is recorded.
@@ -101,7 +101,7 @@ pub struct Up {
 /// The input of a `kube` command.
 #[derive(Debug, Args)]
 pub struct Input {
-    /// A data dir, a member dir, a db file, a snapshot or a continuous archive.
+    /// A data dir, member dir, db file, snapshot or continuous archive.
     pub path: PathBuf,
     /// How objects are read.
     #[command(flatten)]
@@ -128,10 +128,10 @@ pub struct Survey {
 /// One namespace, or by default all objects.
 #[derive(Debug, Args)]
 pub struct Within {
-    /// Only this namespace and the objects in it.
+    /// Include only this namespace and the objects in it.
     #[arg(short, long, value_name = "NS", conflicts_with = "all_namespaces")]
     pub namespace: Option<String>,
-    /// All namespaces; this is the default.
+    /// Include all namespaces, which is the default.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
 }
@@ -139,8 +139,8 @@ pub struct Within {
 /// kubectl's flag for the format.
 #[derive(Clone, Copy, Debug, Args)]
 pub struct Output {
-    /// Like --write-out.
-    #[arg(short, long, value_enum, value_name = "FORM")]
+    /// Output format, the same as --write-out.
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
     pub output: Option<Format>,
 }
 
@@ -150,16 +150,16 @@ pub struct Objects {
     /// Which state of the input.
     #[command(flatten)]
     pub reading: Reading,
-    /// Use the objects at this revision; 0 is the latest.
+    /// Read the objects as they were at this revision. 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub rev: i64,
     /// The revision by its time.
     #[command(flatten)]
     pub at: At,
-    /// The API server's encryption configuration, to decrypt objects.
+    /// Decrypt objects with this encryption configuration of the API server.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
-    /// Read only the objects below this prefix of keys, the API server's --etcd-prefix. [default: every prefix with objects]
+    /// Read only the objects under this key prefix, which is the API server's --etcd-prefix. [default: every prefix that has objects]
     #[arg(long, value_name = "PREFIX")]
     pub etcd_prefix: Option<String>,
 }
@@ -170,7 +170,7 @@ pub struct Get {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// TYPE, TYPE NAME, or TYPE/NAME.
+    /// The objects, as for kubectl: TYPE, TYPE NAME or TYPE/NAME.
     #[arg(value_name = "TYPE[/NAME]")]
     pub asked: Vec<String>,
     /// The namespace.
@@ -182,19 +182,19 @@ pub struct Get {
         conflicts_with = "all_namespaces"
     )]
     pub namespace: String,
-    /// All namespaces.
+    /// Include all namespaces.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,…
+    /// Output format: table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH,…
     #[arg(
         short,
         long,
-        value_name = "FORM",
+        value_name = "FORMAT",
         default_value = "table",
         default_value_if("clean", "true", "yaml")
     )]
     pub output: String,
-    /// With a compacted revision or time: read the named objects from the WAL.
+    /// Read the named objects from the WAL if the requested revision or time has been compacted.
     #[arg(long)]
     pub past: bool,
     /// Show only objects with these labels, such as `app=web,tier!=db`.
@@ -209,16 +209,16 @@ pub struct Get {
     /// Show labels in a column of the table.
     #[arg(long)]
     pub show_labels: bool,
-    /// Keep metadata.managedFields, which are left out by default, as by kubectl.
+    /// Keep metadata.managedFields. As in kubectl, they are left out by default.
     #[arg(long, conflicts_with = "clean")]
     pub show_managed_fields: bool,
     /// Do not print the column headers.
     #[arg(long)]
     pub no_headers: bool,
-    /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status. Sets -o yaml.
+    /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status. Implies -o yaml.
     #[arg(long)]
     pub clean: bool,
-    /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
+    /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
     #[arg(long)]
     pub skip_hash_check: bool,
     /// Whether to read a damaged input.
@@ -232,22 +232,22 @@ pub struct Deleted {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// TYPE, TYPE NAME, or TYPE/NAME.
+    /// The objects, as for kubectl: TYPE, TYPE NAME or TYPE/NAME.
     #[arg(value_name = "TYPE[/NAME]")]
     pub asked: Vec<String>,
-    /// Only this namespace and the objects in it.
+    /// Include only this namespace and the objects in it.
     #[arg(short, long, value_name = "NS", conflicts_with = "all_namespaces")]
     pub namespace: Option<String>,
-    /// All namespaces; this is the default.
+    /// Include all namespaces, which is the default.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// The format; with --clean, the default is yaml.
-    #[arg(short, long, value_name = "FORM")]
+    /// Output format. With --clean, the default is yaml.
+    #[arg(short, long, value_name = "FORMAT")]
     pub output: Option<Form>,
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
-    /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
+    /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
     #[arg(long)]
     pub skip_hash_check: bool,
     /// Selects changes by their time.
@@ -261,15 +261,15 @@ pub struct Deleted {
 /// Formats of `kube deleted`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Form {
-    /// A line for each object: when it was deleted, and where it was found.
+    /// One line for each object, with when it was deleted and where it was found.
     Table,
     /// A YAML document for each object.
     Yaml,
     /// A list of objects in JSON.
     Json,
-    /// An object in JSON on each line.
+    /// One JSON object on each line.
     Jsonl,
-    /// TYPE/NAME, one a line.
+    /// One TYPE/NAME on each line.
     Name,
 }
 
@@ -279,7 +279,7 @@ pub struct History {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// TYPE, TYPE NAME, or TYPE/NAME.
+    /// The objects, as for kubectl: TYPE, TYPE NAME or TYPE/NAME.
     #[arg(value_name = "TYPE[/NAME]")]
     pub asked: Vec<String>,
     /// The namespace.
@@ -291,17 +291,19 @@ pub struct History {
         conflicts_with = "all_namespaces"
     )]
     pub namespace: String,
-    /// All namespaces.
+    /// Include all namespaces.
     #[arg(short = 'A', long)]
     pub all_namespaces: bool,
-    /// Also list compacted changes that the WAL still has. For a folder of backups: also read the old revisions in each.
+    /// Also list compacted changes that are still in the WAL.
+    ///
+    /// For a directory of backups, also read the old revisions in each backup.
     #[arg(long)]
     pub past: bool,
     /// Which fields are shown.
     #[command(flatten)]
     pub shown: Shown,
-    /// Like --write-out.
-    #[arg(short, long, value_enum, value_name = "FORM")]
+    /// Output format, the same as --write-out.
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
     pub output: Option<Format>,
     /// Selects changes by their time.
     #[command(flatten)]
@@ -317,10 +319,10 @@ pub struct Diff {
     /// The two states.
     #[command(flatten)]
     pub sides: Sides,
-    /// The API server's encryption configuration, to decrypt objects.
+    /// Decrypt objects with this encryption configuration of the API server.
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
-    /// Read only the objects below this prefix of keys, the API server's --etcd-prefix. [default: every prefix with objects]
+    /// Read only the objects under this key prefix, which is the API server's --etcd-prefix. [default: every prefix that has objects]
     #[arg(long, value_name = "PREFIX")]
     pub etcd_prefix: Option<String>,
     /// The namespace.
@@ -329,8 +331,8 @@ pub struct Diff {
     /// Which fields are shown.
     #[command(flatten)]
     pub shown: Shown,
-    /// Like --write-out.
-    #[arg(short, long, value_enum, value_name = "FORM")]
+    /// Output format, the same as --write-out.
+    #[arg(short, long, value_enum, value_name = "FORMAT")]
     pub output: Option<Format>,
 }
 
@@ -340,7 +342,7 @@ pub struct Audit {
     /// The objects and the format.
     #[command(flatten)]
     pub survey: Survey,
-    /// Also list compacted changes that the WAL still has.
+    /// Also list compacted changes that are still in the WAL.
     #[arg(long)]
     pub past: bool,
     /// Include the values of Secrets.
@@ -379,7 +381,7 @@ pub struct Export {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// A new directory.
+    /// The directory to create.
     pub dir: PathBuf,
     /// The namespace.
     #[command(flatten)]
@@ -390,10 +392,10 @@ pub struct Export {
     /// Leave out fields that `kubectl apply` would refuse, such as uid, resourceVersion and status.
     #[arg(long)]
     pub clean: bool,
-    /// With --clean, do not refuse a snapshot whose SHA-256 fails. The exit code is still 1.
+    /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
     #[arg(long)]
     pub skip_hash_check: bool,
-    /// Keep metadata.managedFields, which are left out by default, as by kubectl.
+    /// Keep metadata.managedFields. As in kubectl, they are left out by default.
     #[arg(long, conflicts_with = "clean")]
     pub show_managed_fields: bool,
     /// Read the objects and show what would be written, without writing it.
@@ -421,7 +423,7 @@ pub struct WhoCan {
     /// The input.
     #[command(flatten)]
     pub input: Input,
-    /// The verb, such as `get`, `list` or `create`; `*` means all verbs.
+    /// The verb, such as `get`, `list` or `create`, or `*` for all verbs.
     pub verb: String,
     /// RESOURCE or RESOURCE/NAME, such as `secrets` or `deployments.apps/web`, or a path such as `/healthz`.
     pub resource: String,
@@ -445,13 +447,13 @@ pub struct CanI {
     /// The name of the user. For a service account, use system:serviceaccount:NAMESPACE:NAME.
     #[arg(required_unless_present = "user")]
     pub subject: Option<String>,
-    /// The verb, such as `get`, `list` or `create`; `*` means all verbs.
+    /// The verb, such as `get`, `list` or `create`, or `*` for all verbs.
     #[arg(required_unless_present = "list")]
     pub verb: Option<String>,
     /// RESOURCE or RESOURCE/NAME, such as `secrets` or `deployments.apps/web`, or a path such as `/healthz`.
     #[arg(required_unless_present_any = ["list", "user"], conflicts_with = "user")]
     pub resource: Option<String>,
-    /// The user, in place of SUBJECT, as for kubectl.
+    /// The user, as in kubectl. This replaces SUBJECT.
     #[arg(long = "as", value_name = "USER")]
     pub user: Option<String>,
     /// A group of the user. Repeat it for several groups.

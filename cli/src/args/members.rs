@@ -12,41 +12,47 @@ use super::{Apply, At, Machine, Reading, Until, Which, owner::owner};
 pub struct Restore {
     /// A snapshot, a continuous archive, or the data dir or db file of a stopped or crashed member.
     pub path: PathBuf,
-    /// Data dir to create; it must not exist or must be empty. [default: NAME.etcd]
+    /// The data dir to create, which must be new or empty. [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Create a data dir for every member, as ROOT/NAME. ROOT must not exist or must be empty.
+    /// Create a data dir for every member, as ROOT/NAME.
+    ///
+    /// ROOT must be new or empty.
     #[arg(long, value_name = "ROOT", conflicts_with_all = ["data_dir", "name", "initial_advertise_peer_urls"])]
     pub all_members: Option<PathBuf>,
-    /// Restore for this node: takes the name, URLs and directories from its static pod, systemd unit, env file or etcd configuration, creates the data dir beside the old one, and prints the steps that put it in its place.
+    /// Take the member's name, URLs and directories from this static pod manifest.
+    ///
+    /// The file can also be a systemd unit, an env file or an etcd configuration file. The command creates the new data dir next to the old one, and prints the steps to swap them.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["all_members", "plan_from"])]
     pub manifest: Option<PathBuf>,
-    /// Restore for several nodes, with the manifest of each. Creates all data dirs with --all-members, or else prints the command for each node.
+    /// Restore for several nodes, given the manifest of each. With --all-members, this creates all data dirs. Otherwise, it prints the command for each node.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["data_dir", "name", "initial_advertise_peer_urls", "initial_cluster"])]
     pub plan_from: Vec<PathBuf>,
     /// The members of the new cluster.
     #[command(flatten)]
     pub membership: Membership,
-    /// Directory to write the WAL to; with --all-members, DIR/NAME. [default: DATA-DIR/member/wal]
+    /// The directory to write the new WAL to. With --all-members, each WAL goes to DIR/NAME. In `recover` and other commands, --wal-dir is a WAL to read. Here, that is --source-wal-dir. [default: DATA-DIR/member/wal]
     #[arg(long, value_name = "DIR", conflicts_with = "apply", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Which parts of the input to restore.
     #[command(flatten)]
     pub parts: Parts,
-    /// Owner of the created files, by name or number. `USER:` uses the login group of the user.
+    /// The owner of the created files, by name or number. `USER:` means the user's login group.
     #[arg(long, value_name = "USER:GROUP", value_parser = owner)]
     pub owner: Option<Owner>,
     /// Verify the input and show what would be written, without writing it.
     #[arg(long)]
     pub dry_run: bool,
-    /// Do not require a valid digest. The structure is still verified.
+    /// Accept a snapshot whose SHA-256 checksum is missing or wrong. Its structure is still verified.
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub skip_hash_check: bool,
-    /// Raise the revision by this much, so that clients never see a revision twice.
+    /// Bump the revision by N, so that clients never see the same revision twice.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub bump_revision: u64,
-    /// Mark the raised revision as compacted, so that watches end instead of missing events, and omit the history. Required with --bump-revision.
+    /// Mark the bumped revision as compacted. Required with --bump-revision.
+    ///
+    /// Watches then end instead of missing events, and the history is left out.
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "false", default_missing_value = "true",
         action = clap::ArgAction::Set, value_name = "BOOL", hide_default_value = true, hide_possible_values = true)]
     pub mark_compacted: bool,
@@ -56,7 +62,7 @@ pub struct Restore {
     /// Restore only the db file, without the WAL entries that it does not contain yet.
     #[arg(long, help_heading = super::reading::WAL)]
     pub no_wal: bool,
-    /// WAL directory of the source data dir, if it is outside the member dir.
+    /// The WAL directory to read, if it is outside the member dir of the input.
     #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = super::reading::WAL)]
     pub source_wal_dir: Option<PathBuf>,
     /// Which entries of the source's WAL to apply.
@@ -73,7 +79,9 @@ pub struct Restore {
 /// Selects the parts of a state that go into new data dirs.
 #[derive(Debug, Args)]
 pub struct Parts {
-    /// Restore the key space at this revision; 0 is the latest. Leases, users and alarms stay as they are, except in a continuous archive.
+    /// Restore the keys as they were at this revision.
+    ///
+    /// 0 means the latest. Leases, users and alarms are not rolled back, unless the input is a continuous archive.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     pub rev: Option<i64>,
     /// Selects the revision by time.
@@ -88,7 +96,7 @@ pub struct Parts {
     /// Omit keys with this prefix. Can be repeated, and overrides --keep-prefix.
     #[arg(long, value_name = "PREFIX")]
     pub drop_prefix: Vec<OsString>,
-    /// With a raised revision, write the compacted history too, as etcdutl does. etcd then starts more slowly, and deletes it.
+    /// With a bumped revision, also write the compacted history, as etcdutl does. etcd then starts more slowly, and deletes that history.
     #[arg(long, conflicts_with_all = ["keep_prefix", "drop_prefix"])]
     pub keep_history: bool,
     /// Omit free pages. Keys and history stay the same.
@@ -100,10 +108,10 @@ pub struct Parts {
     /// Cancel a downgrade in progress, which would otherwise continue in the new cluster.
     #[arg(long)]
     pub cancel_downgrade: bool,
-    /// Turn authentication off, as when the password of root is lost. Users and roles stay.
+    /// Turn authentication off, for example if the root password is lost. Users and roles are kept.
     #[arg(long)]
     pub disable_auth: bool,
-    /// Write the data for this earlier release of etcd, such as 3.6, after a failed upgrade. Refuses data that it cannot use.
+    /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
     pub for_etcd: Option<ReleaseLine>,
 }
@@ -113,7 +121,7 @@ pub struct Parts {
 pub struct Salvage {
     /// The damaged data dir, member dir, db file or snapshot.
     pub path: PathBuf,
-    /// Data dir to create; it must not exist or must be empty. A name that ends in .db creates a db file instead.
+    /// The data dir to create, which must be new or empty. If the name ends in .db, a db file is created instead.
     #[arg(long, value_name = "DIR")]
     pub output: PathBuf,
     /// Create a data dir for every member, as DIR/NAME.
@@ -122,10 +130,10 @@ pub struct Salvage {
     /// The members of the new cluster.
     #[command(flatten)]
     pub membership: Membership,
-    /// Directory to write the WAL to; with --all-members, DIR/NAME. [default: OUTPUT/member/wal]
+    /// The directory to write the new WAL to. With --all-members, each WAL goes to DIR/NAME. In `recover` and other commands, --wal-dir is a WAL to read. Here, that is --source-wal-dir. [default: OUTPUT/member/wal]
     #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
-    /// Also use superseded and compacted records on free pages if no newer record of the key is found. Deleted keys can return.
+    /// Also use superseded and compacted records from free pages, if no newer record of the key is found. This can bring deleted keys back.
     #[arg(long)]
     pub include_freed: bool,
     /// Omit alarms, which would block writes in the new cluster.
@@ -134,28 +142,28 @@ pub struct Salvage {
     /// Cancel a downgrade in progress, which would otherwise continue in the new cluster.
     #[arg(long)]
     pub cancel_downgrade: bool,
-    /// Turn authentication off, as when the password of root is lost. Users and roles stay.
+    /// Turn authentication off, for example if the root password is lost. Users and roles are kept.
     #[arg(long)]
     pub disable_auth: bool,
-    /// Write the data for this earlier release of etcd, such as 3.6, after a failed upgrade. Refuses data that it cannot use.
+    /// Write the data for this earlier etcd release, such as 3.6, after a failed upgrade. Data that this release cannot use is refused.
     #[arg(long, value_name = "VERSION")]
     pub for_etcd: Option<ReleaseLine>,
-    /// Raise the revision by this much, so that clients never see a revision twice.
+    /// Bump the revision by N, so that clients never see the same revision twice.
     #[arg(long, default_value_t = 0, value_name = "N")]
     pub bump_revision: u64,
-    /// Mark the raised revision as compacted. Required with --bump-revision.
+    /// Mark the bumped revision as compacted. Required with --bump-revision.
     #[arg(long)]
     pub mark_compacted: bool,
-    /// Owner of the created files, by name or number. `USER:` uses the login group of the user.
+    /// The owner of the created files, by name or number. `USER:` means the user's login group.
     #[arg(long, value_name = "USER:GROUP", value_parser = owner)]
     pub owner: Option<Owner>,
-    /// Show what can be recovered and what would be written. Writes only an unnamed temporary file.
+    /// Show what can be recovered and what would be written. This writes only an unnamed temporary file.
     #[arg(long)]
     pub dry_run: bool,
     /// Do not apply the WAL, even if it continues the db.
     #[arg(long, help_heading = super::reading::WAL)]
     pub no_wal: bool,
-    /// WAL directory of the damaged member, if it is outside the member dir.
+    /// The WAL directory to read, if it is outside the member dir of the damaged member.
     #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = super::reading::WAL)]
     pub source_wal_dir: Option<PathBuf>,
     /// Which WAL entries to apply.
@@ -168,7 +176,7 @@ pub struct Salvage {
 pub struct RepairMembership {
     /// The data dir or member dir of a stopped member.
     pub path: PathBuf,
-    /// Data dir to create. It must not exist.
+    /// The data dir to create, which must not exist.
     pub out: PathBuf,
     /// Show what is wrong, without writing anything.
     #[arg(long)]
@@ -184,14 +192,16 @@ pub struct Membership {
     /// Name of this member. [default: default]
     #[arg(long)]
     pub name: Option<String>,
-    /// All members of the new cluster as NAME=PEER-URL, separated by commas. [default: default=http://localhost:2380]
-    #[arg(long)]
+    /// All members of the new cluster, as NAME=PEER-URL,…
+    ///
+    /// [default: default=http://localhost:2380]
+    #[arg(long, value_name = "MEMBERS")]
     pub initial_cluster: Option<String>,
-    /// Token of the new cluster. A new token keeps members of the old cluster out. [default: etcd-cluster]
-    #[arg(long)]
+    /// The token of the new cluster. A new token keeps the members of the old cluster out. [default: etcd-cluster]
+    #[arg(long, value_name = "TOKEN")]
     pub initial_cluster_token: Option<String>,
     /// Peer URLs of this member, separated by commas. [default: http://localhost:2380]
-    #[arg(long)]
+    #[arg(long, value_name = "URLS")]
     pub initial_advertise_peer_urls: Option<String>,
 }
 
@@ -221,7 +231,7 @@ impl Membership {
 /// What to do with keys whose lease no longer exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum OrphanLeases {
-    /// Keep them unchanged. Servers log an error for each, and the keys never expire.
+    /// Keep them unchanged. etcd logs an error for each, and the keys never expire.
     Keep,
     /// Omit them.
     DropKeys,

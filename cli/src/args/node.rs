@@ -6,16 +6,16 @@ use clap::{Args, Subcommand};
 
 const HEADING: &str = "On this node";
 
-const START_HELP: &str = "Start refuses a node without data, one whose cluster has gone on without it, and an outdated copy of a data dir. With --from, it deletes nothing, and the \
-same command finishes after an interruption.
+const START_HELP: &str = "The command refuses to start a node that has no data, a node whose cluster has continued without it, or an outdated copy of a data dir. \
+With --from, it deletes nothing. If it is interrupted, run the same command again to finish.
 
 Example:
   etcdsnap node start
   etcdsnap node start --from /var/lib/etcd-restored";
 
-const REJOIN_HELP: &str = "Rejoin removes this node's old member, sets its data aside, joins as a learner, and promotes it. It asks the members that \
-the node's data and settings list, or those of --endpoints. It takes the certificates from the settings, or from the flags of save: --cacert, --cert, \
---key, --user.
+const REJOIN_HELP: &str = "Rejoin removes this node's old member from the cluster, moves its data away, adds the node as a learner, and promotes it. It contacts the \
+members that are listed in the node's data and configuration, or those in --endpoints. It takes the certificates from the node's configuration, or from the \
+connection flags.
 
 Example:
   etcdsnap node rejoin
@@ -24,13 +24,15 @@ Example:
 /// The commands below `node`.
 #[derive(Debug, Subcommand)]
 pub enum Node {
-    /// Stop this node's etcd and its control plane, also across a reboot. Workloads keep running.
+    /// Stop this node's etcd and control plane, even across a reboot.
+    ///
+    /// Workloads keep running.
     #[command(after_help = "Example:\n  etcdsnap node stop")]
     Stop(OnNode),
     /// Start this node's etcd, check it, and then start the control plane.
     #[command(after_help = START_HELP)]
     Start(Start),
-    /// Make this node a member of a running cluster again.
+    /// Make this node a member of its running cluster again.
     #[command(after_help = REJOIN_HELP)]
     Rejoin(Rejoin),
 }
@@ -38,13 +40,13 @@ pub enum Node {
 /// Arguments of every `node` command.
 #[derive(Debug, Args)]
 pub struct OnNode {
-    /// The static pod, systemd unit, env file or configuration of etcd. [default: that of the only etcd on this node]
+    /// The static pod manifest, systemd unit, env file or configuration file of etcd. [default: that of the only etcd on this node]
     #[arg(long, value_name = "FILE")]
     pub manifest: Option<PathBuf>,
     /// The systemd unit that runs etcd.
     #[arg(long, value_name = "NAME")]
     pub unit: Option<String>,
-    /// Agree to the plan without a question.
+    /// Carry out the plan without asking for confirmation.
     #[arg(short, long)]
     pub yes: bool,
     /// Show the plan, without changing anything.
@@ -58,16 +60,16 @@ pub struct Start {
     /// The node.
     #[command(flatten)]
     pub on: OnNode,
-    /// First set the node's data aside, and move this data dir into its place.
+    /// Move the node's old data away, and put this data dir in its place before starting.
     #[arg(long, value_name = "DIR")]
     pub from: Option<PathBuf>,
-    /// The WAL dir that belongs to --from, if it is separate.
+    /// The WAL directory that belongs to --from, if it is separate.
     #[arg(long, value_name = "DIR", requires = "from")]
     pub from_wal: Option<PathBuf>,
-    /// Where the old data goes, on the disk of the data dir. [default: DATA-DIR/etcdsnap-old-TIME]
+    /// Where to move the old data. This must be on the same disk as the data dir. [default: DATA-DIR/etcdsnap-old-TIME]
     #[arg(long, value_name = "DIR", requires = "from")]
     pub aside: Option<PathBuf>,
-    /// Start although another data dir of this member has later writes.
+    /// Start even if another data dir of this member contains later writes.
     #[arg(long)]
     pub accept_loss: bool,
 }
@@ -78,10 +80,10 @@ pub struct Rejoin {
     /// The node.
     #[command(flatten)]
     pub on: OnNode,
-    /// Go on although a data dir on this node has writes that the cluster lacks.
+    /// Continue even if a data dir on this node contains writes that the cluster does not have.
     #[arg(long)]
     pub accept_loss: bool,
-    /// Also remove this silent member, by name or id, whose machine is gone for good. Can be repeated.
+    /// Also remove this unreachable member, by name or ID, if its machine is permanently gone. Can be repeated.
     #[arg(long, value_name = "MEMBER")]
     pub replace: Vec<String>,
 }
@@ -89,18 +91,18 @@ pub struct Rejoin {
 /// The flags with which `restore` and `recover` do the whole job.
 #[derive(Debug, Args)]
 pub struct Apply {
-    /// Do the whole job: stop this node's etcd, set its data aside, and start it on the new data, as a cluster of its own.
+    /// Stop this node's etcd, move its data away, and start it on the new data as a one-member cluster.
     #[arg(long, help_heading = HEADING, conflicts_with_all = [
         "data_dir", "all_members", "plan_from", "name", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls",
     ])]
     pub apply: bool,
-    /// Agree to the plan without a question. This accepts no loss.
+    /// Carry out the plan without asking for confirmation. This does not accept any data loss.
     #[arg(short, long, help_heading = HEADING, requires = "apply")]
     pub yes: bool,
-    /// Confirm that all other members are stopped or gone for good, and accept that they may hold more.
+    /// Confirm that all other members are stopped or permanently gone, and accept that they may have later writes.
     #[arg(long, help_heading = HEADING, requires = "apply")]
     pub others_stopped: bool,
-    /// Accept the losses and doubts that the plan names.
+    /// Accept the data loss and the possible data loss that the plan lists.
     #[arg(long, help_heading = HEADING, requires = "apply")]
     pub accept_loss: bool,
     /// The systemd unit that runs etcd, if the node has several or --manifest does not show it.
@@ -111,16 +113,16 @@ pub struct Apply {
 /// The flags with which `restore --apply` turns a blank machine into the node of a backup.
 #[derive(Debug, Args)]
 pub struct Machine {
-    /// Also write the PKI, manifests and settings that `save --node-files` kept, which makes a blank machine that node.
+    /// Also restore the certificates and configuration that `save --node-files` saved. This turns a blank machine into that node.
     #[arg(long, help_heading = HEADING, requires = "apply", conflicts_with_all = ["manifest", "unit", "data_dir", "all_members", "plan_from", "name", "wal_dir", "initial_cluster", "initial_cluster_token", "initial_advertise_peer_urls"])]
     pub node_files: bool,
-    /// Refuse the node files unless they have this digest, which `save` printed.
+    /// Refuse the certificate and configuration bundle unless it has this SHA-256 checksum, which `save` printed.
     #[arg(long, value_name = "HEX", help_heading = HEADING, requires = "node_files", value_parser = sha256)]
     pub node_files_sha256: Option<String>,
-    /// Let the node files write at or below this path, besides /etc/kubernetes and /var/lib/kubelet. Can be repeated.
+    /// Allow the bundle to write files at or below this path, in addition to /etc/kubernetes and /var/lib/kubelet. Can be repeated.
     #[arg(long, value_name = "PATH", help_heading = HEADING, requires = "node_files")]
     pub allow_path: Vec<PathBuf>,
-    /// Write only the node files, and keep the kubelet stopped, so that kubeadm can renew or change them.
+    /// Restore only the certificates and configuration, and keep the kubelet stopped, so that kubeadm can renew or change them.
     #[arg(long, help_heading = HEADING, requires = "node_files", conflicts_with_all = ["manifest", "unit"])]
     pub files_only: bool,
 }

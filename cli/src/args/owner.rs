@@ -8,7 +8,7 @@ use nix::unistd::{Group, User};
 pub fn owner(text: &str) -> Result<Owner, String> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) if !user.is_empty() => (user, group),
-        _ => return Err("expected USER:GROUP, names or numbers".to_owned()),
+        _ => return Err("expected USER:GROUP, as names or numbers, such as etcd:etcd".to_owned()),
     };
     let unreadable = |error: nix::errno::Errno| format!("{text}: {error}");
     let known = User::from_name(user).map_err(unreadable)?;
@@ -18,7 +18,7 @@ pub fn owner(text: &str) -> Result<Owner, String> {
     };
     let gid = if group.is_empty() {
         let known = known.ok_or_else(|| {
-            format!("user {user} has no login group on this system: give a group")
+            format!("user {user} has no login group on this system: pass USER:GROUP")
         })?;
         known.gid.as_raw()
     } else {

@@ -13,7 +13,7 @@ pub(super) const WAL: &str = "WAL options";
 /// One input.
 #[derive(Debug, Args)]
 pub struct Input {
-    /// A data dir, a member dir, a db file, a snapshot or a continuous archive.
+    /// A data dir, member dir, db file, snapshot or continuous archive.
     pub path: PathBuf,
     /// Selects the state to read.
     #[command(flatten)]
@@ -45,7 +45,7 @@ pub struct Inputs {
 /// The input of commands that read only the db file, such as `check`.
 #[derive(Debug, Args)]
 pub struct File {
-    /// A data dir, a member dir, a db file or a snapshot.
+    /// A data dir, member dir, db file or snapshot.
     pub path: PathBuf,
     /// Accepted for compatibility; has no effect, because pages are always those of the db file.
     #[arg(long, hide = true)]
@@ -58,7 +58,7 @@ pub struct Reading {
     /// Read only the db file, without the WAL entries that it does not contain yet.
     #[arg(long, help_heading = WAL)]
     pub no_wal: bool,
-    /// WAL directory, if it is outside the member dir. With a db file or snapshot: a WAL that continues it.
+    /// The WAL directory to read, if it is outside the member dir. With a db file or snapshot, this is a WAL that continues it.
     #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Which entries of the WAL to apply.
@@ -72,7 +72,7 @@ pub struct Reading {
 /// The flag of the commands that only print keys, history or objects.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Salvaging {
-    /// Answer from what is left of a damaged input, and say what is missing. The exit code is then 1.
+    /// Read what is left of a damaged input, and report what is missing. The exit code is then 1.
     #[arg(long)]
     pub salvage: bool,
 }
@@ -83,10 +83,10 @@ pub struct Until {
     /// Which WAL entries to apply.
     #[command(flatten)]
     pub which: Which,
-    /// Apply the WAL only up to this raft index, or deltas up to this revision.
+    /// Apply the WAL only up to this raft index, or gardener's delta snapshots up to this revision. In `log` and `diff`, --to is always a revision.
     #[arg(long, value_name = "INDEX", conflicts_with = "no_wal", help_heading = WAL)]
     pub to: Option<u64>,
-    /// Rebuild the state from the WAL alone, without the db. The WAL must have every entry since the first.
+    /// Rebuild the data from the WAL alone, without the db. The WAL must contain every entry since the first.
     #[arg(long, conflicts_with = "no_wal", help_heading = WAL)]
     pub from_wal: bool,
 }
@@ -109,10 +109,10 @@ pub struct Which {
 /// Which WAL entries to apply.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Commit {
-    /// Every entry that the member has: it may have acknowledged any of them to a client.
+    /// Every entry that the member has, because it may have acknowledged any of them to a client.
     #[default]
     All,
-    /// Only entries that the files of the member prove to be committed.
+    /// Only the entries that the member's files prove to be committed.
     Known,
 }
 
@@ -122,13 +122,13 @@ pub struct ReadingWhole {
     /// Read only the db file, without the WAL entries that it does not contain yet.
     #[arg(long, help_heading = WAL)]
     pub no_wal: bool,
-    /// WAL directory, if it is outside the member dir. With a db file or snapshot: a WAL that continues it.
+    /// The WAL directory to read, if it is outside the member dir. With a db file or snapshot, this is a WAL that continues it.
     #[arg(long, value_name = "DIR", conflicts_with = "no_wal", help_heading = WAL)]
     pub wal_dir: Option<PathBuf>,
     /// Which WAL entries to apply.
     #[command(flatten)]
     pub which: Which,
-    /// Rebuild the state from the WAL alone, without the db. The WAL must have every entry since the first.
+    /// Rebuild the data from the WAL alone, without the db. The WAL must contain every entry since the first.
     #[arg(long, conflicts_with = "no_wal", help_heading = WAL)]
     pub from_wal: bool,
 }
@@ -167,7 +167,7 @@ impl From<Commit> for member::Commit {
 /// The two states that a command compares.
 #[derive(Debug, Args)]
 pub struct Sides {
-    /// The first input: a data dir, a member dir, a db file, a snapshot or a continuous archive.
+    /// The first input: a data dir, member dir, db file, snapshot or continuous archive.
     #[arg(value_name = "A")]
     pub before: PathBuf,
     /// The second input. Without it, the command compares two revisions of the first.
@@ -176,11 +176,15 @@ pub struct Sides {
     /// Which state of data dirs.
     #[command(flatten)]
     pub reading: ReadingWhole,
-    /// Revision of the first input, or a time, such as -2h or '2026-11-23 21:25'. Every change that may be later than that time is listed. [default: the latest]
-    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
+    /// Read the first input at this revision or time, such as -2h or '2026-11-23 21:25'.
+    ///
+    /// Every change that may be later than that time is listed. [default: the latest]
+    #[arg(long, value_name = "REV|TIME", allow_hyphen_values = true, value_parser = moment)]
     pub from: Option<When>,
-    /// Revision of the second input or the second revision of the only one, or a time. Every change that may be earlier is listed. [default: the latest]
-    #[arg(long, value_name = "R|TIME", allow_hyphen_values = true, value_parser = moment)]
+    /// Read the second input, or the only one, at this revision or time.
+    ///
+    /// Every change that may be earlier than that time is listed. In `history` and most other commands, --to is a raft index instead. [default: the latest]
+    #[arg(long, value_name = "REV|TIME", allow_hyphen_values = true, value_parser = moment)]
     pub to: Option<When>,
     /// Whether to read a damaged input.
     #[command(flatten)]

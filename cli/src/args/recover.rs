@@ -40,40 +40,46 @@ pub struct Recover {
     /// The inputs.
     #[command(flatten)]
     pub evidence: Evidence,
-    /// Create a data dir for every member, as ROOT/NAME. ROOT must not exist or must be empty.
+    /// Create a data dir for every member, as ROOT/NAME.
+    ///
+    /// ROOT must be new or empty.
     #[arg(long, value_name = "ROOT", conflicts_with_all = ["data_dir", "name", "initial_advertise_peer_urls"])]
     pub all_members: Option<PathBuf>,
-    /// Create the data dir of one member; it must not exist or must be empty.
+    /// Create the data dir of one member. DIR must be new or empty.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
-    /// Write a snapshot instead of data dirs. It keeps the history, and gets no bump unless you give one.
+    /// Write a snapshot instead of data dirs.
+    ///
+    /// The snapshot keeps the history, and its revision is only bumped if you pass --bump-revision.
     #[arg(long, value_name = "FILE", conflicts_with_all = OF_DATA_DIRS)]
     pub output: Option<PathBuf>,
-    /// Recover for this node: reads its static pod, systemd unit, env file or etcd configuration, creates the data dir beside the old one, and prints the steps that put it in its place.
+    /// Take this node's settings from its static pod manifest.
+    ///
+    /// The file can also be a systemd unit, an env file or an etcd configuration file. The command creates the new data dir next to the old one, and prints the steps to swap them.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["all_members", "plan_from"])]
     pub manifest: Option<PathBuf>,
-    /// Recover for several nodes, with the manifest of each. Creates all data dirs with --all-members, or else prints the command for each node.
+    /// Recover for several nodes, given the manifest of each. With --all-members, this creates all data dirs. Otherwise, it prints the command for each node.
     #[arg(long, value_name = "FILE", num_args = 1.., conflicts_with_all = ["data_dir", "name", "initial_advertise_peer_urls", "initial_cluster"])]
     pub plan_from: Vec<PathBuf>,
-    /// If all copies lack the same part, write the newest state with its holes instead of an older consistent one.
+    /// If the same part is missing from all copies, write the newest data with its gaps instead of older, consistent data.
     #[arg(long)]
     pub salvage: bool,
-    /// The member that gets the data dir. [default: the one with the newest log]
+    /// The member to create the data dir for. [default: the one with the newest WAL]
     #[arg(long)]
     pub name: Option<String>,
-    /// All members of the new cluster as NAME=PEER-URL, separated by commas. [default: the old voters]
-    #[arg(long)]
+    /// All members of the new cluster, as NAME=PEER-URL,… [default: the old voting members]
+    #[arg(long, value_name = "MEMBERS")]
     pub initial_cluster: Option<String>,
-    /// Token of the new cluster. [default: a hash of the old cluster id, the members and the state]
-    #[arg(long)]
+    /// The token of the new cluster. [default: a hash of the old cluster ID, the members and the recovered data]
+    #[arg(long, value_name = "TOKEN")]
     pub initial_cluster_token: Option<String>,
     /// Peer URLs of this member, separated by commas. [default: its old ones]
-    #[arg(long)]
+    #[arg(long, value_name = "URLS")]
     pub initial_advertise_peer_urls: Option<String>,
-    /// Directory to write the WAL to; with --all-members, DIR/NAME. [default: DATA-DIR/member/wal]
+    /// The directory to write the new WAL to. With --all-members, each WAL goes to DIR/NAME. [default: DATA-DIR/member/wal]
     #[arg(long, value_name = "DIR", conflicts_with = "apply", help_heading = super::reading::WAL)]
     pub new_wal_dir: Option<PathBuf>,
-    /// Raise the revision by this much; 0 keeps the revision and the history. [default: enough to pass every revision that an input shows]
+    /// Bump the revision by N. 0 keeps the revision and the history. [default: enough to exceed every revision seen in the inputs]
     #[arg(long, value_name = "N")]
     pub bump_revision: Option<u64>,
     /// Accepted as in restore; a raised revision is always marked as compacted.
@@ -82,7 +88,7 @@ pub struct Recover {
     /// Which parts of the state to write.
     #[command(flatten)]
     pub parts: Parts,
-    /// Owner of the created files, by name or number. `USER:` uses the login group of the user.
+    /// The owner of the created files, by name or number. `USER:` means the user's login group.
     #[arg(long, value_name = "USER:GROUP", value_parser = owner)]
     pub owner: Option<Owner>,
     /// How to pack the snapshot.

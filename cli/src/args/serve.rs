@@ -13,19 +13,19 @@ use super::{At, Input};
 /// What clients may do, and where it is recorded.
 #[derive(Debug, Args)]
 pub struct Clients {
-    /// Let clients write. What they write is kept in memory and is gone at the end; the files never change.
+    /// Let clients write. Their writes are kept in memory and are lost on exit. The files never change.
     #[arg(long)]
     pub scratch: bool,
-    /// At the end, save what clients have made of the store as a snapshot.
+    /// On exit, save the data with the clients' writes as a snapshot.
     #[arg(long, value_name = "OUT", requires = "scratch")]
     pub save: Option<PathBuf>,
-    /// Let leases expire, which deletes their keys in memory. Their time begins when the server starts.
+    /// Let leases expire, which deletes their keys in memory. Their TTL starts when the server starts.
     #[arg(long, requires = "scratch")]
     pub expire_leases: bool,
     /// Refuse larger writes, as etcd does with --max-request-bytes. [default: 1572864]
     #[arg(long, value_name = "N", requires = "scratch")]
     pub max_write_bytes: Option<usize>,
-    /// Append a line of JSON to this file for each request: time, peer, user, method, keys, revision.
+    /// Append a line of JSON to this file for each request, with its time, peer, user, method, keys and revision.
     #[arg(long, value_name = "FILE")]
     pub access_log: Option<PathBuf>,
 }
@@ -36,10 +36,10 @@ pub struct Serve {
     /// What to serve.
     #[command(flatten)]
     pub input: Input,
-    /// Address and port to listen at. Port 0 is any free port.
+    /// The address and port to listen on. Port 0 means any free port.
     #[arg(long, value_name = "ADDR", default_value = "127.0.0.1:2379", value_parser = address)]
     pub listen: SocketAddr,
-    /// Serve the store as it was at this revision.
+    /// Serve the data as it was at this revision.
     #[arg(long, value_name = "N", default_value = "0", hide_default_value = true)]
     pub rev: i64,
     /// Serve the store as it was at a time.
@@ -48,7 +48,7 @@ pub struct Serve {
     /// What clients may do, and where it is recorded.
     #[command(flatten)]
     pub clients: Clients,
-    /// Answer only what the users and roles of the store permit. Clients sign in as with etcd.
+    /// Enforce the users and roles in the file. Clients authenticate as they do with etcd.
     #[arg(long)]
     pub auth: bool,
     /// Certificate of the server, for TLS.
@@ -57,13 +57,13 @@ pub struct Serve {
     /// Private key of the server.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     pub key_file: Option<PathBuf>,
-    /// Require a certificate of every client. --trusted-ca-file implies this, as in etcd.
+    /// Require a certificate from every client. As in etcd, --trusted-ca-file implies this.
     #[arg(long, requires = "trusted_ca_file")]
     pub client_cert_auth: bool,
-    /// CAs that sign the certificates of clients.
+    /// The CAs that sign client certificates.
     #[arg(long, value_name = "FILE", requires = "cert_file")]
     pub trusted_ca_file: Option<PathBuf>,
-    /// Allow an address that other machines can reach, without TLS.
+    /// Allow listening without TLS on an address that other machines can reach.
     #[arg(long)]
     pub insecure: bool,
 }

@@ -10,7 +10,7 @@ use etcdsnap_engine::shelf::{Age, Policy};
 pub struct List {
     /// A directory of backups.
     pub dir: PathBuf,
-    /// The file of `verify --state`, which says when each backup was verified.
+    /// Show when each backup was verified, according to this file from `verify --state`.
     #[arg(long, value_name = "FILE")]
     pub state: Option<PathBuf>,
 }
@@ -23,7 +23,7 @@ pub struct Prune {
     /// Which backups stay.
     #[command(flatten)]
     pub keep: Keep,
-    /// Also remove backups without a readable manifest, by the times of their files: plain ones, archives, and encrypted ones without their key.
+    /// Also remove backups without readable metadata, going by their file times. These are plain snapshots, tar or zip files, and encrypted snapshots without their key.
     #[arg(long)]
     pub by_file_time: bool,
     /// Show what would be removed, without removing it.
@@ -40,19 +40,23 @@ pub struct Keep {
     /// Keep the newest backup of each of the last N hours that have one.
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_hourly: Option<u64>,
-    /// The same for days.
+    /// Keep the newest backup of each of the last N days that have one.
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_daily: Option<u64>,
-    /// The same for weeks, which begin on Monday.
+    /// Keep the newest backup of each of the last N weeks that have one.
+    ///
+    /// Weeks begin on Monday.
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_weekly: Option<u64>,
-    /// The same for months.
+    /// Keep the newest backup of each of the last N months that have one.
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_monthly: Option<u64>,
-    /// The same for years.
+    /// Keep the newest backup of each of the last N years that have one.
     #[arg(long, value_name = "N", value_parser = count)]
     pub keep_yearly: Option<u64>,
-    /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d (m is months).
+    /// Keep all backups within this time before the newest one, such as 36h or 1y2m3d. Here m means months.
+    ///
+    /// In `archive --keep`, m means minutes instead.
     #[arg(long, value_name = "AGE")]
     pub keep_within: Option<Age>,
 }

@@ -12,10 +12,12 @@ pub struct Save {
     /// The data dir, member dir or db file of a stopped or crashed member, or a snapshot.
     #[arg(value_name = "PATH")]
     pub first: PathBuf,
-    /// File to write the snapshot to; `-` is standard output. In DIR/, it is compressed and named after its time, cluster and revision.
+    /// The snapshot to write, a directory (DIR/), or `-` for standard output.
+    ///
+    /// In a directory, the snapshot is compressed, and named after its time, cluster and revision.
     #[arg(value_name = "OUT")]
     pub second: Option<PathBuf>,
-    /// Same as PATH, for compatibility with etcdutl.
+    /// The same as PATH, for compatibility with etcdutl.
     #[arg(long, value_name = "DIR")]
     pub data_dir: Option<PathBuf>,
     /// Omit free pages and the deleted data in them. Keys and history stay the same.
@@ -24,23 +26,22 @@ pub struct Save {
     /// Compression and encryption.
     #[command(flatten)]
     pub packing: Packing,
-    /// Also keep the PKI, manifests and settings of this kubeadm node, in a tar beside OUT. Needs --encrypt or --passphrase. In a container, ROOT is where the node's / is mounted.
+    /// Also save the certificates and configuration of this kubeadm node, in a tar file next to OUT. This needs --encrypt or --passphrase. In a container, ROOT is where the node's / is mounted.
     #[arg(long, value_name = "ROOT", num_args = 0..=1, require_equals = true, default_missing_value = "/")]
     pub node_files: Option<PathBuf>,
     /// Prunes DIR/ afterwards.
     #[command(flatten)]
     pub keep: Box<Keep>,
-    /// Of several --endpoints, ask the healthiest member.
+    /// If you pass several --endpoints, take the snapshot from the healthiest member.
     #[arg(long, conflicts_with_all = ["second", "data_dir"])]
     pub any: bool,
-    /// Write the result to this file for Prometheus' textfile collector, also after a failure.
+    /// Write the result to this file for the Prometheus textfile collector, even after a failure.
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Add this label to the metrics, so that several backups on one node have their own series. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", requires = "metrics", value_parser = label)]
     pub metrics_label: Vec<(String, String)>,
-    /// Re-read the whole output from disk and compare it. Without this, only the meta pages and the end are re-read, unless an
-    /// existing file is replaced.
+    /// Read the whole output back from disk and compare it. By default, only the meta pages and the end are read back, unless an existing file is replaced.
     #[arg(long)]
     pub read_back: bool,
     /// Verify the input and show what would be written, without writing it.
@@ -64,7 +65,7 @@ impl Save {
             (Some(data_dir), None) => Ok(Some(data_dir)),
             (None, Some(_)) => Ok(Some(&self.first)),
             (Some(data_dir), Some(_)) => Err(anyhow::anyhow!(
-                "give either --data-dir {} or {}, not both",
+                "pass either --data-dir {} or {}, not both",
                 data_dir.display(),
                 self.first.display()
             )),
@@ -81,7 +82,7 @@ impl Save {
 /// Compression and encryption of a snapshot.
 #[derive(Debug, Default, Args)]
 pub struct Packing {
-    /// Compress with zstd, at a level from 1 to 22. A name that ends in .zst implies this. [default level: 1]
+    /// Compress with zstd, at a level from 1 to 22. A file name that ends in .zst implies this. [default level: 1]
     #[arg(long, value_name = "LEVEL", require_equals = true, value_parser = clap::value_parser!(i32).range(1..=22))]
     pub compress: Option<Option<i32>>,
     /// Compress, and encrypt with age for this public key or file of public keys. Can be repeated.
@@ -90,7 +91,7 @@ pub struct Packing {
     /// Compress, and encrypt with a passphrase from the terminal or from ETCDSNAP_PASSPHRASE.
     #[arg(long, conflicts_with = "encrypt")]
     pub passphrase: bool,
-    /// The creation time in the manifest, in seconds since 1970. With it, equal input gives equal output.
+    /// The creation time in the metadata, in seconds since 1970. With it, the same input gives the same output.
     #[arg(long, env = "SOURCE_DATE_EPOCH", hide = true)]
     pub created: Option<u32>,
 }
@@ -98,9 +99,9 @@ pub struct Packing {
 /// Arguments of `convert`.
 #[derive(Debug, Args)]
 pub struct Convert {
-    /// A snapshot: plain, compressed, encrypted or in an archive; `-` is standard input.
+    /// A snapshot, which may be compressed, encrypted, or inside a tar or zip file. `-` is standard input.
     pub path: PathBuf,
-    /// File to write; `-` is standard output.
+    /// The file to write, or `-` for standard output.
     pub out: PathBuf,
     /// Compression and encryption.
     #[command(flatten)]
@@ -113,15 +114,14 @@ pub struct Convert {
 /// Arguments of `compact`.
 #[derive(Debug, Args)]
 pub struct Compact {
-    /// A data dir, a member dir, a db file or a snapshot.
+    /// A data dir, member dir, db file or snapshot.
     pub path: PathBuf,
-    /// File to write. For a snapshot, `-` is standard output.
+    /// The file to write. For a snapshot, `-` is standard output. Never replace a member's db with this file: use `defrag` for that.
     pub out: PathBuf,
-    /// Also compact history to this revision, as a server does. Without this, keys and history stay the same.
+    /// Also compact the history up to this revision, as etcd does. By default, the keys and the history stay the same.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
     pub compaction: Option<i64>,
-    /// Re-read the whole output from disk and compare it. Without this, only the meta pages and the end are re-read, unless an
-    /// existing file is replaced.
+    /// Read the whole output back from disk and compare it. By default, only the meta pages and the end are read back, unless an existing file is replaced.
     #[arg(long)]
     pub read_back: bool,
     /// Verify the input and show what would be written, without writing it.
@@ -138,14 +138,14 @@ pub struct Compact {
 /// Arguments of `redact`.
 #[derive(Debug, Args)]
 pub struct Redact {
-    /// A data dir, a member dir, a db file or a snapshot. The WAL of a data dir is not copied.
+    /// A data dir, member dir, db file or snapshot. The WAL of a data dir is not copied.
     pub path: PathBuf,
-    /// File to write the copy to.
+    /// The file to write the copy to.
     pub out: PathBuf,
-    /// Also replace keys, each path segment with one of the same shape.
+    /// Also disguise the keys, by replacing each path segment with another of the same shape.
     #[arg(long)]
     pub redact_keys: bool,
-    /// Secret seed for key replacement. The same seed gives the same replacements in several files. [default: random]
+    /// A secret seed for disguising the keys. The same seed gives the same replacements in several files. [default: random]
     #[arg(long, value_name = "TEXT", requires = "redact_keys")]
     pub seed: Option<String>,
     /// Verify the input and show what would be written, without writing it.

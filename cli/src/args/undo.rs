@@ -12,21 +12,26 @@ use etcdsnap_engine::ids::ClusterId;
 
 use super::{At, Reading};
 
-pub(super) const ARCHIVE_HELP: &str = "Run the archiver beside one voting member, with that member's --endpoints and the other connection flags of `save`. It takes a \
-snapshot, then follows the WAL until SIGTERM or Ctrl-C, and continues at its next start. DEST is an input for the other commands; `info DEST` shows the times that it covers. \
-With --standby, run one beside each member: one writes, and another takes over when that member fails. \
-With --encrypt and without --identity, it cannot read the archive, and takes each base from the member.
+pub(super) const ARCHIVE_HELP: &str = "Run the archiver on the node of one voting member, and pass that member's --endpoints. It takes a base snapshot, then follows the WAL \
+until SIGTERM or Ctrl-C. At its next start, it continues where it stopped. The other commands accept DEST as an input, and `info DEST` shows the times that it covers.
+
+With --standby, run one archiver next to each member. One of them writes, and another takes over when that member fails.
+
+With --encrypt and without --identity, the archiver cannot read the continuous archive, so it takes each base snapshot from the member.
 
 Example:
-  etcdsnap archive /var/lib/etcd /backups/archive --endpoints 127.0.0.1:2379 --keep 7d
+  etcdsnap archive /var/lib/etcd /backups/archive --endpoints 127.0.0.1:2379 \\
+    --keep 7d
   etcdsnap restore /backups/archive --before -10m --data-dir /restored";
 
-pub(super) const PUT_BACK_HELP: &str = "The command takes --endpoints and the other connection flags of `save`. It creates the keys that are absent, each under a compare, \
-and never deletes one. It is safe to run it again. Exit code 1 means that it skipped a key. If etcd has purged old WAL segments, --from-wal takes the keys from the remaining entries.
+pub(super) const PUT_BACK_HELP: &str = "The command creates the keys that are missing, each in a transaction that first checks the key. It never deletes a key, and it is \
+safe to run it again. Exit code 1 means that it skipped a key. If etcd has purged old WAL segments, --from-wal takes the keys from the remaining entries.
 
 Example:
-  etcdsnap put-back backup.db --prefix /shop/ --endpoints 127.0.0.1:2379 --dry-run
-  etcdsnap put-back /backups/archive --prefix /shop/ --before -10m --endpoints 127.0.0.1:2379";
+  etcdsnap put-back backup.db --prefix /shop/ --endpoints 127.0.0.1:2379 \\
+    --dry-run
+  etcdsnap put-back /backups/archive --prefix /shop/ --before -10m \\
+    --endpoints 127.0.0.1:2379";
 
 /// Arguments of `archive`.
 #[derive(Debug, Args)]
@@ -35,24 +40,28 @@ pub struct Archive {
     /// The data dir of the running member.
     #[arg(value_name = "DATA-DIR")]
     pub path: PathBuf,
-    /// A directory, or a prefix in an object store, that holds nothing else.
+    /// The directory or object store prefix to write to. It must contain nothing else.
     pub dest: PathBuf,
-    /// WAL directory, if it is outside the member dir.
+    /// The WAL directory to read, if it is outside the member dir.
     #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
-    /// How often to store what is new.
+    /// How often to store new WAL entries.
     #[arg(long, value_name = "TIME", default_value = "1s", value_parser = duration)]
     pub interval: Duration,
-    /// How often to make a base snapshot. A million entries bring one sooner.
+    /// How often to take a base snapshot.
+    ///
+    /// One is taken sooner after a million entries.
     #[arg(long, value_name = "TIME", default_value = "1h", value_parser = duration)]
     pub base_every: Duration,
-    /// How long to keep every point in time, such as 36h or 7d (m is minutes). [default: remove nothing]
+    /// How long to keep every point in time, such as 36h or 7d. Here m means minutes. [default: forever]
+    ///
+    /// In --keep-within of `prune` and `save`, m means months instead.
     #[arg(long, value_name = "TIME", value_parser = duration)]
     pub keep: Option<Duration>,
     /// Encrypt with age for this public key or file of public keys. Can be repeated.
     #[arg(long, value_name = "RECIPIENT")]
     pub encrypt: Vec<String>,
-    /// Write the lag and the oldest point in time to this file for Prometheus' textfile collector, every second.
+    /// Write the lag and the oldest point in time to this file every second, for the Prometheus textfile collector.
     #[arg(long, value_name = "FILE")]
     pub metrics: Option<PathBuf>,
     /// Serve /metrics and /health over HTTP. A port alone means 127.0.0.1.
@@ -61,13 +70,13 @@ pub struct Archive {
     /// Add this label to the metrics. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", requires = "measured", value_parser = super::snapshots::label)]
     pub metrics_label: Vec<(String, String)>,
-    /// Wait while another archiver writes to DEST, and take over when it lets go.
+    /// Wait while another archiver writes to DEST, and take over when it stops.
     #[arg(long)]
     pub standby: bool,
-    /// Let the cluster with this hexadecimal id continue an archive with which it shares nothing.
+    /// Let the cluster with this hexadecimal ID continue a continuous archive that it has nothing in common with.
     #[arg(long, value_name = "ID")]
     pub accept_cluster: Option<ClusterId>,
-    /// Let --keep remove the end of this history, even if the next one lacks its keys. Can be repeated.
+    /// Let --keep remove the end of timeline N, even if the next timeline does not contain its keys. Can be repeated.
     #[arg(long, value_name = "N", requires = "keep")]
     pub release_history: Vec<u64>,
 }
@@ -75,16 +84,16 @@ pub struct Archive {
 /// Arguments of `put-back`.
 #[derive(Debug, Default, Args)]
 pub struct PutBack {
-    /// A continuous archive, a data dir, a db file or a snapshot.
+    /// A continuous archive, data dir, db file or snapshot.
     pub path: PathBuf,
-    /// Put back the keys with this prefix; '' means all keys.
+    /// Put back the keys with this prefix. '' means all keys.
     #[arg(long, allow_hyphen_values = true)]
     pub prefix: OsString,
     /// Put back only the key that equals PREFIX.
     #[arg(long)]
     pub exact: bool,
-    /// Revision to read. [default: the latest]
-    #[arg(long, value_name = "R", value_parser = clap::value_parser!(i64).range(0..))]
+    /// Read the keys as they were at this revision. [default: the latest]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     pub rev: Option<i64>,
     /// Selects the revision by time.
     #[command(flatten)]
@@ -92,13 +101,13 @@ pub struct PutBack {
     /// Also replace keys whose value or lease differs.
     #[arg(long)]
     pub overwrite: bool,
-    /// If a key's lease has ended, write the key without a lease. The key then never expires.
+    /// If a key's lease no longer exists, write the key without a lease. The key then never expires.
     #[arg(long)]
     pub detach_leases: bool,
     /// Also write Kubernetes objects. This skips admission control and IP allocation.
     #[arg(long)]
     pub bypass_api_server: bool,
-    /// The server's quota, if it does not tell it, as before etcd 3.6. Keys that may pass the quota are refused.
+    /// The server's quota, if the server does not report it (before etcd 3.6). Keys that may exceed the quota are refused.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
     pub quota_backend_bytes: Option<u64>,
     /// Show what would change on the server, without writing anything.

@@ -7,9 +7,9 @@ use clap::Args;
 /// Arguments of `wal`.
 #[derive(Debug, Args)]
 pub struct Wal {
-    /// A data dir, a member dir, a WAL dir or a segment file.
+    /// A data dir, member dir, WAL directory or WAL segment file.
     pub path: PathBuf,
-    /// WAL directory, if it is outside the member dir.
+    /// The WAL directory to read, if it is outside the member dir.
     #[arg(long, value_name = "DIR", help_heading = super::reading::WAL)]
     pub wal_dir: Option<PathBuf>,
     /// First raft index to list.
@@ -18,13 +18,13 @@ pub struct Wal {
     /// Last raft index to list.
     #[arg(long, value_name = "INDEX")]
     pub to: Option<u64>,
-    /// List only the last N records of those that the other flags select.
+    /// List only the last N of the selected records.
     #[arg(long, value_name = "N")]
     pub tail: Option<usize>,
-    /// Only these record or entry types, separated by commas.
+    /// List only these record or entry types, separated by commas.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     pub types: Vec<String>,
-    /// Only entries that touch a key with this prefix.
+    /// List only entries that touch a key with this prefix.
     #[arg(long, visible_alias = "prefix", value_name = "PREFIX")]
     pub key_prefix: Option<OsString>,
     /// Show passwords, password hashes and tokens instead of masking them.
