@@ -13,15 +13,19 @@ use etcdsnap_engine::{member, time::Time};
 
 use self::written::Written;
 
-const EXPECTED: &str = "expected a time such as 2026-11-23T21:25:02Z, '2026-11-23 21:25' or @1795469102, or how long ago, such as -90m or '10 minutes ago'";
+const EXPECTED: &str = "expected a time such as 2026-11-23T21:25:02Z, '2026-11-23 21:25' or @1795469102, or how long ago, such as 90m or '10 minutes ago'";
 
 /// Selects a revision by time.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct At {
-    /// Use the latest revision that may have been written by this time: a date and time, local if it has no zone, or how long ago, such as -90m. Prints the revision and how certain it is.
+    /// Use the latest revision that may have been written by this time, such as '2026-11-23 21:25' or -90m.
+    ///
+    /// A time without a zone is local. A duration, such as 90m or -90m, means that long ago. The command prints the revision, and how certain it is.
     #[arg(long, value_name = "TIME", conflicts_with = "rev", allow_hyphen_values = true, value_parser = time)]
     pub at: Option<Moment>,
-    /// Use the latest revision that was certainly written before this time. Unlike --at, it never includes an accident at that time.
+    /// Use the latest revision that was certainly written before this time, such as -10m.
+    ///
+    /// Unlike --at, this never includes an accident that happened at that time.
     #[arg(long, value_name = "TIME", conflicts_with_all = ["rev", "at"], allow_hyphen_values = true, value_parser = time)]
     pub before: Option<Moment>,
 }
@@ -38,7 +42,7 @@ impl At {
 /// Selects a moment by its revision or its time.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct When {
-    /// Use the store as it was at this revision; 0 is the latest.
+    /// Read the data as it was at this revision. 0 means the latest.
     #[arg(long, default_value_t = 0, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
     pub rev: i64,
     /// Selects the revision by time.
@@ -56,10 +60,12 @@ impl When {
 /// Selects changes by their time.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Period {
-    /// Only what may have happened at this time or later, such as -10m. A continuous archive is then read from the nearest base.
+    /// Show only what may have happened since this time, such as 10m (ago) or '2026-11-23 21:25'.
+    ///
+    /// A continuous archive is then read from the nearest base snapshot.
     #[arg(long, value_name = "TIME", allow_hyphen_values = true, value_parser = time)]
     pub since: Option<Moment>,
-    /// Only what may have happened by this time; the same as --at.
+    /// Show only what may have happened by this time. This is the same as --at.
     #[arg(long, value_name = "TIME", conflicts_with_all = ["rev", "at", "before"], allow_hyphen_values = true, value_parser = time)]
     pub until: Option<Moment>,
 }
@@ -76,7 +82,7 @@ pub struct Moment {
 /// Parses a date and time, seconds since 1970, or how long ago it was.
 pub(super) fn time(text: &str) -> Result<Moment, String> {
     let text = text.trim().trim_matches(['"', '\'']);
-    if let Some(ago) = ago(text) {
+    if let Some(ago) = ago(text).or_else(|| bare_duration(text)) {
         let time = Time::from(SystemTime::now()).minus(ago).whole();
         return Ok(Moment { time, understood: None });
     }
@@ -107,13 +113,18 @@ fn ago(text: &str) -> Option<Duration> {
     humantime::parse_duration(Vec::from_iter(words).join(" ").trim()).ok()
 }
 
+/// Parses `90m`, which kubectl's `--since` takes as that long ago. A number without a unit is more likely a revision.
+fn bare_duration(text: &str) -> Option<Duration> {
+    humantime::parse_duration(text).ok().filter(|_| text.ends_with(char::is_alphabetic))
+}
+
 fn since_1970(seconds: &str) -> Result<Time, String> {
     /// As seconds, this is in the year 5138. As milliseconds, it is in 1973.
     const TOO_MANY: u64 = 100_000_000_000;
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     match whole.parse().ok().zip(written::nanos(fraction)) {
         Some((TOO_MANY.., _)) => Err(
-            "@ takes seconds since 1970, and this looks like a smaller unit: put a point after the tenth digit".to_owned(),
+            "@ takes seconds since 1970, and this looks like a smaller unit: put a decimal point after the tenth digit".to_owned(),
         ),
         Some((whole, nanos)) => Ok(Time::from_seconds(0).plus(Duration::new(whole, nanos))),
         None => Err(EXPECTED.to_owned()),

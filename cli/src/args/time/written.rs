@@ -66,7 +66,7 @@ fn not_understood(word: &str) -> String {
         _ if word.len() >= 9 && number::<u64>(word).is_some() => {
             format!("for seconds since 1970, write @{word}")
         }
-        _ => format!("cannot place {word:?}: {EXPECTED}"),
+        _ => format!("cannot understand {word:?}: {EXPECTED}"),
     }
 }
 

@@ -34,7 +34,7 @@ pub(super) fn offset(written: &Written) -> Result<(Offset, Option<String>), Stri
             let name = name.to_ascii_uppercase();
             return Ok((abbreviated(&name, written.civil)?, Some(name)));
         }
-        (Some(_), Some(name)) => return Err(format!("{name:?} is no time zone: remove it")),
+        (Some(_), Some(name)) => return Err(format!("{name:?} is not a time zone: remove it")),
     };
     let civil = written.civil;
     let (what, first, second) = match zone.to_ambiguous_timestamp(civil).offset() {
@@ -44,7 +44,7 @@ pub(super) fn offset(written: &Written) -> Result<(Offset, Option<String>), Stri
     };
     let (date, clock, first, second) = (civil.date(), civil.time(), digits(first), digits(second));
     Err(format!(
-        "{source} {what} {date} {clock} when the clocks changed: give the offset, {first} or {second}"
+        "{source} {what} {date} {clock} when the clocks changed: add the offset, {first} or {second}"
     ))
 }
 
@@ -72,7 +72,9 @@ fn local() -> Result<TimeZone, String> {
 }
 
 fn unknown(name: &str) -> String {
-    format!("this system knows no time zone {name:?}: give an offset from UTC, such as +09:00")
+    format!(
+        "this system does not know the time zone {name:?}: use an offset from UTC, such as +09:00"
+    )
 }
 
 /// Returns the offset of an abbreviation such as `JST`, if it has only one.
@@ -102,7 +104,7 @@ fn abbreviated(name: &str, civil: DateTime) -> Result<Offset, String> {
             let each =
                 several.iter().map(|(offset, place)| format!("{} in {place}", digits(*offset)));
             let each = Vec::from_iter(each).join(", ");
-            Err(format!("{name} is ambiguous: it means {each}; write the offset in its place"))
+            Err(format!("{name} is ambiguous: it means {each}. Write the offset instead"))
         }
     }
 }
