@@ -26,9 +26,11 @@ mod task;
 mod tls;
 mod ui;
 
-use std::process::ExitCode;
+use std::{ffi::OsString, process::ExitCode};
 
 use rustix::process::{Resource, getrlimit, setrlimit};
+
+use crate::{exit::Exit, request::Request};
 
 #[cfg(target_env = "musl")]
 #[global_allocator]
@@ -42,27 +44,86 @@ fn main() -> ExitCode {
     exit::on_abort();
     exit::on_panic(|| {
         allow_open_files();
-        let arguments = match args::parse(output::wrapped) {
+        let arguments = match args::parse(wrapped_help) {
             Ok(arguments) => arguments,
-            Err(error) => return exit::usage(&error),
+            Err(error) => return refuse(&error),
         };
         let (threads, quiet) = (arguments.global.threads, arguments.global.quiet);
-        match pool(threads).and_then(|pool| pool.install(|| commands::run(arguments))) {
+        let pool = match pool(threads) {
+            Ok(pool) => pool,
+            Err(error) => return exit::fail(&error, quiet),
+        };
+        match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
                 let code = exit::finish(answer);
                 exit::offer_explanation(quiet);
                 code
             }
-            Err(error) => {
-                let code = exit::fail(&error, quiet);
-                exit::offer_explanation(quiet);
-                if let Some(line) = suggest::command(&error) {
-                    exit::say_next(&line);
-                }
-                code
-            }
+            Err(error) => fail(&error, quiet),
         }
     })
+}
+
+/// Wraps a line of the help. Unlike an answer, the help is also wrapped in a pipe, which usually leads to a pager.
+fn wrapped_help(first: &str, text: &str) -> String {
+    output::within(first, text, Some(output::columns().unwrap_or(80).min(100)))
+}
+
+/// Prints why the parser has refused the command line, or the help that the line asks for.
+fn refuse(error: &clap::Error) -> ExitCode {
+    let is_plain_error = error.use_stderr() && secret::discreet(error).is_none();
+    match is_plain_error.then(args::mistake).flatten() {
+        Some(mistake) => say_mistake(&mistake, "error"),
+        None => exit::usage(error),
+    }
+}
+
+/// Prints why the command has failed, and what to run instead.
+fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
+    let next = suggest::command(error);
+    // The parser cannot tell a path from a key, so some mistakes only show when the command fails.
+    let may_be_mistake = next.is_none()
+        && exit::fail_code(error) == Exit::CouldNot
+        && hint::of_system(&format!("{error:#}")).is_none();
+    let mistake = may_be_mistake.then(args::mistake).flatten();
+    if let Some(mistake) = mistake.as_ref().filter(|mistake| !mistake.is_guess) {
+        return say_mistake(mistake, "error");
+    }
+    let code = exit::fail(error, quiet);
+    exit::offer_explanation(quiet);
+    if let Some(next) = next {
+        say_command("next: ", &next);
+    }
+    mistake.map_or(code, |guess| say_mistake(&guess, "note"))
+}
+
+/// Prints what is wrong with the command line, beginning with the word `lead`, and then the right form.
+fn say_mistake(mistake: &args::Mistake, mut lead: &str) -> ExitCode {
+    for sentence in &mistake.sentences {
+        exit::say(&output::escape(&format!("{lead}: {}", secret::hidden(sentence))));
+        lead = "note";
+    }
+    if let Some(line) = mistake.corrected.as_deref().and_then(suggestion) {
+        say_command(if mistake.has_placeholder() { "usage: " } else { "next: " }, &line);
+    }
+    for example in &mistake.examples {
+        say_command("example: ", example);
+    }
+    Exit::CouldNot.into()
+}
+
+/// Returns the command line of `words`, in the user's own spelling unless it contains a password or a consent.
+fn suggestion(words: &[OsString]) -> Option<String> {
+    let request = Request::parse(words).ok()?;
+    let withheld = ["--user", "--password", "--auth-jwt-token", "--yes", "--accept-loss"];
+    Some(match withheld.iter().any(|flag| request.has(flag)) {
+        true => request.unconfirmed().to_string(),
+        false => format!("etcdsnap {}", request::without_secrets(words.iter().cloned())),
+    })
+}
+
+fn say_command(first: &str, command: &str) {
+    exit::say_whole(output::command_line(first, &output::escape(command)).trim_end());
 }
 
 /// Raises the soft limit of open files to the hard limit. A member can have thousands of segments and snapfiles, and
@@ -79,5 +140,5 @@ fn pool(threads: Option<u16>) -> anyhow::Result<rayon::ThreadPool> {
     rayon::ThreadPoolBuilder::new()
         .num_threads(threads.map_or(0, usize::from))
         .build()
-        .map_err(|error| anyhow::anyhow!("start threads: {error}; {}", hint::THREADS))
+        .map_err(|error| anyhow::anyhow!("cannot start threads: {error}; {}", hint::THREADS))
 }

@@ -18,7 +18,7 @@ pub fn new_passphrase() -> io::Result<String> {
     match (ask("New passphrase: ")?, ask("Repeat it: ")?) {
         (first, _) if first.is_empty() => Err(io::Error::other("the passphrase is empty")),
         (first, second) if first == second => Ok(first),
-        _ => Err(io::Error::other("the two passphrases differ")),
+        _ => Err(io::Error::other("the two passphrases do not match")),
     }
 }
 
@@ -33,13 +33,15 @@ pub fn discreet(error: &clap::Error) -> Option<String> {
     let is_flag = |word: &str| word.split('=').next() == Some("--passphrase");
     let word = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
     let is_surplus = match error.kind() {
-        ErrorKind::UnknownArgument => !word.starts_with("--") && words().any(|it| is_flag(&it)),
+        ErrorKind::UnknownArgument => {
+            !word.starts_with("--") && word != "-o" && words().any(|it| is_flag(&it))
+        }
         ErrorKind::TooManyValues => is_flag(&word),
         _ => false,
     };
     if is_surplus {
         return Some(format!(
-            "error: --passphrase takes no value: it asks for one, or reads {VARIABLE}"
+            "error: --passphrase takes no value: etcdsnap asks for the passphrase, or reads it from {VARIABLE}"
         ));
     }
     let text = error.to_string();

@@ -10,7 +10,7 @@ use std::{
 
 use clap::{Arg, Command, ValueEnum as _};
 
-use super::Format;
+use super::{Format, line::needs_value};
 
 const RESTORE: &[&str] = &["restore"];
 const EVERY: &[&str] = &["save", "status", "restore", "hashkv", "defrag"];
@@ -164,10 +164,6 @@ fn is_format(word: &OsStr, value: Option<&OsStr>, command: &Command) -> bool {
         !values.is_empty() && !values.iter().any(|one| one.matches(value, false))
     };
     Format::from_str(value, false).is_ok() && own.is_none_or(refuses)
-}
-
-fn needs_value(arg: &Arg) -> bool {
-    arg.get_num_args().is_some_and(|range| range.min_values() > 0)
 }
 
 /// Returns the long name of the flag in `word`, and the value that is joined to it.

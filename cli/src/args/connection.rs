@@ -2,33 +2,97 @@
 //! do not connect to a server, so `status` and `restore` accept them too.
 
 use anyhow::{Result, anyhow};
-use clap::{Arg, ArgAction, ArgMatches, FromArgMatches};
+use clap::{Arg, ArgAction, ArgMatches, CommandFactory as _, FromArgMatches, ValueHint};
 
-use super::{Command, Snapshot};
+use super::{Arguments, Command, Snapshot};
 
-/// Flags with a value, in etcdctl's order.
-const VALUED: [&str; 15] = [
-    "--endpoints",
-    "--discovery-srv",
-    "--discovery-srv-name",
-    "--cacert",
-    "--cert",
-    "--key",
-    "--user",
-    "--password",
-    "--auth-jwt-token",
-    "--dial-timeout",
-    "--command-timeout",
-    "--keepalive-time",
-    "--keepalive-timeout",
-    "--max-request-bytes",
-    "--max-recv-bytes",
+/// The flags in etcdctl's order, each with the name of its value and its help. A `BOOL` can be left out.
+const FLAGS: [(&str, &str, &str); 19] = [
+    ("--endpoints", "URL", "The client URL of a running member, or several separated by commas"),
+    ("--discovery-srv", "DOMAIN", "Look up the endpoints in the SRV records of this domain"),
+    ("--discovery-srv-name", "NAME", "The service name to look up with --discovery-srv"),
+    ("--cacert", "FILE", "Verify the server with the CA certificates in this file"),
+    ("--cert", "FILE", "The client certificate for TLS"),
+    ("--key", "FILE", "The private key of the client certificate"),
+    (
+        "--user",
+        "NAME[:PASSWORD]",
+        "Authenticate as this etcd user. Without a password, etcdsnap asks for it",
+    ),
+    ("--password", "PASSWORD", "The password of --user"),
+    ("--auth-jwt-token", "TOKEN", "Authenticate with this JSON Web Token"),
+    ("--dial-timeout", "TIME", "How long to wait for a connection. [default: 2s]"),
+    (
+        "--command-timeout",
+        "TIME",
+        "How long to wait for the answer to a request, such as a whole snapshot",
+    ),
+    (
+        "--keepalive-time",
+        "TIME",
+        "How often to ping an idle connection, at least 10s. [default: 10s]",
+    ),
+    ("--keepalive-timeout", "TIME", "How long to wait for the answer to a ping. [default: 6s]"),
+    ("--max-request-bytes", "BYTES", IDLE),
+    ("--max-recv-bytes", "BYTES", IDLE),
+    (
+        "--insecure-discovery",
+        "BOOL",
+        "Accept SRV records of endpoints without TLS. [default: true]",
+    ),
+    ("--insecure-skip-tls-verify", "BOOL", "Do not verify the certificate of the server"),
+    (
+        "--insecure-transport",
+        "BOOL",
+        "Pass false to use TLS for an address without a scheme, even without certificate flags. [default: true]",
+    ),
+    ("--debug", "BOOL", IDLE),
 ];
-/// Flags without a value.
-const SWITCHES: [&str; 4] =
-    ["--insecure-discovery", "--insecure-skip-tls-verify", "--insecure-transport", "--debug"];
+const IDLE: &str = "Accepted for compatibility with etcdctl, and has no effect";
 
-/// The given connection flags. They are accepted before and after every command, and hidden from the help.
+/// The commands that can connect to a server, each with the heading of these flags in its help.
+const USERS: [(&str, &str); 9] = [
+    ("save", "Connection options"),
+    ("archive", "Connection options"),
+    ("put-back", "Connection options"),
+    ("doctor", "Connection options (only without a path)"),
+    ("recover", "Connection options (only with --apply)"),
+    ("restore", "Connection options (only used with --apply)"),
+    ("node stop", "Connection options"),
+    ("node start", "Connection options"),
+    ("node rejoin", "Connection options"),
+];
+
+/// Returns the commands for the help, the man pages and completion. Those that can connect to a server list the connection flags.
+pub fn documented() -> clap::Command {
+    fn listing(command: clap::Command, prefix: &str) -> clap::Command {
+        let name = format!("{prefix}{}", command.get_name());
+        let heading = USERS.iter().find(|(user, _)| *user == name.trim_start_matches("snapshot "));
+        match heading {
+            // clap does not pass a global flag down to a command that has its own.
+            Some((_, heading)) => command.args(flags().map(|flag| flag.help_heading(heading))),
+            None => command.mut_subcommands(|inner| listing(inner, &format!("{name} "))),
+        }
+    }
+    Arguments::command().mut_subcommands(|command| listing(command, ""))
+}
+
+fn flags() -> [Arg; FLAGS.len()] {
+    FLAGS.map(|(id, value, help)| {
+        // The ids start with dashes, because an argument such as the KEY of `get` may have the plain word as its id.
+        let flag = Arg::new(id).long(id.trim_start_matches('-')).value_name(value).help(help);
+        let flag = flag.global(true).action(ArgAction::Append);
+        match (id, value) {
+            ("--discovery-srv", _) => flag.short('d'),
+            ("--password", _) => flag.allow_hyphen_values(true),
+            (_, "BOOL") => flag.num_args(0..=1).require_equals(true).default_missing_value("true"),
+            (_, "FILE") => flag.value_hint(ValueHint::AnyPath),
+            _ => flag,
+        }
+    })
+}
+
+/// The given connection flags. They are accepted before and after every command, and only [`documented`] shows them.
 #[derive(Debug, Default)]
 pub struct Connection {
     /// Each flag with its value, which may be secret.
@@ -37,22 +101,7 @@ pub struct Connection {
 
 impl clap::Args for Connection {
     fn augment_args(command: clap::Command) -> clap::Command {
-        // The ids start with dashes, because an argument such as the KEY of `get` may have the plain word as its id.
-        let flag = |id: &'static str| {
-            Arg::new(id)
-                .long(id.trim_start_matches('-'))
-                .global(true)
-                .hide(true)
-                .action(ArgAction::Append)
-        };
-        let switch =
-            |id| flag(id).num_args(0..=1).require_equals(true).default_missing_value("true");
-        let valued = VALUED.map(|id| match id {
-            "--discovery-srv" => flag(id).short('d'),
-            "--password" => flag(id).allow_hyphen_values(true),
-            _ => flag(id),
-        });
-        command.args(valued).args(SWITCHES.map(switch))
+        command.args(flags().map(|flag| flag.hide(true)))
     }
 
     fn augment_args_for_update(command: clap::Command) -> clap::Command {
@@ -62,7 +111,7 @@ impl clap::Args for Connection {
 
 impl FromArgMatches for Connection {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let given = VALUED.into_iter().chain(SWITCHES).filter_map(|id| {
+        let given = FLAGS.into_iter().filter_map(|(id, ..)| {
             let mut values: Vec<String> = matches.get_many(id)?.cloned().collect();
             // As in etcdctl, endpoints add up, and any other flag has its last value.
             Some((id, if id == "--endpoints" { values.join(",") } else { values.pop()? }))
@@ -77,10 +126,18 @@ impl FromArgMatches for Connection {
 }
 
 impl Connection {
+    /// What to do instead, in a command that only reads files.
+    pub(super) const SAVE_FIRST: &str =
+        "take a snapshot with `etcdsnap save --endpoints URL backup.db`, and pass that file";
+
     /// Whether `flag` is one of these.
-    #[cfg(feature = "live")]
     pub fn has_flag(flag: &str) -> bool {
-        VALUED.contains(&flag) || SWITCHES.contains(&flag)
+        FLAGS.iter().any(|(id, ..)| *id == flag)
+    }
+
+    /// Whether the command with this name can connect to a server.
+    pub(super) fn is_used_by(name: &str) -> bool {
+        USERS.iter().any(|(user, _)| *user == name)
     }
 
     /// Whether a flag or a variable refers to a server.
@@ -107,7 +164,7 @@ impl Connection {
         match command {
             Command::Save(save) | Command::Snapshot(Snapshot::Save(save)) => match save.source()? {
                 None => Ok(None),
-                Some(path) => Err(anyhow!("give either {first} or {}, not both", path.display())),
+                Some(path) => Err(anyhow!("pass either {first} or {}, not both", path.display())),
             },
             Command::Archive(_) | Command::PutBack(_) => Ok(None),
             _ if command.is_on_node() => Ok(None),
@@ -116,7 +173,37 @@ impl Connection {
             | Command::Snapshot(Snapshot::Status(_) | Snapshot::Restore(_)) => Ok(Some(format!(
                 "note: {first} has no effect, because this command does not connect to servers"
             ))),
-            _ => Err(anyhow!("{first}: this command does not connect to servers")),
+            _ => {
+                let fix = match (command, *first) {
+                    (_, "--debug") => "for more details, use --verbose".to_owned(),
+                    (Command::Doctor(_), _) => {
+                        "remove the flag, or remove the path to examine this node".to_owned()
+                    }
+                    (Command::Recover(_), _) => {
+                        "remove the flag, which only --apply uses".to_owned()
+                    }
+                    (Command::Defrag(_), _) => {
+                        "for a running member, use `etcdctl defrag`".to_owned()
+                    }
+                    #[cfg(feature = "serve")]
+                    (Command::Serve(_), _) => {
+                        "for its own address and TLS, use --listen, --cert-file and --key-file"
+                            .to_owned()
+                    }
+                    (_, "--key") => {
+                        "remove the flag. To decrypt a backup, use --identity FILE".to_owned()
+                    }
+                    (_, "--password") => {
+                        "remove the flag. For the passphrase of a backup, set ETCDSNAP_PASSPHRASE"
+                            .to_owned()
+                    }
+                    (_, "--endpoints") => format!("remove the flag, or {}", Self::SAVE_FIRST),
+                    _ => "remove the connection flags".to_owned(),
+                };
+                Err(anyhow!(
+                    "this command does not connect to servers, so it cannot use {first}: {fix}"
+                ))
+            }
         }
     }
 }

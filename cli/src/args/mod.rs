@@ -1,7 +1,8 @@
 //! Every subcommand and flag, with its help.
 //!
 //! Start reading at [`Command`]. The arguments of the subcommands are in one file for each group; `reading` has those
-//! that many of them share. A new command also needs a line in `overview`.
+//! that many of them share. A new command also needs a line in `overview`. `summary` writes the help for `-h`, and
+//! `mistakes` the errors for a wrong command line.
 
 mod bench;
 mod cobra;
@@ -14,7 +15,9 @@ mod global;
 mod inside;
 mod judging;
 pub mod kube;
+mod line;
 mod members;
+mod mistakes;
 mod node;
 mod overview;
 mod owner;
@@ -25,6 +28,7 @@ mod recover;
 mod serve;
 mod shelf;
 mod snapshots;
+mod summary;
 mod time;
 mod undo;
 mod wal;
@@ -32,7 +36,7 @@ mod wal;
 pub use bench::Bench;
 pub use code::Question;
 pub use command::{Arguments, Command, Snapshot};
-pub use connection::Connection;
+pub use connection::{Connection, documented};
 pub use defrag::Defrag;
 pub use find::Find;
 pub use global::{Format, Global, ProgressKind};
@@ -41,6 +45,7 @@ pub use inside::{
 };
 pub use judging::{Doctor, Evidence, Explain, Report, Verify};
 pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
+pub use mistakes::{Mistake, mistake};
 pub use node::{Apply, Machine, Node};
 #[cfg(feature = "live")]
 pub use node::{Rejoin, Start};

@@ -1,4 +1,4 @@
-//! The program's own help, which lists the commands by task.
+//! The program's own `--help`, which lists all commands by task.
 //!
 //! clap has only one heading for all commands, and shows their whole descriptions. So this list has its own short
 //! lines, and each command keeps its description for its help, its man page and completion. clap also wraps the
@@ -10,38 +10,38 @@ use clap::{Command, builder::Resettable};
 pub type Wrap = fn(&str, &str) -> String;
 
 /// A heading, and its commands with one line each.
-type Group = (&'static str, &'static [(&'static str, &'static str)]);
+pub(super) type Group = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// Someone whose cluster is down reads from the top, and stops at the first line that fits.
 const GROUPS: [Group; 9] = [
     (
         "When etcd is down",
         &[
-            ("doctor", "Start here: find the problem, and what to run next"),
-            ("recover", "Make a new cluster from all dirs and backups that are left"),
-            ("restore", "Go back to a backup, on this node or in new data dirs"),
+            ("doctor", "Find the cause and the next command (start here)"),
+            ("recover", "Rebuild from data dirs and backups, with the latest writes"),
+            ("restore", "Roll back to a backup, on this node or in new data dirs"),
             ("node", "Stop or start this node, or let it rejoin its cluster"),
-            ("salvage", "Save the rest of a damaged db, if `recover` cannot help"),
+            ("salvage", "Save what is left of a db, if `recover` cannot help"),
             ("repair-membership", "Copy a data dir, and correct its list of members"),
-            ("explain", "Explain a finding, or a line of etcd's log"),
+            ("explain", "Explain a finding, an error, or etcd's log"),
         ],
     ),
     (
         "Undo a mistake",
         &[
             ("put-back", "Write lost keys back into a running etcd"),
-            ("archive", "Archive every write, to restore any point in time"),
+            ("archive", "Back up continuously, for point-in-time recovery"),
         ],
     ),
     (
         "Back up",
         &[
             ("save", "Save a snapshot of a running, stopped or crashed member"),
-            ("verify", "Check a backup or a data dir completely"),
-            ("status", "Print hash, revision and size; `verify` checks a backup"),
+            ("verify", "Check that a backup or data dir is intact"),
+            ("status", "Print hash, revision and size (`verify` checks a backup)"),
             ("list", "List the backups in a directory"),
-            ("prune", "Remove the backups that no rule keeps"),
-            ("convert", "Compress, encrypt or unpack a snapshot"),
+            ("prune", "Remove old backups from a directory"),
+            ("convert", "Compress, encrypt, decompress or decrypt a snapshot"),
             ("compact", "Write a smaller copy of a snapshot or a db"),
             ("defrag", "Defragment the db of a stopped member in place"),
             ("snapshot", "Run save, status or restore as in etcdctl and etcdutl"),
@@ -50,12 +50,12 @@ const GROUPS: [Group; 9] = [
     (
         "Read the data",
         &[
-            ("info", "Describe a file or a data dir"),
+            ("info", "Show the revision, size and versions"),
             ("keys", "List keys"),
-            ("get", "Get keys and values, like `etcdctl get`"),
-            ("find", "Search keys and values for a text, like grep"),
-            ("kube", "Show and export Kubernetes objects, also deleted ones"),
-            ("serve", "Serve a file to etcdctl and other clients of etcd"),
+            ("get", "Read keys and values, like `etcdctl get`"),
+            ("find", "Search keys and values for text, like grep"),
+            ("kube", "Read Kubernetes objects, including deleted ones"),
+            ("serve", "Serve a file to etcdctl and other etcd clients"),
             ("top", "Show which keys use the space"),
             ("export-v2", "Export the keys of the v2 API as JSON"),
         ],
@@ -63,7 +63,7 @@ const GROUPS: [Group; 9] = [
     (
         "Find out what changed",
         &[
-            ("history", "Show the changes of one key"),
+            ("history", "Show how a key changed"),
             ("log", "List all changes in revision order"),
             ("diff", "Compare two inputs, or two revisions of one"),
             ("carve", "Find deleted and overwritten records in unused space"),
@@ -82,7 +82,7 @@ const GROUPS: [Group; 9] = [
     (
         "Look inside the files",
         &[
-            ("check", "Check only the page tree; `verify` checks everything"),
+            ("check", "Check only the pages (`verify` checks everything)"),
             ("buckets", "List the buckets and their pages"),
             ("pages", "List every page, like `bbolt pages`"),
             ("page", "Show one page"),
@@ -92,15 +92,15 @@ const GROUPS: [Group; 9] = [
     (
         "Share with others",
         &[
-            ("report", "Write a report as one HTML page"),
+            ("report", "Write an HTML report"),
             ("redact", "Write a copy without values, for a bug report"),
         ],
     ),
     (
-        "About this program",
+        "About etcdsnap",
         &[
             ("demo", "Watch the recovery of a small damaged member"),
-            ("bench", "Measure the speed, and compare it with etcd's tools"),
+            ("bench", "Measure etcdsnap's speed against etcd's tools"),
             ("completion", "Print a completion script for a shell"),
             ("man", "Write the man pages"),
             ("version", "Print the version"),
@@ -114,19 +114,28 @@ pub fn grouped(program: Command, wrap: Wrap) -> Command {
     // clap adds `help` when it builds a command.
     let mut built = program.clone();
     built.build();
-    let (header, literal) = (built.get_styles().get_header(), built.get_styles().get_literal());
-    let width = built.get_subcommands().map(|one| one.get_name().len()).max().unwrap_or_default();
+    let header = built.get_styles().get_header();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    for (heading, commands) in GROUPS {
-        template += &format!("\n{header}{heading}:{header:#}\n");
-        for (name, line) in commands {
-            if built.find_subcommand(name).is_some() {
-                template += &wrap(&format!("  {literal}{name:width$}{literal:#}  "), line);
+    template += &listed(&built, &GROUPS, wrap);
+    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
+    with_whole_examples(program, template)
+}
+
+/// Lists the commands in `groups` that `program` has, with an empty line before each heading.
+pub(super) fn listed(program: &Command, groups: &[Group], wrap: Wrap) -> String {
+    let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
+    let names = groups.iter().flat_map(|(_, commands)| *commands).map(|(name, _)| name.len());
+    let width = names.max().unwrap_or_default();
+    let mut text = String::new();
+    for (heading, commands) in groups {
+        text += &format!("\n{header}{heading}:{header:#}\n");
+        for (name, line) in *commands {
+            if program.find_subcommand(name).is_some() {
+                text += &wrap(&format!("  {literal}{name:width$}{literal:#}  "), line);
             }
         }
     }
-    template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
-    with_whole_examples(program, template)
+    text
 }
 
 /// Gives `command` the help `template`, and keeps clap from wrapping any example. The first line of a wrapped example

@@ -1,22 +1,26 @@
-//! Parses the command line, and improves clap's help and its answer to an unknown or missing command.
+//! Parses the command line, and improves clap's help and errors. `mistakes` replaces the errors that it knows more about.
 
 use std::{env, ffi::OsString};
 
 use clap::{
-    CommandFactory as _, Error, Parser as _,
+    Command, CommandFactory as _, Error, Parser as _,
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
 use super::{
     Arguments,
     cobra::respelled,
+    documented,
+    line::Line,
     overview::{Wrap, grouped},
+    summary::summary,
 };
 
 /// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
 /// The words are not aliases, so each of them can still become a command.
-const MEANT: [(&[&str], &[&str]); 12] = [
+const MEANT: [(&[&str], &[&str]); 13] = [
     (&["backup", "dump", "create"], &["save", "export"]),
+    (&["export", "extract"], &["save", "get", "kube"]),
     (&["repair", "fix", "rescue"], &["doctor", "recover", "salvage"]),
     (&["diagnose", "health"], &["doctor"]),
     (&["validate", "fsck", "test"], &["verify"]),
@@ -36,39 +40,31 @@ const MEANT: [(&[&str], &[&str]); 12] = [
 /// # Errors
 /// If the command line is wrong, or asks for the help or the version.
 pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
-    let mut words = Vec::from_iter(env::args_os());
-    let mut parsed = Arguments::try_parse_from(&words);
-    if parsed.as_ref().is_err_and(Error::use_stderr)
-        && let Some(new) = respelled(Arguments::command(), words.iter().cloned())
-    {
-        parsed = Arguments::try_parse_from(&new);
-        words = new;
-    }
+    let (words, parsed) = attempt(env::args_os().collect());
     parsed.map_err(|mut error| {
         match error.kind() {
-            ErrorKind::DisplayHelp => {
-                return grouped(Arguments::command(), wrap)
-                    .try_get_matches_from(words)
-                    .err()
-                    .unwrap_or(error);
+            ErrorKind::DisplayHelp if !asks_for_summary(&words) => {
+                let help = grouped(documented(), wrap).try_get_matches_from(words);
+                return help.err().unwrap_or(error);
+            }
+            ErrorKind::DisplayHelp => return short_help(&words, wrap, true).unwrap_or(error),
+            ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand | ErrorKind::MissingSubcommand => {
+                return short_help(&words, wrap, false).unwrap_or(error);
             }
             ErrorKind::InvalidSubcommand => {
                 if let Some(commands) = meant(&error) {
                     error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
                 }
+                let tip = "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all";
+                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
             }
-            ErrorKind::MissingSubcommand if !lacks_inner_command(&error) => {
-                // All names on one line are no help.
-                error.remove(ContextKind::ValidSubcommand);
-                let tips = [
-                    "if etcd is down, start on its node with `etcdsnap doctor`",
-                    "if doctor advises a recovery, run `etcdsnap recover BACKUP --apply`",
-                    "to go back to a backup, run `etcdsnap restore BACKUP --apply`",
-                    "to check a backup, run `etcdsnap verify BACKUP`",
-                    "to watch a recovery of sample data, run `etcdsnap demo`",
-                ];
-                let tips = tips.map(Into::into).into();
-                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+            ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
+                if let Some(help) = help_of_culprit(&error, &words) {
+                    error.insert(
+                        ContextKind::Suggested,
+                        ContextValue::StyledStrs(vec![help.into()]),
+                    );
+                }
             }
             _ => {}
         }
@@ -78,17 +74,54 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
 
 /// The words of the process, in the spelling that [`parse`] accepts.
 pub fn accepted_words() -> Vec<OsString> {
-    let words = Vec::from_iter(env::args_os());
-    let is_foreign = Arguments::try_parse_from(&words).is_err();
-    is_foreign
-        .then(|| respelled(Arguments::command(), words.iter().cloned()))
-        .flatten()
-        .unwrap_or(words)
+    attempt(env::args_os().collect()).0
 }
 
-/// Whether the missing command is one below another, as in `etcdsnap kube`.
-fn lacks_inner_command(error: &Error) -> bool {
-    error.get(ContextKind::InvalidSubcommand).is_some_and(|parent| parent.to_string().contains(' '))
+/// Parses `words`, if necessary in another spelling. Also returns the words that the result is about.
+pub(super) fn attempt(words: Vec<OsString>) -> (Vec<OsString>, Result<Arguments, Error>) {
+    let parsed = Arguments::try_parse_from(&words);
+    if parsed.as_ref().is_err_and(Error::use_stderr)
+        && let Some(new) = respelled(Arguments::command(), words.iter().cloned())
+    {
+        let parsed = Arguments::try_parse_from(&new);
+        return (new, parsed);
+    }
+    (words, parsed)
+}
+
+/// Whether `words`, which ask for help, do so with `-h`.
+fn asks_for_summary(words: &[OsString]) -> bool {
+    let words = Vec::from_iter(words.iter().skip(1).map(|word| word.to_string_lossy()));
+    let has_letter =
+        |word: &str| word.starts_with('-') && !word.starts_with("--") && word.contains('h');
+    words.iter().all(|word| word != "--help") && words.iter().any(|word| has_letter(word))
+}
+
+/// Returns the short help as an error of clap, which decides on colours. Unless it `is_asked` for, it is a usage error.
+fn short_help(words: &[OsString], wrap: Wrap, is_asked: bool) -> Option<Error> {
+    let text = with_line(words, |line| summary(line, wrap));
+    let stand_in = Command::new("etcdsnap").override_help(text).arg_required_else_help(true);
+    stand_in.try_get_matches_from(["etcdsnap"].into_iter().chain(is_asked.then_some("-h"))).err()
+}
+
+/// Describes the argument whose value `error` refuses, unless the error has its own tips or lists the valid values.
+fn help_of_culprit(error: &Error, words: &[OsString]) -> Option<String> {
+    let has = |kind| error.get(kind).is_some_and(|value| !value.to_string().is_empty());
+    if has(ContextKind::Suggested) || has(ContextKind::ValidValue) {
+        return None;
+    }
+    let culprit = error.get(ContextKind::InvalidArg)?.to_string();
+    with_line(words, |line| {
+        let arg = line.command.get_arguments().find(|arg| arg.to_string() == culprit)?;
+        Some(format!("{culprit}: {}", arg.get_help()?))
+    })
+}
+
+fn with_line<T>(words: &[OsString], read: impl FnOnce(&Line<'_>) -> T) -> T {
+    let mut program = documented().bin_name("etcdsnap");
+    program.build();
+    let words = words.iter().skip(1).map(|word| word.to_string_lossy().into_owned());
+    read(&Line::new(&program, words.collect()))
 }
 
 /// Returns the commands that the unknown word of `error` stands for, if they can take its place.

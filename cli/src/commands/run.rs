@@ -11,7 +11,7 @@ use super::{
     verify, wal,
 };
 use crate::{
-    args::{Arguments, Command, Connection, Format, Snapshot},
+    args::{Arguments, Command, Connection, Format, Snapshot, documented},
     context::Context,
     exit::{Answer, say_next},
     input, output, suggest,
@@ -19,7 +19,8 @@ use crate::{
 };
 
 #[cfg(not(feature = "live"))]
-const OFFLINE: &str = "this build cannot talk to servers: it needs the feature `live`";
+const OFFLINE: &str =
+    "this build of etcdsnap cannot connect to servers: rebuild it with the feature `live`";
 
 /// Runs the command. The exit code is 1 if the answer comes from a damaged WAL or archive.
 pub fn run(arguments: Arguments) -> Result<Answer> {
@@ -135,8 +136,8 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Demo { keep } => demo::run(context, keep.as_deref()),
         Command::Version => Ok(Answer::sound(version(context.global.format)?)),
         Command::Man { dir } => {
-            clap_mangen::generate_to(<Arguments as clap::CommandFactory>::command(), &dir)
-                .with_context(|| format!("{}: write the man pages", dir.display()))?;
+            clap_mangen::generate_to(documented(), &dir)
+                .with_context(|| format!("{}: cannot write the man pages", dir.display()))?;
             Ok(Answer::sound(""))
         }
         Command::Completion { shell, words, wait } => Ok(match words.is_empty() {

@@ -14,7 +14,11 @@ use etcdsnap_engine::{
 use rustix::process::{Resource, Rlimit, setrlimit};
 
 use super::Context;
-use crate::{args::Arguments, input, output::for_terminal};
+use crate::{
+    args::{Arguments, documented},
+    input,
+    output::for_terminal,
+};
 
 /// Shells become slow with more words, or with longer ones.
 const MAX_WORDS: usize = 1000;
@@ -27,7 +31,7 @@ pub fn script(shell: Shell) -> Vec<u8> {
         Shell::Bash => script.extend(include_bytes!("etcdsnap.bash")),
         Shell::Zsh => script.extend(include_bytes!("etcdsnap.zsh")),
         Shell::Fish => script.extend(include_bytes!("etcdsnap.fish")),
-        _ => clap_complete::generate(shell, &mut Arguments::command(), "etcdsnap", &mut script),
+        _ => clap_complete::generate(shell, &mut documented(), "etcdsnap", &mut script),
     }
     script
 }
@@ -35,7 +39,7 @@ pub fn script(shell: Shell) -> Vec<u8> {
 /// Lists the words that can replace the last of `words`. A tab followed by `paths` leaves that to the shell.
 pub fn answer(context: &Context, words: &[OsString], timeout: Duration) -> Option<String> {
     let typed = words.last()?.to_str()?;
-    let found = complete(&mut marked(Arguments::command()), words.to_vec(), words.len() - 1, None);
+    let found = complete(&mut marked(documented()), words.to_vec(), words.len() - 1, None);
     let mut lines = String::new();
     for candidate in found.ok()? {
         // The word of a mark is what stands before the value, such as `--prefix=`.

@@ -6,6 +6,7 @@ pub mod explain;
 pub mod explain_errors;
 pub mod help;
 pub mod layering;
+pub mod mistakes;
 pub mod shell;
 pub mod spelling;
 pub mod terminal;

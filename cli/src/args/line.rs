@@ -1,0 +1,145 @@
+//! Reads a command line that the parser may refuse, so that the help and the errors can tell what it is about.
+
+use std::ops::Range;
+
+use clap::{Arg, Command};
+
+/// A command line, split into the names of its command and the other words.
+#[derive(Clone)]
+pub(super) struct Line<'p> {
+    /// The whole tree of commands, which must be built.
+    pub(super) program: &'p Command,
+    /// The innermost command that the line names.
+    pub(super) command: &'p Command,
+    pub(super) names: Vec<String>,
+    pub(super) rest: Vec<String>,
+}
+
+/// A flag in [`Line::rest`].
+pub(super) struct Given {
+    /// Its name as it was typed, with the dashes.
+    pub(super) name: String,
+    pub(super) value: Option<String>,
+    /// The words of the flag and its value.
+    pub(super) words: Range<usize>,
+}
+
+impl<'p> Line<'p> {
+    /// Reads the `words` after the name of the program.
+    pub(super) fn new(program: &'p Command, words: Vec<String>) -> Self {
+        let mut line = Self { program, command: program, names: Vec::new(), rest: words };
+        while let Some(&(at, word)) = line.operands().first()
+            && let Some(inner) = line.command.find_subcommand(word).filter(|_| word != "help")
+        {
+            line.names.push(line.rest.remove(at));
+            line.command = inner;
+        }
+        line
+    }
+
+    /// The command's name, such as `kube get`.
+    pub(super) fn name(&self) -> String {
+        self.names.join(" ")
+    }
+
+    /// The command's name without etcdctl's `snapshot` before it.
+    pub(super) fn verb(&self) -> String {
+        self.name().trim_start_matches("snapshot ").to_owned()
+    }
+
+    pub(super) fn words(&self) -> Vec<String> {
+        [self.names.as_slice(), &self.rest].concat()
+    }
+
+    /// The words of the line, with `new` in place of the `old` ones in [`Self::rest`].
+    pub(super) fn replaced(&self, old: Range<usize>, new: &[&str]) -> Vec<String> {
+        let mut changed = self.clone();
+        changed.rest.splice(old, new.iter().map(ToString::to_string));
+        changed.words()
+    }
+
+    /// The command's definition of the flag `name`, such as `--rev` or `-n`.
+    pub(super) fn flag(&self, name: &str) -> Option<&'p Arg> {
+        flag_of(self.command, name)
+    }
+
+    /// The first use of the flag with one of these `names`.
+    pub(super) fn given(&self, names: &[&str]) -> Option<Given> {
+        self.split().0.into_iter().find(|flag| names.contains(&flag.name.as_str()))
+    }
+
+    /// The words that are neither flags nor their values, each with its place in [`Self::rest`].
+    pub(super) fn operands(&self) -> Vec<(usize, &str)> {
+        self.split().1
+    }
+
+    /// Returns the flags and the operands. A flag that no command has is taken to have no value.
+    pub(super) fn split(&self) -> (Vec<Given>, Vec<(usize, &str)>) {
+        let (mut flags, mut operands) = (Vec::new(), Vec::new());
+        let mut words = self.rest.iter().map(String::as_str).enumerate().peekable();
+        while let Some((at, word)) = words.next() {
+            if word == "--" {
+                operands.extend(words);
+                break;
+            }
+            if !is_flag(word) {
+                operands.push((at, word));
+                continue;
+            }
+            let (name, joined) = match word.split_at_checked(2) {
+                Some(("--", _)) => {
+                    word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)))
+                }
+                Some((name, rest)) if !rest.is_empty() && self.with_value(name).is_some() => {
+                    (name, Some(rest.trim_start_matches('=')))
+                }
+                _ => (word, None),
+            };
+            let definition = self.with_value(name).filter(|_| joined.is_none());
+            let next = words.next_if(|(_, next)| {
+                definition.is_some_and(|it| it.is_allow_hyphen_values_set() || !is_flag(next))
+            });
+            let value = joined.or(next.map(|(_, value)| value)).map(str::to_owned);
+            let end = next.map_or(at, |(last, _)| last) + 1;
+            flags.push(Given { name: name.to_owned(), value, words: at..end });
+        }
+        (flags, operands)
+    }
+
+    /// The definition of the flag `name`, if it needs a value. Another command's definition stands in for a missing one.
+    fn with_value(&self, name: &str) -> Option<&'p Arg> {
+        let elsewhere = || commands(self.program).into_iter().find_map(|(_, it)| flag_of(it, name));
+        self.flag(name).or_else(elsewhere).filter(|flag| needs_value(flag))
+    }
+}
+
+pub(super) fn is_flag(word: &str) -> bool {
+    word.len() > 1 && word.starts_with('-')
+}
+
+pub(super) fn needs_value(flag: &Arg) -> bool {
+    flag.get_num_args().is_some_and(|range| range.min_values() > 0)
+}
+
+pub(super) fn flag_of<'c>(command: &'c Command, name: &str) -> Option<&'c Arg> {
+    command.get_arguments().find(|flag| match name.strip_prefix("--") {
+        Some(long) => {
+            let aliases = flag.get_all_aliases().unwrap_or_default();
+            flag.get_long() == Some(long) || aliases.contains(&long)
+        }
+        None => flag.get_short().is_some_and(|short| name == format!("-{short}")),
+    })
+}
+
+/// Returns all commands below `parent`, each with its whole name.
+pub(super) fn commands(parent: &Command) -> Vec<(String, &Command)> {
+    let mut found = Vec::new();
+    for command in parent.get_subcommands().filter(|command| command.get_name() != "help") {
+        let name = command.get_name();
+        found.push((name.to_owned(), command));
+        found.extend(
+            commands(command).into_iter().map(|(inner, it)| (format!("{name} {inner}"), it)),
+        );
+    }
+    found
+}

@@ -1,0 +1,458 @@
+//! Mistakes in flags: those of other tools, those of other commands, and typing errors.
+
+use clap::{Arg, ValueHint};
+use strsim::damerau_levenshtein;
+
+use super::{
+    super::{
+        Connection,
+        line::{Given, Line, commands, flag_of, is_flag, needs_value},
+        time::time,
+    },
+    Advice, is_among,
+    operands::{is_input, likeness},
+};
+
+/// What people call a flag, and our names for it. The first of ours that the command has is the answer.
+const RENAMED: &[(&str, &str)] = &[
+    ("--revision --rev --at-revision --to-revision --to-rev", "--rev --compaction --to"),
+    ("--from-revision --from-rev --start-revision --start-rev", "--from"),
+    ("--time --timestamp --date --as-of", "--at"),
+    ("--until --point-in-time --target-time --to-time", "--before"),
+    ("--after --since --since-time --start --start-time --from-time", "--since --from"),
+    ("--end --end-time", "--until"),
+    ("--limit --lines --last --tail --max --top --head -n", "--limit --tail"),
+    ("--all", "--all-namespaces"),
+    ("--ns", "--namespace"),
+    ("--key-prefix --filter --include --prefix", "--prefix --keep-prefix"),
+    ("--exclude --exclude-prefix", "--drop-prefix"),
+    ("--count -c", "--count-only"),
+    ("--value-only --values-only --raw", "--print-value-only"),
+    ("--show-values --with-values", "--values"),
+    ("--gzip --zstd --compression -z", "--compress"),
+    ("--keep --retain --retention --older-than --max-age", "--keep-last --keep-within --keep"),
+    ("--recipient --public-key --encrypt-to", "--encrypt"),
+    ("--encryption-provider-config", "--encryption-config"),
+    ("--skip-verify --no-verify --skip-checksum --ignore-checksum", "--skip-hash-check"),
+    ("--verify", "--read-back"),
+    ("--port --addr --address --bind --listen-client-urls", "--listen"),
+    ("--dry --simulate --check --plan --preview", "--dry-run"),
+    ("--assume-yes --non-interactive --confirm --no-confirm", "--yes"),
+    ("--in-place --inplace", "--apply"),
+    ("--config --config-file", "--manifest"),
+    ("--days --expires-within --expiring", "--warn-before"),
+    ("--silent", "--quiet"),
+    ("--jobs --parallel --workers -j", "--threads"),
+    ("--endpoint --host --url --server --address -e", "--endpoints"),
+    ("--ca --ca-file --ca-cert --cacert-file --trusted-ca-file", "--cacert"),
+    ("--cert-file --client-cert", "--cert"),
+    ("--key-file --client-key", "--key"),
+    ("--username -u", "--user"),
+    ("--insecure -k", "--insecure-skip-tls-verify"),
+    ("--timeout", "--command-timeout"),
+    ("--key-file --private-key --decrypt --decryption-key --age-key -i", "--identity"),
+];
+
+/// Flags that are not needed here, whether they have a value, and the reason.
+const NEEDLESS: &[(&str, bool, &str)] = &[
+    ("--kubeconfig --context", true, "etcdsnap reads etcd's files, and does not ask an API server"),
+    ("--cluster", false, "this command does not look up the other members"),
+    ("--consistency", true, "it only applies to reads from a running cluster"),
+    (
+        "--color --no-color",
+        false,
+        "colours are used only on a terminal, and NO_COLOR=1 turns them off",
+    ),
+    ("--no-pager", false, "etcdsnap uses no pager"),
+];
+
+/// Flags for which we have no single counterpart, the commands for which the sentence holds (none for all, `kube-get` for
+/// `kube get`), and the sentence.
+const EXPLAINED: &[(&str, &str, &str)] = &[
+    (
+        "--force -f --overwrite",
+        "restore recover",
+        "etcdsnap never overwrites a data dir. Pass a new directory to --data-dir, or use --apply to replace the data of this node's etcd",
+    ),
+    (
+        "--force -f",
+        "node-stop node-start node-rejoin",
+        "use --yes to skip the question. If the command refuses to continue, its error names the flag that accepts the risk",
+    ),
+    ("--force -f", "put-back", "use --overwrite to replace keys that exist"),
+    (
+        "--force-new-cluster",
+        "",
+        "a restore always creates a new cluster. To keep the latest writes of a member that has lost quorum, use `etcdsnap recover DATA-DIR --data-dir NEW-DIR`",
+    ),
+    (
+        "--follow -f --watch",
+        "log wal history get keys kube-get kube-history",
+        "etcdsnap reads a file once. To follow a running cluster, use `etcdctl watch` or `kubectl get --watch`",
+    ),
+    (
+        "--force --overwrite --yes -y",
+        "",
+        "this command does not ask for confirmation, so remove the flag",
+    ),
+    (
+        "--namespace -n --all-namespaces -A",
+        "",
+        "this command does not select by namespace. For the Kubernetes objects in one, use `etcdsnap kube get FILE -n NAMESPACE`. Add --clean to print them for `kubectl apply`",
+    ),
+    ("--from-key --range-end", "get keys", "to read several keys, use --prefix"),
+    (
+        "--sort-by --order --sort",
+        "get keys",
+        "keys are always listed in ascending order. To list them in the order of their changes, use `etcdsnap log`",
+    ),
+    ("--all -a", "get", "to read all keys, pass '' as the key, with --prefix"),
+    (
+        "--fix --repair",
+        "doctor verify check",
+        "this command never changes anything. `etcdsnap doctor` prints what to do about the damage",
+    ),
+    (
+        "--passphrase-file --password-file",
+        "",
+        "set ETCDSNAP_PASSPHRASE for the passphrase of a backup, or ETCDCTL_PASSWORD for the password of an etcd user",
+    ),
+    (
+        "--s3 --bucket --s3-bucket",
+        "",
+        "write the URL in place of the path, such as s3://BUCKET/backup.db.zst",
+    ),
+    ("--version -V", "", "to print the version, use `etcdsnap --version`"),
+];
+
+/// Flags with which other tools name their input.
+const INPUT: &str = "--data-dir --datadir --input --in --db --db-path --snapshot --snapshot-file --backup --source --src --from";
+/// Flags with which other tools name their output.
+const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir";
+/// Flags that can mean either.
+const EITHER: &str = "--dir --directory --file --path -f";
+/// The formats of `-w`, and those of kubectl.
+const FORMATS: &str = "simple table json fields";
+const KUBECTL_FORMATS: &str = "yaml wide jsonl name";
+
+/// Finds a long flag with only one dash, as Go's programs take it.
+pub(super) fn with_one_dash(line: &Line<'_>) -> Option<Advice> {
+    line.split().0.into_iter().find_map(|flag| {
+        let at = flag.words.start;
+        let long = format!("-{}", line.rest[at]);
+        let name = long.split('=').next()?;
+        line.flag(name)?;
+        let advice = Advice::new(format!("write {name} with two dashes"));
+        Some(advice.corrected(line.replaced(at..at + 1, &[&long])))
+    })
+}
+
+/// Answers a flag that the command does not have.
+pub(super) fn unknown(line: &Line<'_>, name: &str) -> Option<Advice> {
+    let advice = line.given(&[name]).and_then(|flag| {
+        let typed = Typed::new(line, flag);
+        typed
+            .format()
+            .or_else(|| typed.renamed())
+            .or_else(|| typed.explained())
+            .or_else(|| typed.path())
+            .or_else(|| typed.needless())
+            .or_else(|| typed.misspelt())
+    });
+    let advice = advice.or_else(|| elsewhere(line, name))?;
+    let sentence = format!("unexpected argument '{name}': {}", advice.sentence);
+    Some(Advice { sentence, ..advice })
+}
+
+/// Answers a value that the flag `long` refuses, but that is right for another flag.
+pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
+    let short = line.flag(long)?.get_short().map(|short| format!("-{short}")).unwrap_or_default();
+    let typed = Typed::new(line, line.given(&[long, &short])?);
+    let value = typed.flag.value.as_deref()?;
+    let is_revision = value.parse::<u32>().is_ok_and(|revision| revision > 0) && value.len() < 9;
+    let advice = match long {
+        "--write-out" | "--output" if value.contains(['.', '/']) => typed.output(value)?,
+        "--write-out" | "--output" if is_among(value, KUBECTL_FORMATS) => typed.format()?,
+        "--output" if line.verb() == "kube export" && line.operands().len() == 1 => {
+            typed.output(value)?
+        }
+        "--rev" if time(value).is_ok() => typed.rename("--at")?,
+        "--from" if time(value).is_ok() => typed.rename("--since")?,
+        "--to" if time(value).is_ok() => {
+            typed.rename("--until").or_else(|| typed.rename("--at"))?
+        }
+        "--at" | "--before" | "--until" if is_revision => typed.rename("--rev")?,
+        "--since" if is_revision => typed.rename("--from")?,
+        _ => return None,
+    };
+    let sentence =
+        format!("invalid value '{value}' for '{}': {}", typed.flag.name, advice.sentence);
+    Some(Advice { sentence, ..advice })
+}
+
+/// Says where the flag `name` is valid, or where to find the valid ones.
+fn elsewhere(line: &Line<'_>, name: &str) -> Option<Advice> {
+    const MAX_LISTED: usize = 8;
+    if line.command.has_subcommands() {
+        return None;
+    }
+    let command = line.name();
+    let owners = commands(line.program).into_iter().filter(|(owner, it)| {
+        flag_of(it, name).is_some_and(|it| !it.is_hide_set()) && !owner.starts_with("snapshot")
+    });
+    let mut owners = Vec::from_iter(owners.map(|(owner, _)| format!("`{owner}`")));
+    if owners.len() > MAX_LISTED {
+        owners.truncate(MAX_LISTED);
+        owners.push("others".to_owned());
+    }
+    let takes_text = line
+        .command
+        .get_positionals()
+        .any(|it| is_among(it.get_id().as_str(), "key pattern question"));
+    let typed = name.trim_start_matches('-');
+    let visible = line.command.get_arguments().filter(|flag| !flag.is_hide_set());
+    let similar = visible.filter_map(Arg::get_long).find(|long| {
+        typed.len().min(long.len()) > 3 && (long.contains(typed) || typed.contains(long))
+    });
+    let hint = match (owners.split_last(), similar) {
+        (Some((last, [])), _) => format!(" It belongs to {last}."),
+        (Some((last, others)), _) => format!(" It belongs to {} and {last}.", others.join(", ")),
+        (None, Some(similar)) => format!(" Did you mean --{similar}?"),
+        (None, None) if takes_text => {
+            " If this is not meant as a flag, put -- before it.".to_owned()
+        }
+        (None, None) => String::new(),
+    };
+    Some(Advice::new(format!(
+        "`{command}` has no such flag.{hint} For the flags of `{command}`, see `etcdsnap {command} --help`"
+    )))
+}
+
+/// A wrong flag in its line.
+struct Typed<'l> {
+    line: &'l Line<'l>,
+    flag: Given,
+    /// Its value, or else the word after it, and where the two end.
+    value: Option<(String, usize)>,
+}
+
+impl<'l> Typed<'l> {
+    fn new(line: &'l Line<'l>, flag: Given) -> Self {
+        let end = flag.words.end;
+        let next = line.rest.get(end).filter(|next| !is_flag(next)).map(|it| (it.clone(), end + 1));
+        let value = flag.value.clone().map(|value| (value, end)).or(next);
+        Self { line, flag, value }
+    }
+
+    fn is_among(&self, names: &str) -> bool {
+        is_among(&self.flag.name, names)
+    }
+
+    fn value(&self) -> Option<&str> {
+        self.value.as_ref().map(|(value, _)| value.as_str())
+    }
+
+    /// The line with `new` in place of the flag and its value.
+    fn replaced(&self, new: &[&str]) -> Vec<String> {
+        let end = self.value.as_ref().map_or(self.flag.words.end, |(_, end)| *end);
+        self.line.replaced(self.flag.words.start..end, new)
+    }
+
+    /// The line with `new` in place of the flag's own word.
+    fn word_replaced(&self, new: &[&str]) -> Vec<String> {
+        let at = self.flag.words.start;
+        self.line.replaced(at..at + 1, new)
+    }
+
+    /// Suggests the flag `ours`, if the command has a use for it.
+    fn rename(&self, ours: &str) -> Option<Advice> {
+        let is_useful = !Connection::has_flag(ours) || Connection::is_used_by(&self.line.verb());
+        let definition = self.line.flag(ours).filter(|_| is_useful)?;
+        let corrected = match (self.value(), &self.flag.value) {
+            (Some(value), _) if needs_value(definition) => self.replaced(&[ours, value]),
+            (_, Some(value)) if self.flag.words.len() == 1 => {
+                self.word_replaced(&[&format!("{ours}={value}")])
+            }
+            _ => self.word_replaced(&[ours]),
+        };
+        Some(Advice::new(format!("use {ours}")).corrected(corrected))
+    }
+
+    /// Answers `--json`, `--format json` and the like.
+    fn format(&self) -> Option<Advice> {
+        let is_format = |word: &&str| is_among(word, FORMATS) || is_among(word, KUBECTL_FORMATS);
+        let is_switch = self.is_among("--json --yaml --table --wide --jsonl");
+        let format = match self.value().filter(is_format) {
+            _ if is_switch => self.flag.name.trim_start_matches('-'),
+            Some(format)
+                if self
+                    .is_among("--format --output-format --fmt -f -o --output -w --write-out") =>
+            {
+                format
+            }
+            _ if self.is_among("--format --output-format --csv --pretty") => "",
+            _ => return None,
+        };
+        let has_kubectl_formats = is_among(&self.line.names.join("-"), "kube-get kube-deleted");
+        let ours = match format {
+            "" if has_kubectl_formats => return Some(Advice::new("use -o, as in kubectl")),
+            "json" | "table" | "yaml" | "wide" | "jsonl" | "name" if has_kubectl_formats => "-o",
+            _ if is_among(format, FORMATS) => "-w",
+            _ => {
+                return Some(Advice::new(
+                    "use -w with one of the formats simple, table, json or fields",
+                ));
+            }
+        };
+        // The flag is already the right one, and refuses this format.
+        if self.line.flag(&self.flag.name).is_some_and(|it| it.get_short() == ours.chars().last()) {
+            return None;
+        }
+        let new = [ours, format];
+        let corrected = if is_switch { self.word_replaced(&new) } else { self.replaced(&new) };
+        Some(Advice::new(format!("use {ours} {format}")).corrected(corrected))
+    }
+
+    fn explained(&self) -> Option<Advice> {
+        let command = &self.line.verb().replace(' ', "-");
+        // As in kubectl, -f may also name the input.
+        let names_input = self.flag.name == "-f"
+            && !is_among(command, "log wal")
+            && self.value().is_some_and(|value| likeness(value) > 0);
+        let (.., sentence) = EXPLAINED.iter().find(|(names, commands, _)| {
+            self.is_among(names) && (commands.is_empty() || is_among(command, commands))
+        })?;
+        (!names_input).then(|| Advice::new(*sentence))
+    }
+
+    fn renamed(&self) -> Option<Advice> {
+        let is_number = self.value().is_some_and(|value| value.parse::<u64>().is_ok());
+        if (self.flag.name == "-n" && !is_number)
+            || self.value().is_some_and(is_input) && self.flag.name == "-i"
+        {
+            return None;
+        }
+        let rows = RENAMED.iter().filter(|(names, _)| self.is_among(names));
+        let ours = rows.flat_map(|(_, ours)| ours.split(' '));
+        let mut fitting = ours.filter(|ours| *ours != "--keep-last" || is_number);
+        fitting.find_map(|ours| self.rename(ours))
+    }
+
+    /// Answers a flag for a path that the command takes as an operand, or under another name.
+    fn path(&self) -> Option<Advice> {
+        let (line, value) = (self.line, self.value()?);
+        let is_key = |operand: &&Arg| is_among(operand.get_id().as_str(), "key pattern");
+        if self.is_among("--pattern --regex --regexp --text -e") {
+            line.command.get_positionals().find(is_key)?;
+            let advice = Advice::new("pass the text without a flag, after the file");
+            return Some(advice.corrected([self.replaced(&[]), vec![value.to_owned()]].concat()));
+        }
+        let others = Line::new(line.program, self.replaced(&[]));
+        let has_input = others.operands().first().is_some_and(|(_, first)| is_input(first))
+            || others.given(&["--endpoints", "--data-dir"]).is_some();
+        let is_output = self.is_among(OUTPUT)
+            || (self.is_among(EITHER) || self.is_among("--snapshot --backup --data-dir"))
+                && (has_input || line.verb() == "restore" && self.is_among("--dir --directory"))
+                && !is_input(value);
+        if is_output {
+            return self.output(value);
+        }
+        if !self.is_among(INPUT) && !self.is_among(EITHER) && self.flag.name != "-i" {
+            return None;
+        }
+        let Some(first) = line.command.get_positionals().next() else {
+            return self.rename("--data-dir");
+        };
+        // A time or a revision after --from is not a path.
+        if first.get_value_hint() != ValueHint::AnyPath
+            || self.flag.name == "--from" && likeness(value) == 0
+        {
+            return None;
+        }
+        let advice = Advice::new("pass the path without a flag, as the first argument");
+        Some(advice.corrected(others.replaced(0..0, &[value])))
+    }
+
+    /// Says how the command is told to write to `path`.
+    fn output(&self, path: &str) -> Option<Advice> {
+        let line = self.line;
+        let is_path = |arg: &&Arg| arg.get_value_hint() == ValueHint::AnyPath;
+        let flags = match self.is_among("--dir --directory --output-dir --out-dir --target-dir") {
+            true => ["--data-dir", "--output"],
+            false => ["--output", "--data-dir"],
+        };
+        let has_operand =
+            line.command.get_positionals().skip(1).any(|it| is_path(&it) && it.get_id() != "after");
+        if has_operand {
+            let advice = Advice::new("pass the output without a flag, as the last argument");
+            return Some(advice.corrected([self.replaced(&[]), vec![path.to_owned()]].concat()));
+        }
+        match flags.into_iter().find(|flag| line.flag(flag).filter(is_path).is_some()) {
+            _ if line.verb() == "defrag" => Some(Advice::new(
+                "defrag works in place. To write a smaller copy, use `etcdsnap compact DATA-DIR OUT`",
+            )),
+            Some(flag) => self.rename(flag),
+            None if line.command.has_subcommands() => None,
+            None => Some(Advice::new(
+                "this command prints its answer. To save the answer, redirect it with `> FILE`",
+            )),
+        }
+    }
+
+    fn needless(&self) -> Option<Advice> {
+        let reads_input = self.line.command.get_positionals().next().is_some();
+        let (has_value, reason) = match NEEDLESS.iter().find(|(names, ..)| self.is_among(names)) {
+            Some((_, has_value, reason)) => (*has_value, *reason),
+            None if self.flag.name == "--dry-run" && reads_input && self.line.verb() != "man" => {
+                // The command may still write elsewhere, so its line without the flag is no safe suggestion.
+                return Some(Advice::new(
+                    "this command never changes its input, and has no dry run. Remove the flag",
+                ));
+            }
+            None if self.is_among("-r -R --recursive") && self.line.verb() == "get" => {
+                return self.rename("--prefix");
+            }
+            None if self.is_among("-r -R --recursive")
+                && is_among(&self.line.verb(), "find keys") =>
+            {
+                (false, "all keys are included by default")
+            }
+            None => return None,
+        };
+        let corrected = if has_value { self.replaced(&[]) } else { self.word_replaced(&[]) };
+        Some(Advice::new(format!("remove it, because {reason}")).corrected(corrected))
+    }
+
+    /// Answers a typing error, if only one flag is that similar.
+    fn misspelt(&self) -> Option<Advice> {
+        let typed = self.flag.name.strip_prefix("--")?;
+        // The flag of another command is spelt as it was meant.
+        if commands(self.line.program).iter().any(|(_, it)| flag_of(it, &self.flag.name).is_some())
+        {
+            return None;
+        }
+        let allowed = if typed.len() > 5 { 2 } else { 1 };
+        let longs = self.line.command.get_arguments().filter_map(Arg::get_long);
+        match Vec::from_iter(longs.filter(|long| damerau_levenshtein(typed, long) <= allowed))[..] {
+            [long] => self.rename(&format!("--{long}")),
+            _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory as _;
+
+    use super::{super::super::Arguments, *};
+
+    #[test]
+    fn every_flag_that_an_answer_names_exists() {
+        let mut program = Arguments::command();
+        program.build();
+        let renamed = RENAMED.iter().flat_map(|(_, ours)| ours.split(' '));
+        for name in renamed.filter(|name| cfg!(feature = "serve") || *name != "--listen") {
+            assert!(commands(&program).iter().any(|(_, it)| flag_of(it, name).is_some()), "{name}");
+        }
+    }
+}

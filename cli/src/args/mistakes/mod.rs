@@ -1,0 +1,171 @@
+//! Recognises common mistakes in a command line, and says how to fix them.
+//!
+//! Start reading at [`mistake`]. Each rule finds one kind of mistake, and corrects it if it can. The corrected line then goes through the
+//! rules again, because one line often has several mistakes. These rules only see lines that have failed, so they never change the meaning
+//! of a line that works. A corrected line is only printed, and never run.
+
+mod commands;
+mod flags;
+mod operands;
+
+use std::{env, ffi::OsString};
+
+use clap::{
+    Command, CommandFactory as _, Error,
+    error::{ContextKind, ErrorKind},
+};
+
+use super::{
+    Arguments,
+    line::{Line, is_flag},
+    parse::attempt,
+    summary,
+};
+
+/// Stands for the input in a line that has none.
+const PLACEHOLDER: &str = "FILE-OR-DATA-DIR";
+/// A line with more mistakes than this is not corrected.
+const MAX_MISTAKES: usize = 6;
+
+/// What is wrong with the command line.
+#[derive(Debug, Default)]
+pub struct Mistake {
+    /// One sentence for each mistake, with its fix.
+    pub sentences: Vec<String>,
+    /// Whether the command's own error may be the better explanation.
+    pub is_guess: bool,
+    /// The corrected words after the name of the program, in a spelling that the parser accepts. They may contain secrets.
+    pub corrected: Option<Vec<OsString>>,
+    /// Command lines that show the right form, if the line could not be corrected.
+    pub examples: Vec<String>,
+}
+
+impl Mistake {
+    /// Whether the user has to fill in a part of the corrected line.
+    pub fn has_placeholder(&self) -> bool {
+        self.corrected.iter().flatten().any(|word| word == PLACEHOLDER)
+    }
+}
+
+/// What one rule has found.
+#[derive(Default)]
+struct Advice {
+    sentence: String,
+    is_guess: bool,
+    corrected: Option<Vec<String>>,
+    examples: Vec<String>,
+}
+
+impl Advice {
+    fn new(sentence: impl Into<String>) -> Self {
+        Self { sentence: sentence.into(), ..Self::default() }
+    }
+
+    fn corrected(self, words: Vec<String>) -> Self {
+        Self { corrected: Some(words), ..self }
+    }
+
+    /// Adds the examples from the help of `command`.
+    fn with_examples_of(self, command: &Command) -> Self {
+        let on_one_line = |example: &String| {
+            let words = example.split_whitespace().filter(|word| *word != "\\");
+            Vec::from_iter(words).join(" ")
+        };
+        let examples = summary::examples(command);
+        let own = examples.iter().filter(|example| example.starts_with("etcdsnap "));
+        Self { examples: own.map(on_one_line).collect(), ..self }
+    }
+}
+
+/// Looks for mistakes in the command line of the process. Call it only after the parser or the command has failed.
+pub fn mistake() -> Option<Mistake> {
+    let words = env::args_os().skip(1).map(|word| word.into_string().ok());
+    let mut words: Vec<String> = words.collect::<Option<_>>()?;
+    let mut program = Arguments::command();
+    program.build();
+    let mut mistake = Mistake::default();
+    for round in 0..MAX_MISTAKES {
+        let line = Line::new(&program, words.clone());
+        if round > 0 && may_have_stray_secret(&line) {
+            break;
+        }
+        let (accepted, parsed) = parsed(&words);
+        let Some(advice) = advice(&line, parsed.as_ref().err()) else {
+            match parsed.map(|it| it.connection.decide(&it.command)) {
+                _ if round == 0 => return None,
+                Ok(Ok(_)) => mistake.corrected = Some(accepted),
+                Ok(Err(refusal)) => mistake.sentences.push(refusal.to_string()),
+                Err(error) if !error.use_stderr() => {}
+                Err(_) => {
+                    mistake.examples = Advice::default().with_examples_of(line.command).examples
+                }
+            }
+            break;
+        };
+        mistake.is_guess |= round == 0 && advice.is_guess;
+        if !mistake.sentences.contains(&advice.sentence) {
+            mistake.sentences.push(advice.sentence);
+        }
+        mistake.examples = advice.examples;
+        let Some(corrected) = advice.corrected else { break };
+        words = corrected;
+    }
+    Some(mistake)
+}
+
+/// Parses the `words` after the name of the program. Also returns them as the parser has read them.
+fn parsed(words: &[String]) -> (Vec<OsString>, Result<Arguments, Error>) {
+    let all = ["etcdsnap"].into_iter().chain(words.iter().map(String::as_str));
+    let (accepted, parsed) = attempt(all.map(OsString::from).collect());
+    (accepted.into_iter().skip(1).collect(), parsed)
+}
+
+/// Applies the first rule that fits. The parser's `error` is missing if the parser accepts the line.
+fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
+    let of_any_line = || {
+        flags::with_one_dash(line)
+            .or_else(|| commands::of_other_tool(line))
+            .or_else(|| commands::for_kubernetes(line))
+    };
+    let Some(error) = error else {
+        let is_read = line.operands().first().is_some_and(|(_, first)| operands::is_input(first));
+        return (!is_read).then(|| of_any_line().or_else(|| operands::misplaced(line))).flatten();
+    };
+    if !error.use_stderr() {
+        return None;
+    }
+    let culprit = error.get(ContextKind::InvalidArg).map(ToString::to_string).unwrap_or_default();
+    of_any_line().or_else(|| match error.kind() {
+        ErrorKind::InvalidSubcommand => commands::misplaced(line),
+        ErrorKind::MissingSubcommand => commands::version(line),
+        ErrorKind::UnknownArgument if line.command.has_subcommands() => {
+            commands::misplaced(line).or_else(|| flags::unknown(line, &culprit))
+        }
+        ErrorKind::UnknownArgument if is_flag(&culprit) => flags::unknown(line, &culprit),
+        ErrorKind::UnknownArgument => operands::surplus(line),
+        ErrorKind::MissingRequiredArgument => operands::missing(line, error),
+        ErrorKind::InvalidValue | ErrorKind::ValueValidation if is_flag(&culprit) => {
+            flags::wrong_value(line, culprit.split([' ', '[']).next()?)
+        }
+        ErrorKind::ValueValidation => operands::input_last(line),
+        _ => None,
+    })
+}
+
+/// Whether an operand may be a password or a passphrase that was meant for the flag before it. No message may repeat such a line.
+fn may_have_stray_secret(line: &Line<'_>) -> bool {
+    let (flags, operands) = line.split();
+    flags.iter().any(|flag| {
+        let is_followed = operands.iter().any(|(at, _)| *at == flag.words.end);
+        match flag.name.as_str() {
+            "--passphrase" => is_followed || flag.value.is_some(),
+            "--user" | "--password" => is_followed,
+            _ => false,
+        }
+    })
+}
+
+/// Whether the list of `words`, which are separated by spaces, contains `word`.
+fn is_among(word: &str, words: &str) -> bool {
+    words.split(' ').any(|one| one == word)
+}

@@ -1,0 +1,285 @@
+//! Mistakes in the operands: too many, too few, or in the wrong order.
+
+use std::{fs, io, path::Path};
+
+use clap::{
+    Arg, Error, ValueHint,
+    error::{ContextKind, ContextValue},
+};
+
+use super::{
+    super::{Connection, line::Line},
+    Advice, PLACEHOLDER, is_among, may_have_stray_secret,
+};
+
+/// The [`likeness`] of a file that exists.
+const EXISTS: u8 = 2;
+
+/// How much `word` looks like an input rather than a key or a name: from 0 for not at all, to 3.
+pub(super) fn likeness(word: &str) -> u8 {
+    let path = Path::new(word);
+    let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
+    let is_named = is_among(extension, "db zst age gz tgz xz tar zip snap snapshot etcd bak wal")
+        || word.starts_with("/var/lib/");
+    match fs::metadata(path) {
+        _ if word == "-" || word == PLACEHOLDER || (word.contains("://") && !is_url(word)) => 3,
+        Ok(_) if is_data_dir(path) => 3,
+        // A key may be `/`, and a pattern `.`.
+        Ok(found) if found.is_dir() => u8::from(path.file_name().is_some()),
+        Ok(_) => EXISTS + u8::from(is_named),
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => EXISTS,
+        Err(_) => u8::from(is_named),
+    }
+}
+
+/// Whether `word` is a file or a data dir.
+pub(super) fn is_input(word: &str) -> bool {
+    likeness(word) >= EXISTS
+}
+
+fn is_data_dir(path: &Path) -> bool {
+    ["member", "snap/db"].iter().any(|inner| path.join(inner).exists())
+}
+
+/// Whether `word` is the address of a server.
+fn is_url(word: &str) -> bool {
+    word.starts_with("http://") || word.starts_with("https://") || word.ends_with(":2379")
+}
+
+fn is_path(arg: &Arg) -> bool {
+    arg.get_value_hint() == ValueHint::AnyPath
+}
+
+/// Whether the command takes an input, and then a key, a name or a number.
+fn takes_input_and_text(line: &Line<'_>) -> bool {
+    let mut operands = line.command.get_positionals();
+    operands.next().is_some_and(is_path) && operands.next().is_some_and(|it| !is_path(it))
+}
+
+/// Answers a line that the parser accepts, but whose first operand is no input.
+pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
+    server_as_input(line).or_else(|| input_last(line)).or_else(|| {
+        let advice = input_forgotten(line)?;
+        Some(Advice { is_guess: true, ..advice })
+    })
+}
+
+/// Finds the input after the key, as grep and most other tools take it, or after the output.
+pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
+    let operands = line.operands();
+    let (&(first_at, first), later) = operands.split_first()?;
+    let &(at, input) = later.iter().max_by_key(|(_, word)| likeness(word))?;
+    let exists = Path::new(first).exists();
+    let sentence = if takes_input_and_text(line) {
+        // A directory of backups may be followed by a key that has the name of some file.
+        let least = if exists { EXISTS + 1 } else { likeness(first) + 1 };
+        (!is_input(first) && likeness(input) >= least)
+            .then(|| "the file or data dir comes first, before the other arguments".to_owned())?
+    } else {
+        // An output may exist too, unless it is of the wrong kind.
+        let is_no_output = match line.verb().as_str() {
+            "save" | "compact" | "redact" | "archive" => is_data_dir(Path::new(input)),
+            "kube export" => is_input(input),
+            _ => false,
+        };
+        (is_no_output && !exists && !is_input(first))
+            .then(|| "the input comes first, and the output second".to_owned())?
+    };
+    let mut corrected = line.clone();
+    let input = corrected.rest.remove(at);
+    corrected.rest.insert(first_at, input);
+    Some(Advice::new(sentence).corrected(corrected.words()))
+}
+
+/// Finds a key or a name in the place of the input.
+fn input_forgotten(line: &Line<'_>) -> Option<Advice> {
+    let operands = line.operands();
+    let &(at, first) = operands.first()?;
+    // A missing file in a directory that exists is more likely a typing error.
+    let has_parent =
+        Path::new(first).parent().is_some_and(|it| likeness(&it.to_string_lossy()) > 0);
+    let has_room = operands.len() < line.command.get_positionals().count()
+        || line.command.get_positionals().any(|it| it.get_id() == "asked");
+    let is_forgotten =
+        takes_input_and_text(line) && has_room && likeness(first) == 0 && !has_parent;
+    is_forgotten.then(|| {
+        Advice::new("the first argument must be the snapshot or data dir to read")
+            .corrected(line.replaced(at..at, &[PLACEHOLDER]))
+    })
+}
+
+fn server_as_input(line: &Line<'_>) -> Option<Advice> {
+    let &(at, url) = line.operands().first().filter(|(_, first)| is_url(first))?;
+    line.command.get_positionals().next().filter(|it| is_path(it))?;
+    let advice = match line.verb().as_str() {
+        "save" | "doctor" => Advice::new("pass the address of a running member with --endpoints")
+            .corrected(line.replaced(at..at + 1, &["--endpoints", url])),
+        _ => Advice::new(format!(
+            "this command does not connect to servers: {}",
+            Connection::SAVE_FIRST
+        )),
+    };
+    Some(Advice { is_guess: true, ..advice })
+}
+
+/// Answers an operand for which the command has no place.
+pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
+    let (name, places) =
+        (line.name(), line.command.get_positionals().filter(|it| !it.is_hide_set()).count());
+    if may_have_stray_secret(line) {
+        return Some(Advice::new(
+            "there is one argument too many: pass a password as --user NAME:PASSWORD or with --password, in quotes if it contains spaces",
+        ));
+    }
+    let (flags, operands) = line.split();
+    let lead = |word: &str| format!("unexpected argument '{word}'");
+    // The value of such a flag is optional, so the parser takes it for an operand.
+    for flag in flags.iter().filter(|flag| flag.value.is_none()) {
+        if line.flag(&flag.name).is_some_and(Arg::is_require_equals_set)
+            && let Some(value) = line.rest.get(flag.words.end)
+            && (value.parse::<u8>().is_ok() || value.parse::<bool>().is_ok())
+        {
+            let joined = format!("{}={value}", flag.name);
+            let corrected = line.replaced(flag.words.start..flag.words.end + 1, &[&joined]);
+            return Some(
+                Advice::new(format!("{}: write {joined}", lead(value))).corrected(corrected),
+            );
+        }
+    }
+    let &(at, word) = operands.get(places)?;
+    let is_only_surplus = operands.len() == places + 1;
+    let flag = match line.verb().as_str() {
+        "restore" | "defrag" => "--data-dir",
+        "salvage" => "--output",
+        "top" | "diff" | "put-back" | "wal" if likeness(word) == 0 => "--prefix",
+        "hashkv" if word.parse::<u64>().is_ok() => "--rev",
+        "demo" => "--keep",
+        _ => "",
+    };
+    // A second backup is not meant as the output.
+    let is_free = line.given(&[flag]).is_none() && !(places > 0 && Path::new(word).is_file());
+    if !flag.is_empty() && is_free && is_only_surplus {
+        let advice = Advice::new(format!("{}: pass it with {flag}", lead(word)));
+        return Some(advice.corrected(line.replaced(at..at + 1, &[flag, word])));
+    }
+    let fix = match line.verb().as_str() {
+        "get" | "history" => {
+            "this command takes one KEY. To read several keys, use --prefix".to_owned()
+        }
+        "explain" => "put the whole message in quotes".to_owned(),
+        "find" => {
+            "find takes one PATH and one PATTERN. Put a pattern with spaces in quotes".to_owned()
+        }
+        "restore" if is_input(word) => {
+            "restore takes one input. To combine several, use `etcdsnap recover`".to_owned()
+        }
+        "status" | "check" if is_input(word) => {
+            format!("`{name}` takes one input. To check several, use `etcdsnap verify`")
+        }
+        _ if places == 0 => format!("`{name}` takes only flags"),
+        _ => {
+            let operands = line.command.get_positionals().filter(|it| !it.is_hide_set());
+            format!(
+                "`{name}` takes only {}",
+                Vec::from_iter(operands.map(Arg::to_string)).join(" ")
+            )
+        }
+    };
+    Some(Advice::new(format!("{}: {fix}", lead(word))).with_examples_of(line.command))
+}
+
+/// Answers a line that lacks a required operand or flag.
+pub(super) fn missing(line: &Line<'_>, error: &Error) -> Option<Advice> {
+    let ContextValue::Strings(missing) = error.get(ContextKind::InvalidArg)? else { return None };
+    let find = |shown: &String| {
+        let bare = |text: &str| text.trim_matches(['<', '>', '[', ']', '.']).to_owned();
+        line.command.get_arguments().find(|arg| bare(&arg.to_string()) == bare(shown))
+    };
+    let operand = missing.iter().filter_map(find).find(|arg| arg.is_positional());
+    if let Some(advice) = operand.and_then(|operand| instead_of_operand(line, operand)) {
+        return Some(advice);
+    }
+    let arg = operand.or_else(|| missing.first().and_then(find));
+    // The commands that take several inputs accept their output as one more.
+    if let [_, .., (at, last)] = line.operands()[..]
+        && is_among(&line.verb(), "report recover")
+        && arg.is_none_or(|arg| arg.get_long() == Some("output"))
+        && last.ends_with(".html")
+    {
+        let corrected = line.replaced(at..at + 1, &["--output", last]);
+        return Some(Advice::new("pass the file to write with --output").corrected(corrected));
+    }
+    let Some(arg) = arg else {
+        let advice = Advice::new(
+            "recover needs to know where to put the recovered data: pass --output FILE for a snapshot, --data-dir DIR for one member, \
+             --all-members ROOT for every member, or --apply to replace the data of this node's etcd",
+        );
+        return (line.verb() == "recover").then(|| advice.with_examples_of(line.command));
+    };
+    let plain = |shown: &str| shown.replace(['<', '>', '[', ']'], "").replace("...", "");
+    let shown = plain(&arg.to_string());
+    Some(match arg.get_long() {
+        Some("apply") if missing.len() == 1 => Advice::new(
+            "one of the flags only works with --apply, which stops this node's etcd and replaces its data. If you only want to write files, remove that flag",
+        ),
+        Some("data-dir") if line.given(&["--endpoints"]).is_some() => Advice::new(
+            "defrag works on the data dir of a stopped member: pass --data-dir DIR. For a running member, use `etcdctl defrag`",
+        ),
+        Some(_) if !arg.is_required_set() => {
+            let needed = plain(&missing.join(" and "));
+            Advice::new(format!(
+                "one of the flags only works together with {needed}: add {needed}, or remove that flag"
+            ))
+        }
+        _ => {
+            let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+            let help =
+                help.chars().take(1).flat_map(char::to_lowercase).chain(help.chars().skip(1));
+            Advice::new(format!("{shown} is missing: {}", String::from_iter(help)))
+                .with_examples_of(line.command)
+        }
+    })
+}
+
+/// Finds what the user has typed instead of the missing `operand`.
+fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
+    let verb = line.verb();
+    // The parser accepts the connection flags everywhere.
+    if !Connection::is_used_by(&verb) || verb == "restore" {
+        if let Some(flag) = line.given(&["-d"]).filter(|_| is_path(operand)) {
+            let rest = Line::new(line.program, line.replaced(flag.words, &[]));
+            let advice = Advice::new("pass the path without -d, as the first argument");
+            return Some(advice.corrected(rest.replaced(0..0, &[&flag.value?])));
+        }
+        if let Some(flag) = line.given(&["--key"]).filter(|_| operand.get_id() == "key") {
+            let corrected = [line.replaced(flag.words, &[]), vec![flag.value?]].concat();
+            return Some(
+                Advice::new("pass the key without --key, after the file").corrected(corrected),
+            );
+        }
+        if line.given(&["--endpoints"]).is_some()
+            && line.operands().iter().all(|(_, it)| likeness(it) == 0)
+            && verb != "restore"
+        {
+            let sentence = format!(
+                "this command does not connect to servers, so it cannot use --endpoints: {}",
+                Connection::SAVE_FIRST
+            );
+            return Some(Advice::new(sentence).with_examples_of(line.command));
+        }
+    }
+    if verb == "recover"
+        && line.given(&["--data-dir"]).and_then(|flag| flag.value).is_some_and(|dir| is_input(&dir))
+    {
+        let sentence = "--data-dir is the data dir to create: pass the data dir to read without a flag, as the first argument";
+        return Some(Advice::new(sentence).with_examples_of(line.command));
+    }
+    if let ("compact", [(_, revision)]) = (verb.as_str(), &line.operands()[..])
+        && revision.parse::<u64>().is_ok()
+    {
+        return Some(Advice::new(format!(
+            "compact writes a smaller copy of a file: use `etcdsnap compact FILE OUT --compaction {revision}`. For a running cluster, use `etcdctl compaction`"
+        )));
+    }
+    input_last(line).or_else(|| input_forgotten(line))
+}

@@ -1,0 +1,161 @@
+//! Command lines that people type from habit. Guards against an error that does not name the fix, that repeats a password, or that
+//! suggests a line which fails too.
+
+use std::{path::Path, process::Command};
+
+use crate::inspect::facts::{state, unpack};
+
+/// What was typed, and the whole line that the error suggests.
+const CORRECTED: &[(&str, &str)] = &[
+    // The file is not the first argument.
+    ("get /a snapshot.db", "get snapshot.db /a"),
+    ("keys /registry/ data", "keys data /registry/"),
+    ("find shop snapshot.db", "find snapshot.db shop"),
+    ("history /a snapshot.db", "history snapshot.db /a"),
+    ("page 3 snapshot.db", "page snapshot.db 3"),
+    ("kube get pods -n shop snapshot.db", "kube get snapshot.db pods -n shop"),
+    ("kube history pod web data", "kube history data pod web"),
+    ("kube deleted -n shop pods data", "kube deleted -n shop data pods"),
+    ("save out.db data", "save data out.db"),
+    ("snapshot.db kube get pods", "kube get snapshot.db pods"),
+    // The format.
+    ("verify snapshot.db --json", "verify snapshot.db -w json"),
+    ("info --format json data", "info -w json data"),
+    ("kube get data pods -w yaml", "kube get data pods -o yaml"),
+    // The output.
+    ("recover data -o out.db", "recover data --output out.db"),
+    ("save data -o out.db", "save data out.db"),
+    ("kube export data -o out", "kube export data out"),
+    ("restore snapshot.db new", "restore snapshot.db --data-dir new"),
+    ("report data out.html", "report data --output out.html"),
+    // The input.
+    ("info --data-dir data", "info data"),
+    ("get --db=snapshot.db /a", "get snapshot.db /a"),
+    ("restore --snapshot snapshot.db --dir new", "restore snapshot.db --data-dir new"),
+    ("defrag data", "defrag --data-dir data"),
+    // Commands of etcdctl, etcdutl and kubectl.
+    ("endpoint status data", "info data"),
+    ("member list snapshot.db -w table", "members snapshot.db -w table"),
+    ("auth status snapshot.db", "auth snapshot.db"),
+    ("snapshot verify snapshot.db", "verify snapshot.db"),
+    ("etcdutl snapshot status snapshot.db", "snapshot status snapshot.db"),
+    ("get pods -n shop snapshot.db", "kube get snapshot.db pods -n shop"),
+    ("kubectl get pods -A data", "kube get data pods -A"),
+    ("kube describe data pod web", "kube get -o yaml data pod web"),
+    ("deleted data -n shop", "kube deleted data -n shop"),
+    // Flags of other tools, typing errors, and values that belong to another flag.
+    ("get data /a --revision 5", "get data /a --rev 5"),
+    ("get data /a --rev 2h", "get data /a --at 2h"),
+    ("log data -n 10", "log data --tail 10"),
+    ("kube get data pods --all --context prod", "kube get data pods --all-namespaces"),
+    ("prune . --keep 7 --dryrun", "prune . --keep-last 7 --dry-run"),
+    ("restore snapshot.db -data-dir new", "restore snapshot.db --data-dir new"),
+    ("save data out.db --compress 3", "save data out.db --compress=3"),
+];
+
+/// What was typed, and a part of the fix.
+const EXPLAINED: &[(&str, &str)] = &[
+    ("get /a", "usage: etcdsnap get FILE-OR-DATA-DIR /a\n"),
+    ("kube get pods -n shop", "usage: etcdsnap kube get FILE-OR-DATA-DIR pods -n shop\n"),
+    ("get snapshot.db", "KEY is missing: the key, such as /app/config\nexample: etcdsnap get "),
+    ("recover data", "pass --output FILE for a snapshot"),
+    ("recover --data-dir data", "--data-dir is the data dir to create"),
+    ("restore snapshot.db --yes", "only works with --apply"),
+    ("save data out.db --encrypt", "public key"),
+    ("info data -o out.txt", "redirect"),
+    ("get data /a /b", "use --prefix"),
+    ("explain crc mismatch", "in quotes"),
+    ("endpoint health", "use `etcdsnap doctor`"),
+    ("endpoint hashkv --cluster", "example: etcdsnap hashkv "),
+    ("member add cp4", "etcdsnap node rejoin"),
+    ("member remove 8e9e05c52164694d", "use etcdctl"),
+    ("alarm list", "use `etcdsnap alarms`"),
+    ("alarm disarm", "--clear-alarms"),
+    ("lease list", "use `etcdsnap leases`"),
+    ("user list", "use `etcdsnap auth`"),
+    ("auth status", "use `etcdsnap auth`"),
+    ("put /a b", "etcdsnap put-back"),
+    ("del /a", "--drop-prefix"),
+    ("watch /a", "etcdsnap log"),
+    ("compaction 5", "--compaction REVISION"),
+    ("compact 5", "--compaction 5"),
+    ("check perf", "etcdsnap bench"),
+    ("migrate --data-dir data", "--for-etcd"),
+    ("kube logs web", "use kubectl"),
+    ("restore snapshot.db --force", "Pass a new directory to --data-dir"),
+    ("keys data --namespace shop", "etcdsnap kube get FILE -n NAMESPACE"),
+    ("keys --endpoints 127.0.0.1:1", "etcdsnap save --endpoints URL"),
+    ("info data --endpoints 127.0.0.1:1", "etcdsnap save --endpoints URL"),
+    ("info https://127.0.0.1:1", "etcdsnap save --endpoints URL"),
+    ("verify data --tail 5", "It belongs to `log` and `wal`"),
+    ("-v", "etcdsnap --version"),
+];
+
+fn run(dir: &Path, line: &str) -> (Option<i32>, String, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let ran =
+        command.args(line.split(' ')).current_dir(dir).env_remove("COLUMNS").output().unwrap();
+    let [stdout, stderr] = [ran.stdout, ran.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    (ran.status.code(), stdout, stderr)
+}
+
+fn refusal(dir: &Path, line: &str) -> String {
+    let (code, stdout, stderr) = run(dir, line);
+    assert!(
+        code == Some(2) && stdout.is_empty() && stderr.starts_with("error: "),
+        "{line}: {stderr}"
+    );
+    stderr
+}
+
+#[test]
+fn each_kind_of_mistake_gets_its_fix_and_nothing_is_run() {
+    let dir = unpack("kube-36");
+    let before = state(dir.path());
+    for (typed, corrected) in CORRECTED {
+        let said = refusal(dir.path(), typed);
+        assert!(said.ends_with(&format!("\nnext: etcdsnap {corrected}\n")), "{typed}: {said}");
+    }
+    for (typed, fix) in EXPLAINED {
+        let said = refusal(dir.path(), typed);
+        assert!(said.contains(fix) && !said.contains("next: "), "{typed}: {said}");
+    }
+    assert!(state(dir.path()) == before);
+}
+
+#[test]
+fn a_missing_file_in_the_right_place_is_only_reported() {
+    let dir = unpack("kube-36");
+    for line in ["get missing.db /", "keys data/missing", "convert missing.db snapshot.db"] {
+        let said = refusal(dir.path(), line);
+        assert!(said.contains("missing") && said.lines().count() == 1, "{line}: {said}");
+    }
+}
+
+#[test]
+fn a_corrected_line_has_no_password() {
+    let dir = tempfile::tempdir().unwrap();
+    for (flags, is_corrected) in [
+        ("--user root:sesame --json", true),
+        ("--user root --password=sesame --json", true),
+        ("--username root --pasword sesame", true),
+        ("--auth-jwt-token sesame --json", true),
+        ("--endpoint http://root:sesame@127.0.0.1:1", true),
+        ("--json --passphrase sesame", false),
+        ("--json --user root sesame", false),
+        ("other.db --user root sesame", false),
+    ] {
+        let said = refusal(dir.path(), &format!("save out.db --endpoints 127.0.0.1:1 {flags}"));
+        assert!(!said.contains("sesame"), "{flags}: {said}");
+        assert_eq!(said.contains("next: "), is_corrected, "{flags}: {said}");
+    }
+}
+
+#[test]
+fn a_duration_means_that_long_ago_as_in_kubectl() {
+    let dir = unpack("kube-36");
+    let [bare, signed] = ["--since=20y", "--since=-20y"]
+        .map(|since| run(dir.path(), &format!("log snapshot.db /registry/namespaces/ {since}")));
+    assert!(bare.0 == Some(0) && !bare.1.is_empty() && bare.1 == signed.1, "{bare:?}");
+    assert!(refusal(dir.path(), "log snapshot.db --since 0").contains("invalid value '0'"));
+}
