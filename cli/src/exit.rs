@@ -156,9 +156,9 @@ pub fn say_whole(line: &str) {
     let _ = writeln!(io::stderr(), "{line}");
 }
 
-/// Prints the command to run next on standard error.
-pub fn say_next(command: &str) {
-    let line = output::error_next_line(&for_terminal(command.as_bytes()));
+/// Prints a command after `first`, such as `next: `, on standard error.
+pub fn say_command(first: &str, command: &str) {
+    let line = output::error_command_line(first, &for_terminal(command.as_bytes()));
     let _ = io::stderr().write_all(line.as_bytes());
 }
 

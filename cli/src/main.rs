@@ -92,7 +92,7 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     let code = exit::fail(error, quiet);
     exit::offer_explanation(quiet);
     if let Some(next) = next {
-        say_command("next: ", &next);
+        exit::say_command("next: ", &next);
     }
     mistake.map_or(code, |guess| say_mistake(&guess, "note"))
 }
@@ -104,10 +104,10 @@ fn say_mistake(mistake: &args::Mistake, mut lead: &str) -> ExitCode {
         lead = "note";
     }
     if let Some(line) = mistake.corrected.as_deref().and_then(suggestion) {
-        say_command(if mistake.has_placeholder() { "usage: " } else { "next: " }, &line);
+        exit::say_command(if mistake.has_placeholder() { "usage: " } else { "next: " }, &line);
     }
     for example in &mistake.examples {
-        say_command("example: ", example);
+        exit::say_command("example: ", example);
     }
     Exit::CouldNot.into()
 }
@@ -120,10 +120,6 @@ fn suggestion(words: &[OsString]) -> Option<String> {
         true => request.unconfirmed().to_string(),
         false => format!("etcdsnap {}", request::without_secrets(words.iter().cloned())),
     })
-}
-
-fn say_command(first: &str, command: &str) {
-    exit::say_whole(output::command_line(first, &output::escape(command)).trim_end());
 }
 
 /// Raises the soft limit of open files to the hard limit. A member can have thousands of segments and snapfiles, and

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot, documented},
     context::Context,
-    exit::{Answer, say_next},
+    exit::{Answer, say_command},
     input, output, suggest,
     ui::Ui,
 };
@@ -49,7 +49,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     if context.has_skipped_db()
         && let Some(line) = suggest::with_salvage()
     {
-        say_next(&line);
+        say_command("next: ", &line);
     }
     if !is_search {
         answer.exit = context.exit(answer.exit);

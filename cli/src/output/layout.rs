@@ -39,9 +39,9 @@ pub fn next_line(command: &str) -> String {
     command_line("next: ", command)
 }
 
-/// Like [`next_line`], for standard error.
-pub fn error_next_line(command: &str) -> String {
-    command_within("next: ", command, error_columns())
+/// Like [`command_line`], for standard error.
+pub fn error_command_line(first: &str, command: &str) -> String {
+    command_within(first, command, error_columns())
 }
 
 /// Formats a shell command after `first`. On a terminal, a long command continues on further lines, with a backslash, so that it can

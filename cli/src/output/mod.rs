@@ -17,7 +17,7 @@ pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
 pub use findings::{cause, coded, explanation, finding, findings, unnamed};
 pub use guarded::Guarded;
 pub use layout::{
-    command_line, error_next_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line,
+    command_line, error_command_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line,
 };
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};

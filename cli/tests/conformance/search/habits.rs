@@ -41,7 +41,7 @@ fn order(dir: &Path) -> Result<()> {
     for command in
         ["keys", "log", "find", "diff", "save", "restore", "salvage", "doctor", "kube get"]
     {
-        let help = Desk::new(dir).ok(&format!("etcdsnap {command} -h"))?;
+        let help = Desk::new(dir).ok(&format!("etcdsnap {command} --help"))?;
         let (common, wal) = help.split_once("\nWAL options:\n").context(command)?;
         let has_flag =
             |text: &str| text.lines().any(|line| line.trim_start().starts_with("--wal-dir <"));

@@ -527,7 +527,7 @@ fn etcdctls_connection_flags_are_accepted_or_explained() {
         let out = etcdsnap(&all);
         let said = String::from_utf8_lossy(&out.stderr);
         assert_eq!(out.status.code(), Some(2), "{said}");
-        assert!(said.contains("give either --endpoints or") && said.lines().count() == 1, "{said}");
+        assert!(said.contains("pass either --endpoints or") && said.lines().count() == 1, "{said}");
         assert!(!said.contains("secret"), "{said}");
     }
     refused(

@@ -10,3 +10,4 @@ pub mod mistakes;
 pub mod shell;
 pub mod spelling;
 pub mod terminal;
+pub mod words;

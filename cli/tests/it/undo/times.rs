@@ -91,9 +91,9 @@ fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
         ("UTC", "2026-11-28T25:61:00Z", "no time 25:61:00"),
         ("UTC", "2026-11-28T04:44:60Z", "no time 04:44:60"),
         ("UTC", "2026-11-28 13:44 PM", "from 1 to 12"),
-        ("UTC", "2026-11-28T04:44:20+09:75", "cannot place"),
-        ("UTC", "2026-11-28 04:44:20 +0900 UTC", "cannot place \"UTC\""),
-        ("UTC", "2026-11-28 04:44:20 +0900 yesterday", "no time zone"),
+        ("UTC", "2026-11-28T04:44:20+09:75", "cannot understand"),
+        ("UTC", "2026-11-28 04:44:20 +0900 UTC", "cannot understand \"UTC\""),
+        ("UTC", "2026-11-28 04:44:20 +0900 yesterday", "not a time zone"),
         ("UTC", "Mon, 28 Nov 2026 04:44:20 +0000", "is a Saturday, not a Monday"),
         ("UTC", "Nov 28 04:44:20", "the year is missing"),
         ("UTC", "04:44", "the date is missing"),
@@ -104,10 +104,10 @@ fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
         ("Asia/Kolkata", "2026-11-28 04:44 IST", "+05:30 in Asia/"),
         ("UTC", "2026-07-28 04:44 PST", "PST is ambiguous"),
         ("UTC", "2026-07-28 04:44 BST", "+06:00 in Bangladesh"),
-        ("UTC", "2026-11-28 04:44 Mars/Olympus", "knows no time zone \"Mars/Olympus\""),
+        ("UTC", "2026-11-28 04:44 Mars/Olympus", "does not know the time zone \"Mars/Olympus\""),
         ("Mars/Olympus", "2026-11-28 04:44", "the variable TZ"),
         ("Europe/Berlin", "2026-03-29 02:30", "skipped 2026-03-29 02:30:00"),
-        ("Europe/Berlin", "2026-10-25 02:30", "give the offset, +02:00 or +01:00"),
+        ("Europe/Berlin", "2026-10-25 02:30", "add the offset, +02:00 or +01:00"),
     ] {
         let (code, said) = at(Path::new("unread.db"), zone, time);
         assert!(code == Some(2) && said.contains(reason), "{time}: {said}");
