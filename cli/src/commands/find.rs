@@ -135,9 +135,7 @@ fn say_unopened(input: &str, Unopened { reason, values, first, file, .. }: &Unop
 /// Also with `--quiet`, because a misspelt namespace has no match either.
 fn say_namespace(args: &Find, is_lacking: bool) {
     if let Some(name) = args.namespace.as_ref().filter(|_| is_lacking) {
-        say(&format!(
-            "warning: there is no namespace called {name:?} in the revisions that were read"
-        ));
+        say(&format!("warning: no namespace is called {name:?} in the revisions that were read"));
     }
 }
 

@@ -276,6 +276,15 @@ pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
             ("kube", "auth", Some("can-i")) => {
                 Some(use_ours("kube auth can-i", "kube can-i").corrected(with("kube", at)))
             }
+            (parent, _, Some(inner))
+                if is_input(word) && line.command.find_subcommand(inner).is_some() =>
+            {
+                let sentence = "the whole command comes first, before the file or data dir";
+                Some(
+                    Advice::new(sentence)
+                        .corrected(with(&format!("{parent} {inner}"), operands[1].0)),
+                )
+            }
             _ => is_command(word).then(|| use_ours(&typed, word).corrected(with(word, at))),
         };
     }

@@ -1,6 +1,11 @@
 //! Mistakes in flags: those of other tools, those of other commands, and typing errors.
 
-use clap::{Arg, ValueHint};
+use std::{
+    error::Error as _,
+    num::{IntErrorKind, ParseIntError},
+};
+
+use clap::{Arg, Error, ValueHint, error::ContextKind};
 use strsim::damerau_levenshtein;
 
 use super::{
@@ -22,6 +27,8 @@ const RENAMED: &[(&str, &str)] = &[
     ("--after --since --since-time --start --start-time --from-time", "--since --from"),
     ("--end --end-time", "--until"),
     ("--limit --lines --last --tail --max --top --head -n", "--limit --tail"),
+    ("--datadir --data_dir --data-directory", "--data-dir"),
+    ("--keys --key-only --only-keys", "--keys-only"),
     ("--all", "--all-namespaces"),
     ("--ns", "--namespace"),
     ("--key-prefix --filter --include --prefix", "--prefix --keep-prefix"),
@@ -128,7 +135,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
 /// Flags with which other tools name their input.
 const INPUT: &str = "--data-dir --datadir --input --in --db --db-path --snapshot --snapshot-file --backup --source --src --from";
 /// Flags with which other tools name their output.
-const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir";
+const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir --html";
 /// Flags that can mean either.
 const EITHER: &str = "--dir --directory --file --path -f";
 /// The formats of `-w`, and those of kubectl.
@@ -188,6 +195,17 @@ pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
     let sentence =
         format!("invalid value '{value}' for '{}': {}", typed.flag.name, advice.sentence);
     Some(Advice { sentence, ..advice })
+}
+
+/// Answers a value of the flag `long` that should have been a number.
+pub(super) fn not_a_number(long: &str, error: &Error) -> Option<Advice> {
+    let cause = error.source()?.downcast_ref::<ParseIntError>()?;
+    let value = error.get(ContextKind::InvalidValue)?;
+    (*cause.kind() == IntErrorKind::InvalidDigit).then(|| {
+        Advice::new(format!(
+            "invalid value '{value}' for '{long}': write a whole number with digits only, such as 1000"
+        ))
+    })
 }
 
 /// Says where the flag `name` is valid, or where to find the valid ones.

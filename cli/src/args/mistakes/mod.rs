@@ -145,7 +145,8 @@ fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
         ErrorKind::UnknownArgument => operands::surplus(line),
         ErrorKind::MissingRequiredArgument => operands::missing(line, error),
         ErrorKind::InvalidValue | ErrorKind::ValueValidation if is_flag(&culprit) => {
-            flags::wrong_value(line, culprit.split([' ', '[']).next()?)
+            let long = culprit.split([' ', '[']).next()?;
+            flags::wrong_value(line, long).or_else(|| flags::not_a_number(long, error))
         }
         ErrorKind::ValueValidation => operands::input_last(line),
         _ => None,

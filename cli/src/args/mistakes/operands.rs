@@ -59,7 +59,7 @@ fn takes_input_and_text(line: &Line<'_>) -> bool {
 /// Answers a line that the parser accepts, but whose first operand is no input.
 pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
     server_as_input(line).or_else(|| input_last(line)).or_else(|| {
-        let advice = input_forgotten(line)?;
+        let advice = input_misspelt(line).or_else(|| input_forgotten(line))?;
         Some(Advice { is_guess: true, ..advice })
     })
 }
@@ -89,6 +89,20 @@ pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
     let input = corrected.rest.remove(at);
     corrected.rest.insert(first_at, input);
     Some(Advice::new(sentence).corrected(corrected.words()))
+}
+
+/// Finds the only file whose name differs from that of the missing input by one typing error. It does not correct the line, because
+/// the names of two backups may differ as little.
+fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
+    let &(_, first) = line.operands().first()?;
+    let path = Path::new(first);
+    let name = path.file_name()?.to_str().filter(|name| name.len() > 3 && !path.exists())?;
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    let names = dir.read_dir().ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
+    let similar =
+        Vec::from_iter(names.filter(|other| strsim::damerau_levenshtein(name, other) == 1));
+    let [similar] = similar.as_slice() else { return None };
+    Some(Advice::new(format!("did you mean {}?", path.with_file_name(similar).display())))
 }
 
 /// Finds a key or a name in the place of the input.

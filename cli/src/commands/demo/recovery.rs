@@ -27,7 +27,7 @@ pub fn run(context: &Context) -> Result<String> {
     let mut text = wrapped(&format!(
         "A real etcd acknowledged {writes} writes and was killed. Its db is damaged, and its backup is old."
     ));
-    text += &step(context, "doctor damaged old.db", &["cause: "])?;
+    text += &step(context, "doctor damaged old.db", &["cause"])?;
     text += &step(
         context,
         "recover damaged old.db --data-dir recovered",

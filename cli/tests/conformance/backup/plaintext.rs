@@ -173,7 +173,7 @@ fn too_large(dir: &Path) -> Result<()> {
         desk.expect(
             &format!("{poor} {words} --no-plaintext-temp"),
             2,
-            &["/tmp in clear", "more memory"],
+            &["/tmp unencrypted", "more memory"],
         )?;
         desk.expect(&format!("{poor} {words} --quiet"), 0, &["warning", "/tmp in clear"])?;
     }

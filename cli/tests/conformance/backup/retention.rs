@@ -126,7 +126,7 @@ fn corrupt(dir: &Path) -> Result<()> {
     desk.expect("etcdsnap save n1 shelf/ --keep-last 1", 1, &["-r9.corrupt.db.zst"])?;
     ensure!(revisions(dir)? == [5]);
     desk.expect("etcdsnap verify shelf --max-age 26h", 1, &["STALE"])?;
-    desk.expect("etcdsnap doctor shelf -w json", 1, &["-r5.db.zst of the 3 backups"]).map(drop)
+    desk.expect("etcdsnap doctor shelf -w json", 1, &["-r5.db.zst from the 3 backups"]).map(drop)
 }
 
 fn empty_start(dir: &Path) -> Result<()> {
@@ -177,7 +177,7 @@ fn race(fleet: &Fleet, desk: &Desk, time: u64, words: &str) -> Result<()> {
     let runs =
         (0..3).map(|n| format!("{} & p{n}=$!; ", save(fleet, n % fleet.specs.len(), time, words)));
     let ran = desk.run(&(String::from_iter(runs) + "wait $p0; wait $p1; wait $p2"))?;
-    ensure!(ran.code == Some(0) && !ran.stderr_text().contains("stays"), "{ran}");
+    ensure!(ran.code == Some(0) && !ran.stderr_text().contains("is kept"), "{ran}");
     Ok(())
 }
 

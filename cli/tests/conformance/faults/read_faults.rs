@@ -222,7 +222,8 @@ impl<'c> Case<'c> {
                 |(reason, advice): &(&str, &str)| line.contains(reason) && line.contains(advice);
             line.contains("in/") && explanations.iter().any(has)
         };
-        if ran.said.lines().any(explains) {
+        // `doctor` continues a long cause on an indented line.
+        if ran.said.replace("\n       ", " ").lines().any(explains) {
             // These two go on with their other inputs.
             if self.words.starts_with("list ") && ran.code == 0
                 || self.words.starts_with("doctor in/data in/") && ran.code == 1

@@ -153,7 +153,7 @@ fn newer(dir: &Path) -> Result<()> {
         1,
         &["6 broken", "names.kind: missing", "tom: metadata: missing"],
     )?;
-    let words = ["4 broken, 0 with", "spec.containers.name: not a text"];
+    let words = ["4 broken, 0 with", "spec.containers.name: not a string"];
     let said = desk.expect("etcdsnap kube check data -n bad", 1, &words)?;
     ensure!(!said.contains('\x1b'), "{said:?}");
     desk.expect("etcdsnap kube check data -n misspelt", 2, &["no namespace"]).map(drop)

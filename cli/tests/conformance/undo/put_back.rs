@@ -96,7 +96,7 @@ fn limits(line: Line, dir: &Path) -> Result<()> {
     wanted.last_mut().context("keys")?.2 = 0;
     ensure!(all()? == wanted);
     desk.flip("b.db", |len| len - 1)?;
-    desk.expect(back, 1, &["sha256"]).map(drop)
+    desk.expect(back, 1, &["SHA-256"]).map(drop)
 }
 
 fn delete_all(member: &Member) -> Result<i64> {

@@ -107,7 +107,7 @@ fn replaced(dir: &Path) -> Result<()> {
     let archiver = Archiver::start(&desk, words)?;
     write("first")?;
     archiver.says("at http://127.0.0.1:")?;
-    archiver.says("writing the metrics fails")?;
+    archiver.says("writing the metrics failed")?;
     eventually(|| desk.ok("mkdir -p later; grep -x 'etcdsnap_archive_writer 1' later/m.prom"))?;
 
     desk.ok("rm mount/a/writer")?;

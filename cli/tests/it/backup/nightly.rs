@@ -209,7 +209,7 @@ fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
     fs::write(dir.join(&old), "").unwrap();
     assert!(
         shown(dir, "save n1 shelf/ --keep-last 1 --metrics m.prom -q", 0)
-            .contains(&format!("warning: {old} stays"))
+            .contains(&format!("warning: {old} is kept"))
     );
     assert!(shown(dir, "verify plain.db --metrics m.prom", 2).contains("a separate file"));
 }

@@ -9,7 +9,7 @@ fn a_huge_pattern_is_refused() {
     let dir = case("find-pasted-line");
     for (pattern, limit) in [
         (r"\pL".repeat(30_000), "64 KiB"),
-        (r"\w".repeat(257), "256 classes"),
+        (r"\w".repeat(257), "256 character classes"),
         (r"\w{1000}{1000}".to_owned(), "10 MiB"),
     ] {
         assert!(
@@ -68,5 +68,8 @@ fn a_folder_of_bombs_ends_the_search() {
         dir,
         "mkdir all; for n in $(seq 9); do (cat backup.db; head -c 3M /dev/zero) | gzip > all/$n.db.gz; done",
     );
-    assert!(shown(dir, "find all web --max-unpacked 2MiB", 2).contains("too many files expand"));
+    assert!(
+        shown(dir, "find all web --max-unpacked 2MiB", 2)
+            .contains("too many compressed files expand")
+    );
 }

@@ -18,6 +18,7 @@ const CORRECTED: &[(&str, &str)] = &[
     ("kube deleted -n shop pods data", "kube deleted -n shop data pods"),
     ("save out.db data", "save data out.db"),
     ("snapshot.db kube get pods", "kube get snapshot.db pods"),
+    ("kube data get pods", "kube get data pods"),
     // The format.
     ("verify snapshot.db --json", "verify snapshot.db -w json"),
     ("info --format json data", "info -w json data"),
@@ -26,6 +27,8 @@ const CORRECTED: &[(&str, &str)] = &[
     ("recover data -o out.db", "recover data --output out.db"),
     ("save data -o out.db", "save data out.db"),
     ("kube export data -o out", "kube export data out"),
+    ("restore snapshot.db --datadir new", "restore snapshot.db --data-dir new"),
+    ("report data --html out.html", "report data --output out.html"),
     ("restore snapshot.db new", "restore snapshot.db --data-dir new"),
     ("report data out.html", "report data --output out.html"),
     // The input.
@@ -55,6 +58,8 @@ const CORRECTED: &[(&str, &str)] = &[
 
 /// What was typed, and a part of the fix.
 const EXPLAINED: &[(&str, &str)] = &[
+    ("info snapshot.bd", "did you mean snapshot.db?"),
+    ("get data /a --limit ten", "write a whole number"),
     ("get /a", "usage: etcdsnap get FILE-OR-DATA-DIR /a\n"),
     ("kube get pods -n shop", "usage: etcdsnap kube get FILE-OR-DATA-DIR pods -n shop\n"),
     ("get snapshot.db", "KEY is missing: the key, such as /app/config\nexample: etcdsnap get "),

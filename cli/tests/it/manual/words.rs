@@ -30,7 +30,9 @@ const RETIRED: [(&[&str], &str); 19] = [
 
 /// The retired phrases in `text`. Flags, finding codes, link targets and names in backquotes are no prose, so they do not count.
 fn retired_in(text: &str) -> Vec<String> {
-    let lower_case = text.to_lowercase();
+    // Fenced blocks stay in, because they show what etcdsnap prints.
+    let lower_case = text.to_lowercase().replace("```", "");
+    let lower_case = Vec::from_iter(lower_case.split('`').step_by(2)).join(" ` ");
     let punctuation = [',', '.', ':', ';', '(', ')', '*', '?'];
     let words = lower_case.split_whitespace().map(|word| word.trim_matches(punctuation));
     let prose = format!(" {} ", Vec::from_iter(words).join(" "));

@@ -74,7 +74,8 @@ fn a_restore_with_the_old_token_is_named_with_what_it_lacks() {
     let findings =
         doctor([&dir.path().join("restored"), &dir.path().join("n2")])["findings"].to_string();
     assert!(
-        findings.contains("a restore with the old token") && findings.contains("to 1 key (since)"),
+        findings.contains("a restore with the old token")
+            && findings.contains("affecting 1 key (since)"),
         "{findings}"
     );
 }

@@ -174,7 +174,7 @@ fn the_history_that_filled_the_quota_is_left_out() {
             .contains("[over-quota]")
     );
     assert!(
-        shown(dir, "recover cp1 --data-dir usual --dry-run", 0).contains("2 GiB")
+        shown(dir, "recover cp1 --data-dir usual --dry-run --verbose", 0).contains("2 GiB")
             && !dir.join("usual").exists()
     );
 }

@@ -15,9 +15,16 @@ mod args;
 #[test]
 fn every_released_command_flag_and_value_is_accepted() {
     let today = listing(args::Arguments::command());
+    // A flag of one command may have become global. Only a built parser lists it for that command.
+    let mut built = args::Arguments::command();
+    built.build();
+    let with_globals = listing(built);
     // `--flag VALUE` can also be written `--flag=VALUE`.
-    let is_accepted =
-        |line: &String| today.contains(line) || today.contains(&line.replace('=', " "));
+    let is_accepted = |line: &String| {
+        today.contains(line)
+            || today.contains(&line.replace('=', " "))
+            || with_globals.contains(line)
+    };
     for release in &RELEASES {
         release.record("commands.txt", |_| {
             assert!(

@@ -246,7 +246,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
                 .replace("name: etcd\n  namespace", "name: &d /var/lib/etcd\n  namespace"),
             "cannot be changed",
         ),
-        (" ".repeat(1 << 21), "longer than 1 MiB: not a manifest"),
+        (" ".repeat(1 << 21), "longer than 1 MiB: not etcd's static pod manifest"),
     ] {
         let node = Node::new(&text_of);
         let (exit, _, said) = node.restore(&[]);

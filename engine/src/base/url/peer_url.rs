@@ -40,7 +40,9 @@ pub enum UrlReason {
     #[error("missing protocol scheme")]
     MissingScheme,
     /// `host:port` without a scheme in front.
-    #[error("first path segment in URL cannot contain colon")]
+    #[error(
+        "first path segment in URL cannot contain colon (begin the URL with http:// or https://)"
+    )]
     ColonInFirstSegment,
     /// Another scheme.
     #[error("URL scheme must be http, https, unix, or unixs")]

@@ -145,7 +145,7 @@ impl fmt::Display for Nearby {
         if let (true, Some((path, newest))) = (parts.is_empty(), foreign.next()) {
             let more = match foreign.count() {
                 0 => String::new(),
-                more => format!(" ({more} more such files)"),
+                more => format!(" (and {more} more of that kind)"),
             };
             parts.push(match newest.is_opened() {
                 true => format!(
@@ -378,7 +378,7 @@ mod tests {
         age(&packed.path().join("c.zip"), 100);
         let said = Nearby::of(packed.path()).to_string();
         let expected = format!(
-            "{}, which is a zip archive (1 more such files): pass that file if it is the backup",
+            "{}, which is a zip file (and 1 more of that kind): pass that file if it is the backup",
             packed.path().join("d.zip").display()
         );
         assert!(said.ends_with(&expected), "{said}");

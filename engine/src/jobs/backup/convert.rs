@@ -44,7 +44,7 @@ pub fn convert(
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
     let no_file = || {
-        let message = "only a file can be converted: for a data dir, use `etcdsnap save`";
+        let message = "only a file can be converted: for a data dir, save a snapshot instead";
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
     if path.is_dir() {

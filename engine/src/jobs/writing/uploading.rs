@@ -52,7 +52,7 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
 pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     unpacking.plaintext.require_disk().map_err(|_| {
         let message = "output for an object store always passes through an unencrypted temporary file: write the output to a file in a place that you \
-         trust, then upload it with `etcdsnap convert`";
+         trust, then convert that file to the object store";
         Error::new(Cause::Option(message.into())).at(out)
     })
 }

@@ -52,7 +52,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "its revisions were compacted in the recovered data, so there is no evidence left that both are on the same timeline"
         }
         CompactedAcrossRestore => {
-            "a restore or a start with --force-new-cluster may have followed it, and the revisions that would show its last writes were \
+            "a restore or a start with etcd's force-new-cluster flag may have followed it, and the revisions that would show its last writes were \
              compacted in the recovered data"
         }
         EntriesGiveOtherKeys => {
@@ -123,8 +123,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         }
         AppliedToOtherHistory => "they were applied to a db from a diverged timeline",
         AppliedToUnprovenBackup => {
-            "this WAL begins with a restore, but no entry shows that the restore used this backup. If it did, pass its --bump-revision \
-             (or 0) as --restored-with-bump"
+            "this WAL begins with a restore, but no entry shows that the restore used this backup. If it did, pass the revision bump of that restore"
         }
         AppliedToUnprovenDb => {
             "they were applied, but there is no evidence that they continue this db"
@@ -133,13 +132,13 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "the db has writes from after its consistent index, so the replay may have applied those entries twice"
         }
         OverriddenButContained => {
-            "a start with --force-new-cluster overrode some entries, but the recovered data contains their writes"
+            "a start with etcd's force-new-cluster flag overrode some entries, but the recovered data contains their writes"
         }
         OverriddenByForcedStart => {
-            "a start with --force-new-cluster overrode them, and they may have been acknowledged"
+            "a start with etcd's force-new-cluster flag overrode them, and they may have been acknowledged"
         }
         OverriddenAndCompacted => {
-            "a start with --force-new-cluster overrode them, and the revisions that would show whether the db had them were compacted in \
+            "a start with etcd's force-new-cluster flag overrode them, and the revisions that would show whether the db had them were compacted in \
              the recovered data"
         }
         SegmentContradictsDb => {

@@ -7,7 +7,9 @@ use std::io;
 #[non_exhaustive]
 pub enum Error {
     /// No resource has this name.
-    #[error("no resource type is called {0:?}")]
+    #[error(
+        "no resource type is called {0:?}: use a name or a short name that kubectl accepts, such as pods or deploy"
+    )]
     NoResource(String),
     /// The argument is neither `TYPE` nor `TYPE/NAME`.
     #[error("{0:?} is neither TYPE nor TYPE/NAME")]
