@@ -237,7 +237,7 @@ fn facts(restored: &Restored) -> Vec<Fact<'static>> {
     let mut facts = vec![("verified", restored.verified.clone())];
     if restored.removed.keys == 0 && restored.removed.records > 0 {
         let records = counted(restored.removed.records, "record", "records");
-        facts.push(("history", format!("{records} of overwritten or deleted values removed")));
+        facts.push(("history", format!("removed {records} of other versions of keys")));
     }
     facts.extend(restored.restored.iter().map(|DataDir { name, member_id, data_dir, .. }| {
         ("data dir", escape(&format!("{} (member {name}, ID {member_id})", data_dir.display())))
