@@ -15,15 +15,13 @@ mod args;
 #[test]
 fn every_released_command_flag_and_value_is_accepted() {
     let today = listing(args::Arguments::command());
-    // A flag of one command may have become global. Only a built parser lists it for that command.
-    let mut built = args::Arguments::command();
-    built.build();
-    let with_globals = listing(built);
+    // A flag of one command may have become a flag of all commands.
+    let is_global = |line: &str| {
+        line.split_once(" -").is_some_and(|(_, flag)| today.contains(&format!("* -{flag}")))
+    };
     // `--flag VALUE` can also be written `--flag=VALUE`.
     let is_accepted = |line: &String| {
-        today.contains(line)
-            || today.contains(&line.replace('=', " "))
-            || with_globals.contains(line)
+        today.contains(line) || today.contains(&line.replace('=', " ")) || is_global(line)
     };
     for release in &RELEASES {
         release.record("commands.txt", |_| {
