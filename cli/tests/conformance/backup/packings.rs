@@ -105,7 +105,7 @@ fn data_dirs(dir: &Path) -> Result<()> {
         ensure!(desk.json(&format!("hashkv {made}"))?["hash"] == right["hash"], "{made}");
     }
     desk.expect("tar cSf no-log data/member/snap/db; etcdsnap verify no-log", 1, &["wal-missing"])?;
-    desk.expect("etcdsnap convert in/pax out.db", 2, &["use `etcdsnap save`"]).map(drop)
+    desk.expect("etcdsnap convert in/pax out.db", 2, &["save a snapshot"]).map(drop)
 }
 
 fn several(dir: &Path) -> Result<()> {
