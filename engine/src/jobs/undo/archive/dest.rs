@@ -166,7 +166,13 @@ fn create(dir: &Path) -> Result<(), IoError> {
         dir.ancestors().take_while(|one| !one.as_os_str().is_empty() && !one.is_dir()),
     );
     missing.into_iter().rev().try_for_each(|dir| {
-        fs::DirBuilder::new().mode(0o700).create(dir).map_err(IoError::at("create", dir))?;
+        match fs::DirBuilder::new().mode(0o700).create(dir) {
+            // A standby archiver that started at the same time has created it.
+            Err(error) if error.kind() == io::ErrorKind::AlreadyExists && dir.is_dir() => {
+                return sync_directory(parent(dir));
+            }
+            created => created.map_err(IoError::at("create", dir))?,
+        }
         // The next attempt must sync it again.
         sync_directory(parent(dir)).inspect_err(|_| drop(fs::remove_dir(dir)))
     })
