@@ -104,7 +104,8 @@ impl Proof<'_, '_> {
     /// of them too. Records from before the raft log of `old` are not compared, because `old` may itself come from a restore.
     fn has_diverged_before_restore(&self, old: &Stored<'_>) -> Result<bool, Error> {
         let last_inherited = self.state.lowest_start_revision().min(old.revision);
-        let old_keys = KeyIndex::build(old.space.bucket(), old.revision, self.progress)?;
+        // Building this index reads all of `old`, so it waits until a compacted record needs it.
+        let mut old_keys = None;
         for item in self.state.items() {
             self.progress.go_on().map_err(mvcc::Error::from)?;
             let item = item?;
@@ -123,7 +124,15 @@ impl Proof<'_, '_> {
                 None if revision > old.compacted => false,
                 // A compaction only removes a record if a later one has overwritten or deleted its key.
                 None => {
-                    let latest = old_keys.get(Record::decode(&item)?.kv.key)?;
+                    let index = match &mut old_keys {
+                        Some(index) => index,
+                        unbuilt @ None => unbuilt.insert(KeyIndex::build(
+                            old.space.bucket(),
+                            old.revision,
+                            self.progress,
+                        )?),
+                    };
+                    let latest = index.get(Record::decode(&item)?.kv.key)?;
                     latest.is_none_or(|latest| latest.kv.mod_revision > revision)
                 }
             };
