@@ -10,7 +10,10 @@ use std::{
 
 use clap::{Arg, Command, ValueEnum as _};
 
-use super::{Format, line::needs_value};
+use super::{
+    Format,
+    line::{Given, Takes, commands, flag_of, is_flag, split},
+};
 
 const RESTORE: &[&str] = &["restore"];
 const EVERY: &[&str] = &["save", "status", "restore", "hashkv", "defrag"];
@@ -71,13 +74,14 @@ pub(super) fn respelled(
     let words: Vec<OsString> = words.collect();
     // Only the command knows whether a word is the value of a flag, or its own name. So each command has a try, and the one
     // that knows most of the flags wins.
-    let tries = leaves(&program).into_iter().filter_map(|(names, command)| {
+    let leaves = commands(&program).into_iter().filter(|(_, it)| !it.has_subcommands());
+    let tries = leaves.filter_map(|(names, command)| {
         let items = items(&words, &names, command)?;
         Some((names, items))
     });
     let (names, items) =
         tries.min_by_key(|(_, items)| items.iter().filter(|item| item.is_foreign).count())?;
-    line.extend(names.iter().map(OsString::from));
+    line.extend(names.split(' ').map(OsString::from));
     for (at, item) in items.iter().enumerate() {
         let is_repeated = items.iter().skip(at + 1).any(|later| later.known == item.known);
         if item.known.is_none() || !is_repeated {
@@ -87,100 +91,83 @@ pub(super) fn respelled(
     Some(line)
 }
 
-/// Returns the commands that have no subcommands, each with the names that lead to it.
-fn leaves(parent: &Command) -> Vec<(Vec<&str>, &Command)> {
-    let mut found = Vec::new();
-    for command in parent.get_subcommands().filter(|command| command.get_name() != "help") {
-        let below =
-            if command.has_subcommands() { leaves(command) } else { vec![(Vec::new(), command)] };
-        let named = |(names, leaf)| ([vec![command.get_name()], names].concat(), leaf);
-        found.extend(below.into_iter().map(named));
-    }
-    found
-}
-
 /// Reads `words` with the flags of `command`. Returns `None` unless the first words that are no flags are its `names`.
-fn items(words: &[OsString], names: &[&str], command: &Command) -> Option<Vec<Item>> {
+fn items(words: &[OsString], names: &str, command: &Command) -> Option<Vec<Item>> {
     let plain =
         |word: &OsString| Item { known: None, word: word.clone(), value: None, is_foreign: false };
-    let is_flag = |word: &OsString| word.len() > 1 && word.as_bytes().starts_with(b"-");
-    let (mut words, mut names, mut items) = (words.iter().peekable(), names.iter(), Vec::new());
-    while let Some(word) = words.next() {
+    let texts = Vec::from_iter(words.iter().map(|word| word.to_string_lossy().into_owned()));
+    let (flags, _) = split(&texts, |name| takes(command, name));
+    let (mut at, mut names, mut items) = (0, names.split(' ').peekable(), Vec::new());
+    while let Some(word) = words.get(at) {
         if word == "--" {
-            items.extend([word].into_iter().chain(words).map(plain));
+            items.extend(words[at..].iter().map(plain));
             break;
         }
-        if !is_flag(word) {
+        let Some(flag) = flags.iter().find(|flag| flag.words.start == at) else {
             match names.next() {
                 Some(name) if word != name => return None,
                 Some(_) => {}
                 None => items.push(plain(word)),
             }
-            continue;
-        }
-        let (mut name, joined) = split(word, command);
-        if is_format(word, joined.or(words.peek().map(|next| next.as_os_str())), command) {
-            name = Some("write-out");
-        }
-        let arg =
-            name.and_then(|name| command.get_arguments().find(|arg| arg.get_long() == Some(name)));
-        let known = FLAGS.into_iter().find_map(|(known, kind, commands)| {
-            (Some(known) == name && commands.contains(&command.get_name())).then_some((known, kind))
-        });
-        let has_value = arg.is_some_and(needs_value)
-            || matches!(known, Some((_, Type::Idle { has_value: true })));
-        let (Some(name), true) = (name, has_value || known.is_some()) else {
-            items.push(Item { is_foreign: arg.is_none(), ..plain(word) });
+            at += 1;
             continue;
         };
-        // Unlike cobra, never take `--dry-run` for the name of a directory.
-        let may_follow = |next: &&OsString| {
-            has_value && (!is_flag(next) || arg.is_some_and(Arg::is_allow_hyphen_values_set))
+        at = flag.words.end;
+        let typed = &words[flag.words.clone()];
+        let name = if is_format(flag, command) { "--write-out" } else { flag.name.as_str() };
+        let arg = flag_of(command, name);
+        let long = arg.and_then(Arg::get_long).or(name.strip_prefix("--"));
+        let known = long.and_then(|long| known_flag(command, long));
+        let has_value = arg.is_some_and(|arg| Takes::of(arg) != Takes::Nothing);
+        let (Some(long), true) = (long, has_value || known.is_some()) else {
+            items
+                .extend(typed.iter().map(|word| Item { is_foreign: arg.is_none(), ..plain(word) }));
+            continue;
         };
-        let value = joined.map(OsStr::to_owned).or_else(|| words.next_if(may_follow).cloned());
+        let word = OsString::from(format!("--{long}"));
+        items.push(Item { known, value: exact_value(flag, typed), ..plain(&word) });
         let is_list = arg.and_then(Arg::get_num_args).is_some_and(|range| range.max_values() > 1);
-        let word = OsString::from(format!("--{name}"));
-        items.push(Item { known, value, ..plain(&word) });
-        while let Some(more) = words.next_if(|next| is_list && names.len() == 0 && !is_flag(next)) {
-            items.push(Item { known, value: Some(more.clone()), ..plain(&word) });
+        while is_list && names.peek().is_none() && texts.get(at).is_some_and(|it| !is_flag(it)) {
+            items.push(Item { known, value: Some(words[at].clone()), ..plain(&word) });
+            at += 1;
         }
     }
     names.next().is_none().then_some(items)
 }
 
-/// Whether `word` is `-o` or `--output` with a format as its `value`, and `command` has no other use for that.
-fn is_format(word: &OsStr, value: Option<&OsStr>, command: &Command) -> bool {
-    let mut args = command.get_arguments();
-    let own = match word.as_bytes() {
-        [b'-', b'o', ..] => args.find(|arg| arg.get_short() == Some('o')),
-        _ if split(word, command).0 == Some("output") => {
-            args.find(|arg| arg.get_long() == Some("output"))
-        }
-        _ => return false,
-    };
-    let Some(value) = value.and_then(OsStr::to_str) else { return false };
+/// Looks up the flag `long` of `command` in [`FLAGS`].
+fn known_flag(command: &Command, long: &str) -> Option<(&'static str, Type)> {
+    FLAGS.into_iter().find_map(|(known, kind, commands)| {
+        (known == long && commands.contains(&command.get_name())).then_some((known, kind))
+    })
+}
+
+/// What the flag `name` takes in `command`, or else in the tool that it comes from.
+fn takes(command: &Command, name: &str) -> Takes {
+    let known = name.strip_prefix("--").and_then(|long| known_flag(command, long));
+    match (flag_of(command, name), known, name) {
+        (Some(arg), ..) => Takes::of(arg),
+        (_, Some((_, Type::Idle { has_value: true })), _) | (.., "-o" | "--output") => Takes::Value,
+        _ => Takes::Nothing,
+    }
+}
+
+/// Takes the value of `flag` from its `typed` words, because a path need not be UTF-8.
+fn exact_value(flag: &Given, typed: &[OsString]) -> Option<OsString> {
+    flag.value.as_ref()?;
+    let [word] = typed else { return typed.last().cloned() };
+    let rest = word.as_bytes().get(flag.name.len()..)?;
+    Some(OsStr::from_bytes(rest.strip_prefix(b"=").unwrap_or(rest)).to_owned())
+}
+
+/// Whether `flag` is `-o` or `--output` with a format as its value, and `command` has no other use for that.
+fn is_format(flag: &Given, command: &Command) -> bool {
+    let ("-o" | "--output", Some(value)) = (flag.name.as_str(), &flag.value) else { return false };
     let refuses = |arg: &Arg| {
         let values = arg.get_possible_values();
         !values.is_empty() && !values.iter().any(|one| one.matches(value, false))
     };
-    Format::from_str(value, false).is_ok() && own.is_none_or(refuses)
-}
-
-/// Returns the long name of the flag in `word`, and the value that is joined to it.
-fn split<'w>(word: &'w OsStr, command: &'w Command) -> (Option<&'w str>, Option<&'w OsStr>) {
-    match word.as_bytes() {
-        [b'-', b'-', rest @ ..] => {
-            let mut parts = rest.splitn(2, |byte| *byte == b'=').map(OsStr::from_bytes);
-            (parts.next().and_then(OsStr::to_str), parts.next())
-        }
-        [b'-', letter, rest @ ..] => {
-            let is_it = |arg: &&Arg| arg.get_short() == Some(char::from(*letter));
-            let value = OsStr::from_bytes(rest.strip_prefix(b"=").unwrap_or(rest));
-            let name = command.get_arguments().find(is_it).and_then(Arg::get_long);
-            (name, (!rest.is_empty()).then_some(value))
-        }
-        _ => (None, None),
-    }
+    Format::from_str(value, false).is_ok() && flag_of(command, &flag.name).is_none_or(refuses)
 }
 
 impl Item {
@@ -246,6 +233,16 @@ mod tests {
         }
         for given in ["--data-dir restore", "snapshot", "frobnicate status", "-- status a"] {
             assert_eq!(line(given), None, "{given}");
+        }
+    }
+
+    #[test]
+    fn a_value_keeps_bytes_that_are_not_utf_8() {
+        for given in [&b"e --data-dir \xff restore a"[..], b"e --data-dir=\xff restore a"] {
+            let words =
+                given.split(|byte| *byte == b' ').map(|it| OsStr::from_bytes(it).to_owned());
+            let words = respelled(Arguments::command(), words).unwrap();
+            assert_eq!(words[2].as_bytes(), b"--data-dir=\xff");
         }
     }
 

@@ -75,42 +75,70 @@ impl<'p> Line<'p> {
 
     /// Returns the flags and the operands. A flag that no command has is taken to have no value.
     pub(super) fn split(&self) -> (Vec<Given>, Vec<(usize, &str)>) {
-        let (mut flags, mut operands) = (Vec::new(), Vec::new());
-        let mut words = self.rest.iter().map(String::as_str).enumerate().peekable();
-        while let Some((at, word)) = words.next() {
-            if word == "--" {
-                operands.extend(words);
-                break;
-            }
-            if !is_flag(word) {
-                operands.push((at, word));
-                continue;
-            }
-            let (name, joined) = match word.split_at_checked(2) {
-                Some(("--", _)) => {
-                    word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)))
-                }
-                Some((name, rest)) if !rest.is_empty() && self.with_value(name).is_some() => {
-                    (name, Some(rest.trim_start_matches('=')))
-                }
-                _ => (word, None),
-            };
-            let definition = self.with_value(name).filter(|_| joined.is_none());
-            let next = words.next_if(|(_, next)| {
-                definition.is_some_and(|it| it.is_allow_hyphen_values_set() || !is_flag(next))
-            });
-            let value = joined.or(next.map(|(_, value)| value)).map(str::to_owned);
-            let end = next.map_or(at, |(last, _)| last) + 1;
-            flags.push(Given { name: name.to_owned(), value, words: at..end });
-        }
-        (flags, operands)
+        split(&self.rest, |name| {
+            // Another command's definition stands in for a missing one.
+            let elsewhere =
+                || commands(self.program).into_iter().find_map(|(_, it)| flag_of(it, name));
+            self.flag(name).or_else(elsewhere).map_or(Takes::Nothing, Takes::of)
+        })
     }
+}
 
-    /// The definition of the flag `name`, if it needs a value. Another command's definition stands in for a missing one.
-    fn with_value(&self, name: &str) -> Option<&'p Arg> {
-        let elsewhere = || commands(self.program).into_iter().find_map(|(_, it)| flag_of(it, name));
-        self.flag(name).or_else(elsewhere).filter(|flag| needs_value(flag))
+/// What a flag takes as its value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Takes {
+    Nothing,
+    /// A word that is not a flag. Unlike cobra, we never take `--dry-run` for the name of a directory.
+    Value,
+    /// Also a word that begins with a dash, such as `-5m`.
+    AnyWord,
+}
+
+impl Takes {
+    pub(super) fn of(flag: &Arg) -> Self {
+        match (needs_value(flag), flag.is_allow_hyphen_values_set()) {
+            (false, _) => Self::Nothing,
+            (true, false) => Self::Value,
+            (true, true) => Self::AnyWord,
+        }
     }
+}
+
+/// Splits `words` into flags, and operands with their places. `takes` gets the name of a flag with its dashes.
+pub(super) fn split(
+    words: &[String],
+    takes: impl Fn(&str) -> Takes,
+) -> (Vec<Given>, Vec<(usize, &str)>) {
+    let (mut flags, mut operands) = (Vec::new(), Vec::new());
+    let mut words = words.iter().map(String::as_str).enumerate().peekable();
+    while let Some((at, word)) = words.next() {
+        if word == "--" {
+            operands.extend(words);
+            break;
+        }
+        if !is_flag(word) {
+            operands.push((at, word));
+            continue;
+        }
+        let (name, joined) = match word.split_at_checked(2) {
+            Some(("--", _)) => {
+                word.split_once('=').map_or((word, None), |(name, value)| (name, Some(value)))
+            }
+            Some((name, rest)) if !rest.is_empty() && takes(name) != Takes::Nothing => {
+                (name, Some(rest.strip_prefix('=').unwrap_or(rest)))
+            }
+            _ => (word, None),
+        };
+        let next = match (joined, takes(name)) {
+            (None, Takes::AnyWord) => words.next(),
+            (None, Takes::Value) => words.next_if(|(_, next)| !is_flag(next)),
+            _ => None,
+        };
+        let value = joined.or(next.map(|(_, value)| value)).map(str::to_owned);
+        let end = next.map_or(at, |(last, _)| last) + 1;
+        flags.push(Given { name: name.to_owned(), value, words: at..end });
+    }
+    (flags, operands)
 }
 
 pub(super) fn is_flag(word: &str) -> bool {

@@ -10,7 +10,7 @@ use clap::{Command, builder::Resettable};
 pub type Wrap = fn(&str, &str) -> String;
 
 /// A heading, and its commands with one line each.
-pub(super) type Group = (&'static str, &'static [(&'static str, &'static str)]);
+type Group = (&'static str, &'static [(&'static str, &'static str)]);
 
 /// Someone whose cluster is down reads from the top, and stops at the first line that fits.
 const GROUPS: [Group; 9] = [
@@ -19,7 +19,7 @@ const GROUPS: [Group; 9] = [
         &[
             ("doctor", "Find the cause and the next command (start here)"),
             ("recover", "Rebuild from data dirs and backups, with the latest writes"),
-            ("restore", "Roll back to a backup, on this node or in new data dirs"),
+            ("restore", "Roll back to a backup, dropping all later writes"),
             ("node", "Stop or start this node, or let it rejoin its cluster"),
             ("salvage", "Save what is left of a db, if `recover` cannot help"),
             ("repair-membership", "Copy a data dir, and correct its list of members"),
@@ -116,21 +116,24 @@ pub fn grouped(program: Command, wrap: Wrap) -> Command {
     built.build();
     let header = built.get_styles().get_header();
     let mut template = "{about-with-newline}\n{usage-heading} {usage}\n".to_owned();
-    template += &listed(&built, &GROUPS, wrap);
+    let groups = GROUPS
+        .map(|(heading, lines)| (heading, Vec::from_iter(lines.iter().map(|(name, _)| *name))));
+    template += &listed(&built, &groups, wrap);
     template += &format!("\n{header}Options:{header:#}\n{{options}}{{after-help}}");
     with_whole_examples(program, template)
 }
 
 /// Lists the commands in `groups` that `program` has, with an empty line before each heading.
-pub(super) fn listed(program: &Command, groups: &[Group], wrap: Wrap) -> String {
+pub(super) fn listed(program: &Command, groups: &[(&str, Vec<&str>)], wrap: Wrap) -> String {
     let (header, literal) = (program.get_styles().get_header(), program.get_styles().get_literal());
-    let names = groups.iter().flat_map(|(_, commands)| *commands).map(|(name, _)| name.len());
+    let names = groups.iter().flat_map(|(_, names)| names).map(|name| name.len());
     let width = names.max().unwrap_or_default();
     let mut text = String::new();
     for (heading, commands) in groups {
         text += &format!("\n{header}{heading}:{header:#}\n");
-        for (name, line) in *commands {
-            if program.find_subcommand(name).is_some() {
+        for name in commands.iter().filter(|name| program.find_subcommand(name).is_some()) {
+            let mut lines = GROUPS.iter().flat_map(|(_, lines)| *lines);
+            if let Some((_, line)) = lines.find(|(listed, _)| listed == name) {
                 text += &wrap(&format!("  {literal}{name:width$}{literal:#}  "), line);
             }
         }

@@ -8,37 +8,14 @@ use clap::{Arg, Command};
 
 use super::{
     line::Line,
-    overview::{Group, Wrap, listed},
+    overview::{Wrap, listed},
 };
 
-const MAIN_COMMANDS: [Group; 3] = [
-    (
-        "When etcd is down",
-        &[
-            ("doctor", "Find the cause and the next command (start here)"),
-            ("recover", "Rebuild from data dirs and backups, keeping the latest writes"),
-            ("restore", "Roll back to a backup, dropping all later writes"),
-            ("node", "Stop, start or rejoin this node"),
-        ],
-    ),
-    (
-        "Back up",
-        &[
-            ("save", "Take a snapshot"),
-            ("verify", "Check that a backup or data dir is intact"),
-            ("archive", "Back up continuously, for point-in-time recovery"),
-        ],
-    ),
-    (
-        "Look inside",
-        &[
-            ("info", "Show the revision, size and versions"),
-            ("get", "Read keys, like `etcdctl get`"),
-            ("history", "Show how a key changed"),
-            ("kube", "Read Kubernetes objects, including deleted ones"),
-            ("report", "Write an HTML report"),
-        ],
-    ),
+/// The headings and commands that `etcdsnap -h` shows. Their descriptions are those of `--help`.
+const MAIN_COMMANDS: [(&str, &[&str]); 3] = [
+    ("When etcd is down", &["doctor", "recover", "restore", "node"]),
+    ("Back up", &["save", "verify", "archive"]),
+    ("Look inside", &["info", "get", "history", "kube", "report"]),
 ];
 
 /// The flags that `-h` shows, for the commands that have too many. The others show all flags that have no heading.
@@ -97,7 +74,11 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
             text,
             "\n{header}Usage:{header:#} etcdsnap COMMAND FILE-OR-DATA-DIR [OPTIONS]"
         );
-        text += &listed(command, &MAIN_COMMANDS, wrap);
+        text += &listed(
+            command,
+            &MAIN_COMMANDS.map(|(heading, names)| (heading, names.to_vec())),
+            wrap,
+        );
         text += "\n";
         text += &wrap("", "Try `etcdsnap demo`. For examples of a command: etcdsnap COMMAND -h");
         return text + &wrap("", &format!("For all {count} commands: etcdsnap --help"));
@@ -186,7 +167,7 @@ mod tests {
     fn every_main_command_and_flag_exists() {
         let mut program = documented();
         program.build();
-        for (name, _) in MAIN_COMMANDS.iter().flat_map(|(_, commands)| *commands) {
+        for name in MAIN_COMMANDS.iter().flat_map(|(_, commands)| *commands) {
             assert!(program.find_subcommand(name).is_some(), "{name}");
         }
         for (name, flags) in MAIN_FLAGS {

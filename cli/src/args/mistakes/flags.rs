@@ -5,7 +5,7 @@ use std::{
     num::{IntErrorKind, ParseIntError},
 };
 
-use clap::{Arg, Error, ValueHint, error::ContextKind};
+use clap::{Arg, Error, error::ContextKind};
 use strsim::damerau_levenshtein;
 
 use super::{
@@ -15,7 +15,7 @@ use super::{
         time::time,
     },
     Advice, is_among,
-    operands::{is_input, likeness},
+    operands::{is_input, is_path, likeness},
 };
 
 /// What people call a flag, and our names for it. The first of ours that the command has is the answer.
@@ -382,9 +382,7 @@ impl<'l> Typed<'l> {
             return self.rename("--data-dir");
         };
         // A time or a revision after --from is not a path.
-        if first.get_value_hint() != ValueHint::AnyPath
-            || self.flag.name == "--from" && likeness(value) == 0
-        {
+        if !is_path(first) || self.flag.name == "--from" && likeness(value) == 0 {
             return None;
         }
         let advice = Advice::new("pass the path without a flag, as the first argument");
@@ -394,18 +392,17 @@ impl<'l> Typed<'l> {
     /// Says how the command is told to write to `path`.
     fn output(&self, path: &str) -> Option<Advice> {
         let line = self.line;
-        let is_path = |arg: &&Arg| arg.get_value_hint() == ValueHint::AnyPath;
         let flags = match self.is_among("--dir --directory --output-dir --out-dir --target-dir") {
             true => ["--data-dir", "--output"],
             false => ["--output", "--data-dir"],
         };
         let has_operand =
-            line.command.get_positionals().skip(1).any(|it| is_path(&it) && it.get_id() != "after");
+            line.command.get_positionals().skip(1).any(|it| is_path(it) && it.get_id() != "after");
         if has_operand {
             let advice = Advice::new("pass the output without a flag, as the last argument");
             return Some(advice.corrected([self.replaced(&[]), vec![path.to_owned()]].concat()));
         }
-        match flags.into_iter().find(|flag| line.flag(flag).filter(is_path).is_some()) {
+        match flags.into_iter().find(|flag| line.flag(flag).is_some_and(is_path)) {
             _ if line.verb() == "defrag" => Some(Advice::new(
                 "defrag works in place. To write a smaller copy, use `etcdsnap compact DATA-DIR OUT`",
             )),

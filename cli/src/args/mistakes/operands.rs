@@ -46,7 +46,7 @@ fn is_url(word: &str) -> bool {
     word.starts_with("http://") || word.starts_with("https://") || word.ends_with(":2379")
 }
 
-fn is_path(arg: &Arg) -> bool {
+pub(super) fn is_path(arg: &Arg) -> bool {
     arg.get_value_hint() == ValueHint::AnyPath
 }
 
