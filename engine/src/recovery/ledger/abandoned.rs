@@ -62,8 +62,7 @@ impl Proof<'_, '_> {
         // A purged WAL may just have lost the common entries. Then look at the newest record that both dbs share: if the state's log
         // never put it, it came through the restore, and `old` has nothing from after that.
         let Some(db) = &old.db else { return Ok(false) };
-        let newest_common =
-            Compared::of((db, db.revision), self.state, self.progress)?.newest_shared;
+        let newest_common = Compared::of(db, db.revision, self.state, self.progress)?.newest_shared;
         Ok(db.record(newest_common)?.is_none_or(|record| !self.has_logged_put(&record.kv)))
     }
 
@@ -88,7 +87,7 @@ impl Proof<'_, '_> {
             });
             shares_record_since |= is_after_last_bump && shares_last_record;
         }
-        let compared = Compared::of((old, old.revision), self.state, self.progress)?;
+        let compared = Compared::of(old, old.revision, self.state, self.progress)?;
         // A cluster that has started empty creates its first keys at the same revisions again.
         let differs_only_later =
             compared.first_difference.is_none_or(|first| first > compared.newest_shared);

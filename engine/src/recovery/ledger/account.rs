@@ -134,7 +134,7 @@ impl Ledger {
         Ok(ledger)
     }
 
-    /// The lines that forbid calling the state complete.
+    /// The results for those dbs, WALs and files whose writes the recovered state lacks or may lack. It is complete only if there is none.
     pub fn open(&self) -> impl Iterator<Item = &LedgerLine> {
         self.possible_losses_from(0)
     }
@@ -159,13 +159,13 @@ impl Ledger {
         }
     }
 
-    /// Appends `line`, as that of a part of this `kind` at `path`.
+    /// Appends `line` to the ledger as the result for `path`. `kind` says whether it is about a db, a WAL or another file there.
     pub(super) fn add_line(&mut self, path: &Path, kind: Part, line: LedgerLine) {
         let path = path.display().to_string();
         self.lines.push(LedgerLine { path, kind, part: kind.as_str(), ..line });
     }
 
-    /// Appends a line with only a `reason`, for a part of this `kind` at `path`.
+    /// Appends a result for the db, WAL or other file at `path` that has only a `reason`, and names no entries or keys.
     pub(super) fn add_reason(&mut self, path: &Path, kind: Part, reason: Reason) {
         self.add_line(path, kind, LedgerLine::new(reason));
     }

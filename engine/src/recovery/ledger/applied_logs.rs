@@ -9,7 +9,7 @@ use super::{
     log_entries::{LogEntries, request},
     logs::highest_revision_seen_by_clients,
     parts::{DbAndLog, Error, Input},
-    proof::{ContainedLog, Proof, compared},
+    proof::{ContainedLog, Proof, compared_revisions},
     reason::{LogEvidence, Reason},
     remains::Remains,
     stored::Stored,
@@ -212,8 +212,8 @@ impl<'a> Proof<'_, 'a> {
     ) -> Result<bool, mvcc::Error> {
         let mut named = BTreeSet::new();
         for request in log.after(applied.index_before).iter().filter_map(request) {
-            let later =
-                compared(&request).filter(|(revision, _)| *revision > applied.revision_before);
+            let later = compared_revisions(&request)
+                .filter(|(revision, _)| *revision > applied.revision_before);
             named.extend(later.map(|(revision, key)| (revision, key.to_vec())));
         }
         if named.is_empty() {

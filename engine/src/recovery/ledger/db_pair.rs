@@ -93,40 +93,41 @@ impl DbPair<'_> {
     ///
     /// It first looks for a contradiction: in the records, in the revisions, and in the WAL entries between both dbs. Without one, it
     /// still needs evidence that the old db's last write is in the new one. At the end it compares the leases, users and roles.
-    pub fn line(&self) -> Result<LedgerLine, Error> {
+    pub fn check_containment(&self) -> Result<LedgerLine, Error> {
         let Self { proof, old, new, old_end, .. } = *self;
         let last_write = self.last_write()?;
-        let records = Compared::of((old, last_write), new, proof.progress)?;
+        let records = Compared::of(old, last_write, new, proof.progress)?;
+        // Whether the entries of the new db's raft log made the last revisions of the old db.
         let fit = if self.new_has_all_entries_of_old() {
             Fit::Yes
         } else {
             proof.own_log_made(old, old_end)?
         };
-        let may_continue = records.restored_revision.is_none()
+        let may_share_log = records.restored_revision.is_none()
             && last_write == old_end.revision
             && self.may_have_one_log();
-        if let Some(line) = self.line_if_records_contradict(&records, last_write, may_continue)? {
+        if let Some(line) = self.line_if_records_contradict(&records, last_write, may_share_log)? {
             return Ok(line);
         }
         // A difference that remains here is damage in the old db, which other copies have outvoted.
-        let is_outvoted = records.first_difference.is_some();
+        let is_old_damaged = records.first_difference.is_some();
         let has_conflict = self.has_conflicting_entry();
         // Both have one raft log if the entries that the new db has applied say so, or else if the numbers allow it and nothing
         // contradicts.
         let shares_log_entries = match self.contained_log {
             Some(log) if self.new_has_all_entries_of_old() => log.is_own_log,
-            _ => may_continue && (fit != Fit::No || is_outvoted) && !has_conflict,
+            _ => may_share_log && (fit != Fit::No || is_old_damaged) && !has_conflict,
         };
-        let entries_show = if is_outvoted {
+        let entries_show = if is_old_damaged {
             EntriesShow::Nothing
         } else {
             let fit = if shares_log_entries && !has_conflict { fit } else { Fit::No };
             self.follow_entries(&records, last_write, fit)?
         };
         // If the new db was restored from the old one, it has begun a new raft log after all.
-        let is_source = matches!(entries_show, EntriesShow::Restored);
-        let shares_log_entries = shares_log_entries && !is_source;
-        let is_shown = match entries_show {
+        let is_restored_from_old = matches!(entries_show, EntriesShow::Restored);
+        let shares_log_entries = shares_log_entries && !is_restored_from_old;
+        let has_last_write = match entries_show {
             EntriesShow::Contradiction(line) => return Ok(*line),
             EntriesShow::Continued | EntriesShow::Restored => true,
             EntriesShow::Nothing => {
@@ -135,7 +136,7 @@ impl DbPair<'_> {
                     || (shares_log_entries && (fit == Fit::Yes || self.shares_own_record(&records)))
             }
         };
-        if !is_shown
+        if !has_last_write
             && let Some(reason) =
                 self.reason_without_evidence(&records, last_write, shares_log_entries)
         {
@@ -143,8 +144,8 @@ impl DbPair<'_> {
         }
         // Leases and users have no revisions, so their comparison needs what the keys have shown about the order of both dbs.
         let order = Order {
-            shares_log_entries: shares_log_entries && is_shown,
-            is_old_earlier: is_shown
+            shares_log_entries: shares_log_entries && has_last_write,
+            is_old_earlier: has_last_write
                 && (self.is_before_restored_backup(&records, last_write)
                     || self.new_has_all_entries_of_old()),
             is_restored_and_used: records.restored_revision == Some(last_write)
@@ -152,7 +153,7 @@ impl DbPair<'_> {
         };
         let line = match self.line_if_leases_or_users_differ(order)? {
             Some(line) => line,
-            None => LedgerLine::new(reason_for_contained(&records, is_source)),
+            None => LedgerLine::new(reason_for_contained(&records, is_restored_from_old)),
         };
         let history = if order.shares_log_entries { History::SameLog } else { History::Unknown };
         Ok(LedgerLine { history, ..line })
@@ -327,13 +328,8 @@ impl DbPair<'_> {
                 return Ok(EntriesShow::Nothing);
             }
             let first_revision = records.bumped_revision.unwrap_or(old_end.revision);
-            let Followed { revision, missing, differing, is_certain } = Followed::of(
-                (old, last_write),
-                first_revision,
-                &later.entries,
-                new,
-                proof.progress,
-            )?;
+            let Followed { revision, missing, differing, is_certain } =
+                Followed::of(old, last_write, first_revision, &later.entries, new, proof.progress)?;
             let only_lacks_keys = revision == new.revision && differing.is_empty();
             if only_lacks_keys && missing.is_empty() {
                 return Ok(if_equal);
@@ -368,8 +364,15 @@ impl DbPair<'_> {
         }
         let is_same_log = fit == Fit::Yes;
         let later = self.proof.entries_after(if is_same_log { self.old_end.index } else { 0 });
-        let entries = (later.entries.as_slice(), later.is_complete && is_same_log);
-        let keys = vanished((self.old, last_write), entries, self.new, self.proof.progress)?;
+        let has_all_entries = later.is_complete && is_same_log;
+        let keys = vanished(
+            self.old,
+            last_write,
+            &later.entries,
+            has_all_entries,
+            self.new,
+            self.proof.progress,
+        )?;
         if keys.is_empty() {
             return Ok(EntriesShow::Nothing);
         }
@@ -468,8 +471,8 @@ impl DbPair<'_> {
         }
     }
 
-    /// Whether the new db's copy of each `disputed` record is shown to be the right one: by damage to the old db's page, by the
-    /// put in a log, or by the other members.
+    /// Whether the new db has the right copy of every `disputed` record, in which it differs from the old db. For each record, the first
+    /// evidence decides: the old db's page is visibly overwritten, a WAL has the put of only one of the two values, or the members vote.
     fn are_new_records_right(&self, disputed: &BTreeSet<Subject>) -> Result<bool, Error> {
         // The checksums of the log then cover every value of the new db.
         if self.proof.is_rebuilt_from_wal && self.new_has_all_entries_of_old() {

@@ -73,7 +73,8 @@ impl Proof<'_, '_> {
         if input.is_rebuilt_from_wal && has_forced_start && pair.new_has_all_entries_of_old() {
             return Ok(LedgerLine::new(Reason::MadeByEntriesOfState));
         }
-        let line = pair.line()?;
+        let line = pair.check_containment()?;
+        // Ask the next db if evidence is merely lacking, or if the state seems to contain `db` but its compaction may hide a fork.
         let needs_second_opinion = if line.may_lack_writes() {
             line.status == LedgerStatus::Unknown && !line.cause.is_contradicted_by_entries()
         } else {
@@ -84,7 +85,8 @@ impl Proof<'_, '_> {
         {
             let is_rebuilt_from_wal = false;
             let proof = &Proof::new(next_db, is_rebuilt_from_wal, self.inputs, self.progress);
-            let second = DbPair { proof, new: next_db, contained_log: None, ..pair }.line()?;
+            let second =
+                DbPair { proof, new: next_db, contained_log: None, ..pair }.check_containment()?;
             return Ok(with_second_opinion(line, second, next.path.display().to_string()));
         }
         Ok(line)

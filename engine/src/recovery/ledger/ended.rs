@@ -9,7 +9,7 @@ use super::{
     align::{Fit, fit},
     log_entries::{LogEntries, request},
     logs::{MAX_PLAUSIBLE_REVISION, highest_revision_seen_by_clients},
-    proof::{ContainedLog, Proof, compared},
+    proof::{ContainedLog, Proof, compared_revisions},
     reason::LogEvidence,
     records::restored_revision_for,
     subjects,
@@ -113,7 +113,7 @@ fn last_revision_of(log: &LogEntries<'_>) -> Option<RangeInclusive<i64>> {
         }
         writes += i64::from(request.writes().next().is_some());
         revokes += i64::from(request.lease_revoke.is_some());
-        for (revision, key) in compared(&request) {
+        for (revision, key) in compared_revisions(&request) {
             if (1..MAX_PLAUSIBLE_REVISION).contains(&revision) {
                 named_revisions.insert(key.to_vec(), revision);
             }

@@ -27,7 +27,8 @@ pub enum SiblingRole {
 }
 
 impl SiblingRole {
-    /// The facts of the backup that has this role. Returns `None` if the role does not carry those of a usable backup.
+    /// The revision, time and ids of a backup that was not taken from its folder because the next one has at least its revision. Returns
+    /// `None` if it was passed over for another reason.
     pub fn facts(&self) -> Option<&BackupFacts> {
         match self {
             Self::Unordered(own) | Self::Earlier { own, .. } => Some(own),

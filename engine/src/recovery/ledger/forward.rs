@@ -46,76 +46,89 @@ pub struct Followed {
 }
 
 impl Followed {
-    /// Follows `old` from its revision `to` on. `start` is the same revision, or that after a bump.
+    /// Simulates the WAL `entries` on the keys that the db `old` had at `old_revision`, and returns how the db `new` differs from the
+    /// result. The new revisions count up from `start_revision`, which is `old_revision` plus the bump of a restore, if there was one.
     pub fn of<'a>(
-        (old, to): (&Stored<'a>, i64),
-        start: i64,
+        old: &Stored<'a>,
+        old_revision: i64,
+        start_revision: i64,
         entries: &[EntryRef<'_>],
         new: &Stored<'a>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let mut keys = Keys {
+        let mut keys = SimulatedKeys {
             old,
-            index: KeyIndex::build(old.space.bucket(), to, progress)?,
+            index: KeyIndex::build(old.space.bucket(), old_revision, progress)?,
             changed: BTreeMap::new(),
             ordered: None,
             attached: BTreeMap::new(),
             leases: BTreeMap::new(),
-            revision: start,
+            revision: start_revision,
             is_certain: !old.may_refuse && !new.may_refuse,
         };
-        keys.index.for_each_leased(|it| {
-            keys.attached.entry(it.kv.lease).or_default().push(it.kv.key.to_vec())
+        keys.index.for_each_leased(|record| {
+            keys.attached.entry(record.kv.lease).or_default().push(record.kv.key.to_vec())
         })?;
         for request in entries.iter().filter_map(request) {
             progress.go_on()?;
             keys.apply(&request)?;
         }
-        let mut found =
+        let mut result =
             Self { revision: keys.revision, is_certain: keys.is_certain, ..Self::default() };
-        let now = KeyIndex::build(new.space.bucket(), i64::MAX, progress)?;
-        let mut compare = |key: &[u8], expected: Option<Live>| {
-            let is_same = |kv: &KeyValueRef<'_>, (numbers, sum): Live| {
-                let has_sum =
-                    |sum| new.space.form().value(kv.value).crc32c().is_none_or(|it| it == sum);
-                Numbers::of(kv) == numbers && sum.is_none_or(has_sum)
+        let new_keys = KeyIndex::build(new.space.bucket(), i64::MAX, progress)?;
+        let mut compare = |key: &[u8], expected: Option<LiveKey>| {
+            let is_same = |kv: &KeyValueRef<'_>, (numbers, checksum): LiveKey| {
+                let has_sum = |checksum| {
+                    new.space
+                        .form()
+                        .value(kv.value)
+                        .crc32c()
+                        .is_none_or(|actual| actual == checksum)
+                };
+                KeyMetadata::of(kv) == numbers && checksum.is_none_or(has_sum)
             };
-            match (now.get(key)?, expected) {
+            match (new_keys.get(key)?, expected) {
                 (None, None) => false,
                 (Some(stored), Some(expected)) if is_same(&stored.kv, expected) => false,
-                (None, _) => found.missing.insert(key.to_vec()),
-                (Some(_), _) => found.differing.insert(key.to_vec()),
+                (None, _) => result.missing.insert(key.to_vec()),
+                (Some(_), _) => result.differing.insert(key.to_vec()),
             };
             Ok::<_, Error>(())
         };
-        keys.changed.iter().try_for_each(|(key, it)| compare(key, *it))?;
+        keys.changed.iter().try_for_each(|(key, expected)| compare(key, *expected))?;
         // Without a compaction between them, the comparison of their records covers the other keys.
-        if new.compacted > to {
-            each_live(&keys.index, |it| match keys.changed.contains_key(it.kv.key) {
-                true => Ok(()),
-                false => compare(it.kv.key, Some((Numbers::of(&it.kv), None))),
-            })?;
-            each_live(&now, |it| {
-                match it.kv.create_revision > to && !keys.changed.contains_key(it.kv.key) {
-                    true => compare(it.kv.key, None),
-                    false => Ok(()),
+        if new.compacted > old_revision {
+            // A key that no entry has touched must be unchanged.
+            each_live(&keys.index, |record| {
+                if !keys.changed.contains_key(record.kv.key) {
+                    compare(record.kv.key, Some((KeyMetadata::of(&record.kv), None)))?;
                 }
+                Ok(())
+            })?;
+            // A later key that no entry has created must not exist.
+            each_live(&new_keys, |record| {
+                if record.kv.create_revision > old_revision
+                    && !keys.changed.contains_key(record.kv.key)
+                {
+                    compare(record.kv.key, None)?;
+                }
+                Ok(())
             })?;
         }
-        Ok(found)
+        Ok(result)
     }
 }
 
 /// A record without its key and its value.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-struct Numbers {
+struct KeyMetadata {
     created: i64,
     modified: i64,
     version: i64,
     lease: i64,
 }
 
-impl Numbers {
+impl KeyMetadata {
     fn of(kv: &KeyValueRef<'_>) -> Self {
         Self {
             created: kv.create_revision,
@@ -126,13 +139,14 @@ impl Numbers {
     }
 }
 
-/// The same with the checksum of its value, if an entry wrote that.
-type Live = (Numbers, Option<u32>);
+/// The metadata of an existing key, with the checksum of its value if a simulated entry wrote that.
+type LiveKey = (KeyMetadata, Option<u32>);
 
-struct Keys<'k, 'a> {
+/// The keys and leases of the db `old`, with the changes of the WAL entries that were simulated so far.
+struct SimulatedKeys<'k, 'a> {
     old: &'k Stored<'a>,
     index: KeyIndex<'a>,
-    changed: BTreeMap<Vec<u8>, Option<Live>>,
+    changed: BTreeMap<Vec<u8>, Option<LiveKey>>,
     /// The live keys, from the first deletion of a range on.
     ordered: Option<BTreeSet<Vec<u8>>>,
     /// The keys that each lease ever had.
@@ -143,30 +157,38 @@ struct Keys<'k, 'a> {
     is_certain: bool,
 }
 
-impl Keys<'_, '_> {
-    fn get(&self, key: &[u8]) -> Result<Option<Live>, Error> {
+impl SimulatedKeys<'_, '_> {
+    /// The revisions, version and lease of `key` at this point of the simulation, or `None` if it does not exist. The checksum of its value
+    /// is only included if a simulated entry wrote it.
+    fn get(&self, key: &[u8]) -> Result<Option<LiveKey>, Error> {
         if let Some(changed) = self.changed.get(key) {
             return Ok(*changed);
         }
-        Ok(self.index.get(key)?.map(|it| (Numbers::of(&it.kv), None)))
+        Ok(self.index.get(key)?.map(|it| (KeyMetadata::of(&it.kv), None)))
     }
 
-    /// Like `get`, but also reads a value of the earlier db. Few requests need that.
-    fn with_value(&self, key: &[u8]) -> Result<Option<Live>, Error> {
+    /// The metadata of `key` at this point of the simulation, with the checksum of its value, or `None` if it does not exist. If no
+    /// simulated entry wrote the value, it is read from the old db. Only a transaction that compares values needs that.
+    fn get_with_checksum(&self, key: &[u8]) -> Result<Option<LiveKey>, Error> {
         let Some((numbers, None)) = self.get(key)? else { return self.get(key) };
         let stored = self.index.get(key)?;
         Ok(Some((numbers, stored.and_then(|it| self.old.space.form().value(it.kv.value).crc32c()))))
     }
 
-    fn set(&mut self, key: &[u8], live: Option<Live>, revision: i64) {
+    /// Records that `key` was put, or deleted if `live` is `None`, and advances the simulation to `revision`. It also updates the sorted
+    /// set of keys, if a range deletion has built one.
+    fn set(&mut self, key: &[u8], live: Option<LiveKey>, revision: i64) {
         if let Some(ordered) = &mut self.ordered {
             ordered.remove(key);
-            ordered.extend(live.map(|_| key.to_vec()));
+            if live.is_some() {
+                ordered.insert(key.to_vec());
+            }
         }
         self.changed.insert(key.to_vec(), live);
         self.revision = revision;
     }
 
+    /// Whether the lease `id` exists at this point of the simulation. Its last grant or revocation decides, or else the old db.
     fn has_lease(&self, id: i64) -> bool {
         let lease = subjects::lease(id);
         self.leases
@@ -175,8 +197,10 @@ impl Keys<'_, '_> {
             .unwrap_or_else(|| self.old.subjects.records.contains_key(&lease))
     }
 
+    /// Simulates one raft `request` as etcd applies it: it grants a lease, revokes one and deletes its keys, or writes keys at the next
+    /// revision. A change of authentication or of an alarm makes the result uncertain, because a server may then have refused requests.
     fn apply(&mut self, request: &InternalRaftRequest) -> Result<(), Error> {
-        let next = self.revision.saturating_add(1);
+        let next_revision = self.revision.saturating_add(1);
         self.is_certain &= request.auth_enable.is_none()
             && request.auth_disable.is_none()
             && request.alarm.as_ref().is_none_or(|it| it.action == AlarmAction::Get as i32);
@@ -187,7 +211,7 @@ impl Keys<'_, '_> {
             for key in self.attached.remove(&id).unwrap_or_default() {
                 if self.get(&key)?.is_some_and(|(it, _)| it.lease == id) {
                     self.is_certain &= self.has_lease(id);
-                    self.set(&key, None, next);
+                    self.set(&key, None, next_revision);
                 }
             }
             self.leases.insert(subjects::lease(id), false);
@@ -195,7 +219,8 @@ impl Keys<'_, '_> {
         let writes = request
             .txn
             .as_ref()
-            .map_or_else(|| Ok(request.writes().collect()), |txn| self.branch(txn))?;
+            .map_or_else(|| Ok(request.writes().collect()), |txn| self.writes_of_txn(txn))?;
+        // etcd refuses the whole request if one of its puts needs a key or a lease that does not exist.
         for write in &writes {
             let KeyWrite::Put(put) = write else { continue };
             let lacks_key = (put.ignore_value || put.ignore_lease) && self.get(&put.key)?.is_none();
@@ -204,20 +229,22 @@ impl Keys<'_, '_> {
             }
         }
         writes.into_iter().try_for_each(|write| match write {
-            KeyWrite::Put(put) => self.put(put, next),
-            KeyWrite::Delete(delete) => self.delete(delete, next),
+            KeyWrite::Put(put) => self.put(put, next_revision),
+            KeyWrite::Delete(delete) => self.delete(delete, next_revision),
         })
     }
 
-    /// The writes in the branch that the compares choose.
-    fn branch<'t>(&mut self, txn: &'t TxnRequest) -> Result<Vec<KeyWrite<'t>>, Error> {
+    /// Evaluates the compares of `txn` on the simulated keys, and returns the writes of the branch that they choose. The simulation becomes
+    /// uncertain if a compare cannot be evaluated, or if the branch has a nested transaction or a read at a fixed revision, which can fail.
+    fn writes_of_txn<'t>(&mut self, txn: &'t TxnRequest) -> Result<Vec<KeyWrite<'t>>, Error> {
         let mut succeeds = true;
         for compare in &txn.outermost().compare {
-            let live = match compare.target == CompareTarget::Value as i32 {
-                true => self.with_value(&compare.key)?,
-                false => self.get(&compare.key)?,
+            let live = if compare.target == CompareTarget::Value as i32 {
+                self.get_with_checksum(&compare.key)?
+            } else {
+                self.get(&compare.key)?
             };
-            let holds = holds(compare, live);
+            let holds = evaluate_compare(compare, live);
             self.is_certain &= holds.is_some();
             succeeds &= holds.unwrap_or(true);
         }
@@ -233,34 +260,45 @@ impl Keys<'_, '_> {
         Ok(writes)
     }
 
+    /// Simulates `put` at `revision`: creates the key or raises its version, attaches it to its lease, and keeps the checksum of its value.
     fn put(&mut self, put: &PutRequest, revision: i64) -> Result<(), Error> {
-        let (old, sum) = self
+        let (old, old_checksum) = self
             .get(&put.key)?
-            .unwrap_or((Numbers { created: revision, ..Numbers::default() }, None));
+            .unwrap_or((KeyMetadata { created: revision, ..KeyMetadata::default() }, None));
         let lease = if put.ignore_lease { old.lease } else { put.lease };
         if lease != 0 && lease != old.lease {
             self.attached.entry(lease).or_default().push(put.key.clone());
         }
-        let numbers =
-            Numbers { modified: revision, version: old.version.saturating_add(1), lease, ..old };
+        let metadata = KeyMetadata {
+            modified: revision,
+            version: old.version.saturating_add(1),
+            lease,
+            ..old
+        };
         self.set(
             &put.key,
-            Some((numbers, if put.ignore_value { sum } else { Some(crc32c(&put.value)) })),
+            Some((
+                metadata,
+                if put.ignore_value { old_checksum } else { Some(crc32c(&put.value)) },
+            )),
             revision,
         );
         Ok(())
     }
 
+    /// Simulates `delete` at `revision`: removes each existing key in its range. Sorting all keys is expensive, so that is only done when
+    /// the first deletion of a range needs it.
     fn delete(&mut self, delete: &DeleteRangeRequest, revision: i64) -> Result<(), Error> {
         if self.ordered.is_none() && !delete.range_end.is_empty() {
-            let old = self
+            let unchanged_keys = self
                 .index
                 .sorted_keys()?
                 .into_iter()
                 .filter(|key| !self.changed.contains_key(*key));
-            let new =
+            let written_keys =
                 self.changed.iter().filter(|(_, live)| live.is_some()).map(|(key, _)| key.clone());
-            self.ordered = Some(old.map(<[u8]>::to_vec).chain(new).collect_set());
+            self.ordered =
+                Some(unchanged_keys.map(<[u8]>::to_vec).chain(written_keys).collect_set());
         }
         let keys = match &self.ordered {
             Some(ordered) => ordered
@@ -275,22 +313,33 @@ impl Keys<'_, '_> {
     }
 }
 
-/// Returns `None` for a compare of a range, or of the order of values.
-fn holds(compare: &Compare, live: Option<Live>) -> Option<bool> {
-    let result =
-        CompareResult::try_from(compare.result).ok().filter(|_| compare.range_end.is_empty())?;
-    let (own, sum) = live.unwrap_or_default();
+/// Whether a transaction's `compare` is true of a key with the metadata and the value checksum in `live`. As in etcd, a missing key has 0
+/// in all numbers, and fails every compare of its value.
+///
+/// Returns `None` if that cannot be decided: for a range of keys, or for the order of two values, which checksums do not show.
+fn evaluate_compare(compare: &Compare, live: Option<LiveKey>) -> Option<bool> {
+    if !compare.range_end.is_empty() {
+        return None;
+    }
+    let result = CompareResult::try_from(compare.result).ok()?;
+    let (metadata, checksum) = live.unwrap_or_default();
     let order =
         match (CompareTarget::try_from(compare.target).ok()?, compare.target_union.as_ref()?) {
-            (CompareTarget::Mod, TargetUnion::ModRevision(named)) => own.modified.cmp(named),
-            (CompareTarget::Create, TargetUnion::CreateRevision(named)) => own.created.cmp(named),
-            (CompareTarget::Version, TargetUnion::Version(named)) => own.version.cmp(named),
-            (CompareTarget::Lease, TargetUnion::Lease(named)) => own.lease.cmp(named),
+            (CompareTarget::Mod, TargetUnion::ModRevision(operand)) => {
+                metadata.modified.cmp(operand)
+            }
+            (CompareTarget::Create, TargetUnion::CreateRevision(operand)) => {
+                metadata.created.cmp(operand)
+            }
+            (CompareTarget::Version, TargetUnion::Version(operand)) => {
+                metadata.version.cmp(operand)
+            }
+            (CompareTarget::Lease, TargetUnion::Lease(operand)) => metadata.lease.cmp(operand),
             (CompareTarget::Value, _) if live.is_none() => return Some(false),
-            (CompareTarget::Value, TargetUnion::Value(named))
+            (CompareTarget::Value, TargetUnion::Value(operand))
                 if matches!(result, CompareResult::Equal | CompareResult::NotEqual) =>
             {
-                sum?.cmp(&crc32c(named))
+                checksum?.cmp(&crc32c(operand))
             }
             _ => return None,
         };

@@ -19,7 +19,8 @@ use crate::{
 /// The smallest unit that a disk loses, in bytes.
 const SECTOR: usize = 512;
 
-/// The copies of the record `key` in `file`: that of its tree, or else those on any leaf.
+/// The values that the damaged db `file` has for `key`, an encoded revision in the bucket `key`. If a normal lookup finds one, that is the
+/// only result. Otherwise all leaf pages are scanned, also free ones, which can give several copies.
 pub fn copies<'a>(
     file: &'a [u8],
     key: &[u8],
@@ -38,7 +39,7 @@ pub fn copies<'a>(
     Ok(items.filter(|item| item.key == key).map(|item| item.value).collect())
 }
 
-/// The consistent index, if `item` is the bucket `meta` in a root.
+/// The consistent index, if `item`, an element of a bbolt leaf page, is etcd's inline bucket `meta`.
 pub fn index_in(item: &Item<'_>) -> Option<u64> {
     meta_number(item, meta::CONSISTENT_INDEX).map(u64::from_be_bytes)
 }
@@ -50,26 +51,33 @@ pub fn compaction_in(item: &Item<'_>) -> Option<i64> {
     mark(meta::SCHEDULED_COMPACT).min(mark(meta::FINISHED_COMPACT))
 }
 
-/// The first eight bytes of the record `name`, if `item` is the bucket `meta` in a root.
+/// If `item`, an element of a bbolt leaf page, is etcd's inline bucket `meta`, returns the first eight bytes of its value for `name`.
 fn meta_number(item: &Item<'_>, name: &str) -> Option<[u8; 8]> {
-    let settings =
-        Found::inline(item.page, item.value).filter(|_| item.key == bucket::META.as_bytes())?;
+    if item.key != bucket::META.as_bytes() {
+        return None;
+    }
+    let settings = Found::inline(item.page, item.value)?;
     settings.items().find(|it| it.key == name.as_bytes())?.value.first_chunk().copied()
 }
 
-/// Whether `copy`, a part of the file, first differs from `right` in a sector that is visibly not its own: one of zeros, one that
-/// another page has taken, or one that has spoiled the next revision too.
-pub fn is_overwritten(pages: &Pages<'_>, copy: &[u8], right: &[u8]) -> bool {
+/// Whether visible disk damage explains why `value`, which must be a slice of the db file in `pages`, differs from `expected`.
+///
+/// It looks at the first differing byte. There are three signs: its sector is all zeros; it lies in an overflow page that now has a page
+/// header of its own; or the bytes after the value are not zero, as padding and the high bytes of the next revision would be.
+pub fn is_overwritten(pages: &Pages<'_>, value: &[u8], expected: &[u8]) -> bool {
     let file = pages.bytes();
-    let start = copy.as_ptr().addr() - file.as_ptr().addr();
-    let Some(first) = copy.iter().zip(right).position(|(one, other)| one != other) else {
+    let start = value.as_ptr().addr() - file.as_ptr().addr();
+    let Some(first_difference) = value.iter().zip(expected).position(|(one, other)| one != other)
+    else {
         return false;
     };
-    let (from, end) = ((start + first) / SECTOR * SECTOR, start + copy.len());
-    let sector = &file[from..file.len().min(from + SECTOR)];
-    let page = from / pages.page_size();
-    let is_taken = page > start / pages.page_size()
-        && pages.header(PageId(page as u64)).is_some_and(|it| it.id == page as u64);
-    let next = file.get(end..end.next_multiple_of(SECTOR).min(end + 2)).unwrap_or_default();
-    sector.iter().all(|byte| *byte == 0) || is_taken || next.iter().any(|byte| *byte != 0)
+    let (sector_start, end) = ((start + first_difference) / SECTOR * SECTOR, start + value.len());
+    let sector = &file[sector_start..file.len().min(sector_start + SECTOR)];
+    let page = sector_start / pages.page_size();
+    let is_page_reused = page > start / pages.page_size()
+        && pages.header(PageId(page as u64)).is_some_and(|header| header.id == page as u64);
+    let bytes_after = file.get(end..end.next_multiple_of(SECTOR).min(end + 2)).unwrap_or_default();
+    let is_zeroed = sector.iter().all(|byte| *byte == 0);
+    let is_next_key_damaged = bytes_after.iter().any(|byte| *byte != 0);
+    is_zeroed || is_page_reused || is_next_key_damaged
 }

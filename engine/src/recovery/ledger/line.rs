@@ -72,7 +72,8 @@ pub(crate) enum History {
 }
 
 impl History {
-    /// The relation of a part that has or lacks entries of the state's own log, and has or lacks other writes at the same places.
+    /// How a db or a WAL relates to the history of the recovered state. `shares_log_entries` says that it has entries of the state's raft
+    /// log, and `is_forked` that it has other writes than the state at the same revisions or raft indexes.
     pub(super) fn new(shares_log_entries: bool, is_forked: bool) -> Self {
         match (shares_log_entries, is_forked) {
             (false, false) => Self::Unknown,
@@ -144,38 +145,40 @@ impl LedgerLine {
         self.cause = cause;
     }
 
-    /// The same line with the number of the affected `keys`, and with the first of them.
+    /// Adds to this result the number of `keys` that the lacking writes affect, and the names of the first few.
     pub(super) fn with_keys(self, keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
         let first = keys.iter().take(MAX_LISTED).map(|key| key.as_ref().into()).collect();
         Self { keys_written: Some(keys.len() as u64), keys: first, ..self }
     }
 
-    /// Whether the state lacks, or may lack, an acknowledged write of this part against the caller's wish.
+    /// Whether the recovered state lacks, or may lack, an acknowledged write of the db, WAL or file that this line reports on. Writes that
+    /// the caller chose to leave out do not count.
     pub fn is_open(&self) -> bool {
         self.may_lack_writes()
     }
 
-    /// What [`LedgerLine::is_open`] means.
+    /// Whether the recovered state lacks writes of the file that this line reports on, or nothing proves that it has them all.
     pub(super) fn may_lack_writes(&self) -> bool {
         matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
     }
 
-    /// Whether this line shows writes that the state lacks, and not only a lack of evidence.
+    /// Whether the file that this line reports on has writes that the recovered state lacks, or data that suggests damage in that state. A
+    /// mere lack of evidence does not count.
     pub(super) fn contradicts_state(&self) -> bool {
         self.cause.suggests_damaged_state() || self.status == LedgerStatus::LeftOut
     }
 
-    /// Whether the part has some entries of the state's own raft log, so that no restore lies between them.
+    /// Whether the db or WAL that this line reports on has entries of the recovered state's raft log, so that no restore lies between them.
     pub(crate) fn shares_log_entries(&self) -> bool {
         matches!(self.history, History::SameLog | History::SameLogThenForked)
     }
 
-    /// Whether the part has other writes than the state at the same revisions or raft indexes.
+    /// Whether the db or WAL that this line reports on has other writes than the recovered state at the same revisions or raft indexes.
     pub(crate) fn is_forked(&self) -> bool {
         matches!(self.history, History::Forked | History::SameLogThenForked)
     }
 
-    /// Notes that the part has other writes than the state at the same revisions or raft indexes.
+    /// Notes that the db or WAL that this line reports on has other writes than the recovered state at the same revisions or raft indexes.
     pub(super) fn mark_as_forked(&mut self) {
         self.history = History::new(self.shares_log_entries(), true);
     }
@@ -185,14 +188,15 @@ impl LedgerLine {
         self.set_cause(Reason::Diverged(Box::new(self.cause.clone())));
     }
 
-    /// Moves this line into the ledger of a cluster that was recovered from its state, where it belongs to the input at `place`.
-    /// That cluster has a new raft log.
+    /// Adapts this result of an earlier recovery for reuse in a recovery of the cluster that the earlier one created. There it belongs to
+    /// the input with the index `place`. That cluster began a new raft log, so the reported file no longer shares entries with it.
     pub(crate) fn move_to_recovered_cluster(&mut self, place: usize) {
         self.place = place;
         self.history = History::new(false, self.is_forked());
     }
 
-    /// Closes this open line, because an earlier recovery has already gone on without the part.
+    /// Stops counting the reported file as a possible loss, because an earlier recovery has already left its writes out. The old reason
+    /// stays in the explanation.
     pub(crate) fn excuse_by_earlier_recovery(&mut self) {
         self.set_cause(Reason::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
     }

@@ -33,56 +33,73 @@ pub struct LogEntries<'a> {
 }
 
 impl<'a> LogEntries<'a> {
-    /// `is_alone` is whether its member is the only voter at its end.
-    pub fn of(log: &Log<'a>, is_alone: bool) -> Self {
-        let behind = log.behind.as_ref();
-        let written = log.entries.iter().chain(behind.iter().flat_map(|it| &it.entries));
+    /// Collects the readable entries of the WAL `log`, including those behind a damaged record. `is_only_voter` says whether its member is
+    /// the only voter at its end, so that all its entries count as committed.
+    ///
+    /// As in raft, an entry with a repeated index replaces the earlier ones from that index on. If a start with `--force-new-cluster` did
+    /// that, the replaced entries are kept in `overridden`, because clients may have seen them succeed.
+    pub fn of(log: &Log<'a>, is_only_voter: bool) -> Self {
+        let after_damage = log.behind.as_ref();
+        let written = log.entries.iter().chain(after_damage.iter().flat_map(|it| &it.entries));
         let written = Vec::from_iter(written.map(|logged| logged.entry));
-        let last_change = written.iter().rposition(|entry| !is_normal(entry));
-        let (mut entries, mut dropped) = (Vec::<EntryRef<'a>>::new(), Vec::new());
-        for (at, entry) in written.into_iter().enumerate() {
+        let last_conf_change = written.iter().rposition(|entry| !is_normal(entry));
+        let (mut entries, mut overridden) = (Vec::<EntryRef<'a>>::new(), Vec::new());
+        for (position, entry) in written.into_iter().enumerate() {
             if entries.last().is_some_and(|last| last.index >= entry.index) {
-                let old = entries.split_off(entries.partition_point(|it| it.index < entry.index));
+                let replaced =
+                    entries.split_off(entries.partition_point(|it| it.index < entry.index));
                 // The forced start of a single voter removes nobody.
-                let is_forced = is_forced(&entry) || (is_alone && Some(at) > last_change);
-                dropped.extend((is_forced && old.first() != Some(&entry)).then_some(old));
+                let is_forced =
+                    is_forced(&entry) || (is_only_voter && Some(position) > last_conf_change);
+                if is_forced && replaced.first() != Some(&entry) {
+                    overridden.push(replaced);
+                }
             }
             entries.push(entry);
         }
         let last = entries.last().map_or(0, |last| last.index);
-        let state = behind.and_then(|it| it.hard_state).unwrap_or(log.hard_state);
-        let may_hide_entry = match behind {
-            Some(behind) => {
-                let mut last_gaps =
-                    behind.gaps.iter().filter(|gap| gap.entries_before == behind.entries.len());
-                behind.ends_damaged || last_gaps.any(|gap| gap.lost != Some(0))
+        let hard_state = after_damage.and_then(|it| it.hard_state).unwrap_or(log.hard_state);
+        // Damage after the last readable entry may have destroyed a further one, which then counts as having existed.
+        let may_hide_entry = match after_damage {
+            Some(after_damage) => {
+                let mut last_gaps = after_damage
+                    .gaps
+                    .iter()
+                    .filter(|gap| gap.entries_before == after_damage.entries.len());
+                after_damage.ends_damaged || last_gaps.any(|gap| gap.lost != Some(0))
             }
             None => !log.is_rejoined && log.last_damaged.is_none_or(|kind| kind == Kind::ENTRY),
         };
-        let hidden = u64::from(may_hide_entry && matches!(log.end, LogEnd::Damaged(..)));
-        let owner = log.metadata.or(behind.and_then(|it| it.metadata));
+        let hidden_entries = u64::from(may_hide_entry && matches!(log.end, LogEnd::Damaged(..)));
+        let owner = log.metadata.or(after_damage.and_then(|it| it.metadata));
         Self {
             entries,
-            overridden: dropped,
-            last_known_index: last.saturating_add(hidden).max(state.commit()),
-            commit_index: state.commit().max(if is_alone { last } else { 0 }),
+            overridden,
+            last_known_index: last.saturating_add(hidden_entries).max(hard_state.commit()),
+            commit_index: hard_state.commit().max(if is_only_voter { last } else { 0 }),
             restore_index: log.restored(),
             voters: BTreeSet::new(),
             owner: owner.map(|owner| MemberId(owner.node_id())),
         }
     }
 
-    /// Assumes a forced start in the damaged part of `log`. It overrode the entries that were not committed before the damage.
+    /// Moves the entries that were still uncommitted where the damage in the WAL `log` begins from `entries` to `overridden`. The caller
+    /// suspects a start with `--force-new-cluster` in the damaged range, and such a start discards uncommitted entries.
     pub fn drop_uncommitted_before_gap(&mut self, log: &Log<'_>) {
         let last = log.last_index().unwrap_or_default();
-        let open = self.up_to(log.hard_state.commit().min(last)).len()..self.up_to(last).len();
-        self.overridden.extend((!open.is_empty()).then(|| self.entries.drain(open).collect()));
+        let uncommitted =
+            self.up_to(log.hard_state.commit().min(last)).len()..self.up_to(last).len();
+        if !uncommitted.is_empty() {
+            self.overridden.push(self.entries.drain(uncommitted).collect());
+        }
     }
 
-    /// Whether no client has written to this log, and it ends with its last entry or within a db that has the entries up to `db_index`.
+    /// Whether this looks like a WAL that etcd created when it found a db, with the consistent index `db_index`, but no WAL, and that no
+    /// client has written to. It must be complete from entry 1 on, show no restore or forced start, and have lost no entry after
+    /// `db_index`.
     ///
-    /// A server that finds a db without a WAL begins such a log. It serves nobody until the log has passed `db_index`, and skips the
-    /// revocations of expired leases that it proposes meanwhile.
+    /// Such a server serves nobody until its new log has passed `db_index`. It proposes revocations of expired leases meanwhile, but does
+    /// not apply them, so they are no writes.
     pub fn is_unused_beside(&self, db_index: u64) -> bool {
         let is_client_write = |entry: &EntryRef<'_>| {
             request(entry).is_some_and(|request| {
@@ -112,23 +129,27 @@ impl<'a> LogEntries<'a> {
         at(&self.entries, index).is_some()
     }
 
-    /// The last index up to which this log equals `other`. All clusters with the same flags begin with equal entries, so one
-    /// of the equal entries must be a request.
+    /// The last raft index up to which this log equals `other`, or `None` if they have no request in common.
+    ///
+    /// Request ids are unique, so one equal request proves a common history up to there, and the equal entries right after it count too.
+    /// Other entries alone prove nothing, because all clusters with the same flags begin with equal ones.
     pub fn shared(&self, other: &[EntryRef<'_>]) -> Option<u64> {
         let (first, last) = (other.first()?.index, other.last()?.index);
         let is_equal =
             |entry: &EntryRef<'_>| at(other, entry.index).is_some_and(|it| are_equal(it, entry));
-        let mut both = self.up_to(last).iter().rev().take_while(|entry| entry.index >= first);
-        let request = both.find(|it| is_normal(it) && !it.data.is_empty() && is_equal(it))?;
+        let mut overlap = self.up_to(last).iter().rev().take_while(|entry| entry.index >= first);
+        let request = overlap.find(|it| is_normal(it) && !it.data.is_empty() && is_equal(it))?;
         let later = self.after(request.index).iter().take_while(|it| is_equal(it));
         Some(later.last().unwrap_or(request).index)
     }
 
-    /// The first entry of `other` after `index` in whose place this log has another one.
+    /// The first entry of the log `other` after the raft `index` that conflicts with this log: it has the same index as an entry here, but
+    /// another term or other data.
     pub fn rival<'o>(&self, other: &[EntryRef<'o>], index: u64) -> Option<EntryRef<'o>> {
-        let rival = |own: &EntryRef<'_>| at(other, own.index).filter(|it| !are_equal(it, own));
+        let conflict_with =
+            |own: &EntryRef<'_>| at(other, own.index).filter(|it| !are_equal(it, own));
         // Each member writes the entries of term 1 itself, and releases encode them differently.
-        self.after(index).iter().filter(|own| own.term > 1).find_map(rival).copied()
+        self.after(index).iter().filter(|own| own.term > 1).find_map(conflict_with).copied()
     }
 }
 
@@ -140,6 +161,7 @@ pub fn split<'e, 'a>(
     entries.split_at(entries.partition_point(|entry| entry.index <= index))
 }
 
+/// The entry with the raft `index` among the sorted `entries`.
 pub fn at<'e, 'a>(entries: &'e [EntryRef<'a>], index: u64) -> Option<&'e EntryRef<'a>> {
     split(entries, index).0.last().filter(|entry| entry.index == index)
 }
@@ -152,20 +174,26 @@ fn is_normal(entry: &EntryRef<'_>) -> bool {
     entry.r#type.unwrap_or_default() == EntryType::Normal as i32
 }
 
-/// The member that this entry removes, and whether a forced start wrote it. Any other removal has the id of its request.
+/// If `entry` removes a member, returns that member, and whether a start with `--force-new-cluster` wrote the entry. Such a start leaves
+/// the id of the ConfChange at 0, while any other removal has the id of its request.
 pub fn removal(entry: &EntryRef<'_>) -> Option<(MemberId, bool)> {
-    match (!is_normal(entry)).then(|| Decoded::new(entry.r#type.unwrap_or_default(), entry.data))? {
-        Decoded::ConfChange(it) if it.r#type() == ConfChangeType::RemoveNode => {
-            Some((MemberId(it.node_id()), it.id() == 0))
+    if is_normal(entry) {
+        return None;
+    }
+    match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
+        Decoded::ConfChange(change) if change.r#type() == ConfChangeType::RemoveNode => {
+            Some((MemberId(change.node_id()), change.id() == 0))
         }
         _ => None,
     }
 }
 
+/// Whether `entry` is the removal of a member that a start with `--force-new-cluster` wrote.
 pub fn is_forced(entry: &EntryRef<'_>) -> bool {
     removal(entry).is_some_and(|(_, is_forced)| is_forced)
 }
 
+/// The v3 request in `entry`, or `None` if it has something else or cannot be decoded.
 pub fn request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
     match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
         Decoded::Request(request) => Some(*request),

@@ -7,7 +7,7 @@ use super::{
     line::{History, LedgerLine},
     log_entries::{self, LogEntries, is_forced, request},
     parts::DbAndLog,
-    proof::{ContainedLog, Proof, compared},
+    proof::{ContainedLog, Proof, compared_revisions},
     reason::{LogEvidence, Reason},
     subjects::{self, has_write, is_write},
 };
@@ -25,7 +25,7 @@ pub fn highest_revision_seen_by_clients(log: &LogEntries<'_>) -> i64 {
     let mut highest = None;
     for request in log.entries.iter().filter_map(request) {
         let compacted = request.compaction.as_ref().map(|compaction| compaction.revision);
-        let named = compared(&request).map(|(revision, _)| revision).chain(compacted);
+        let named = compared_revisions(&request).map(|(revision, _)| revision).chain(compacted);
         highest = highest.max(named.filter(|revision| *revision < MAX_PLAUSIBLE_REVISION).max());
     }
     highest.unwrap_or_default()
@@ -48,7 +48,8 @@ struct LogTail<'t> {
 }
 
 impl LogTail<'_> {
-    /// The index of the first entry that differs from the state's own log, or that the state lacks.
+    /// The raft index at which this end of a WAL departs from the recovered state: that of the first conflicting entry, or, without a
+    /// conflict, the first one that the state is not shown to have.
     fn first_differing_index(&self) -> u64 {
         self.conflict.map_or(self.after.saturating_add(1), |entry| entry.index)
     }
@@ -321,8 +322,9 @@ impl Proof<'_, '_> {
         let mut lacking = old_log.after(applied_to).to_vec();
         // The state's leases and users show directly whether it has a change of them.
         lacking.retain(|entry| {
-            request(entry)
-                .is_none_or(|request| !self.state.subjects.shows(&request, log.after(before)))
+            request(entry).is_none_or(|request| {
+                !self.state.subjects.has_effect_of(&request, log.after(before))
+            })
         });
         if self.are_entries_idle(&lacking) {
             return Ok(Some(LedgerLine::new(Reason::OverriddenButContained)));

@@ -1,5 +1,7 @@
 //! Accounts for every part of every input in a finished state: contained, left out, or unknown.
 //!
+//! The *state* is the recovered data. A *part* is a db, a WAL or another file of an input, and a *line* is the result for one part.
+//!
 //! A part is unknown until evidence shows more. This module does not know why the state was chosen, and shares no comparison with
 //! `diagnose` or `replay`, so a wrong choice cannot confirm itself.
 //!

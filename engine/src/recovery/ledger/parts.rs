@@ -121,7 +121,10 @@ impl<'a> DbAndLog<'a> {
             may_hide_writes = lacks_meta_page && !self.is_replayed && !opened.is_snapshot();
         }
         if !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank)) {
-            self.damaged_db = opened.replaced_db().or(may_hide_writes.then(|| opened.bytes()));
+            self.damaged_db = opened.replaced_db();
+            if self.damaged_db.is_none() && may_hide_writes {
+                self.damaged_db = Some(opened.bytes());
+            }
         }
         Ok(())
     }
@@ -178,7 +181,7 @@ impl<'a> DbAndLog<'a> {
         if self.is_replayed { self.db.as_ref() } else { None }
     }
 
-    /// The member that the WAL names. A backup has none, and so no vote of its own: it may have inherited a member's damage.
+    /// The id of the member that wrote this input's WAL. Returns `None` for an input without a WAL, such as a snapshot.
     pub fn member(&self) -> Option<MemberId> {
         self.log.as_ref()?.owner
     }

@@ -63,7 +63,7 @@ pub struct Proof<'p, 'a> {
 }
 
 impl<'p, 'a> Proof<'p, 'a> {
-    /// A proof about `state` that knows nothing of the `inputs` yet.
+    /// Starts to collect evidence of which dbs and WALs of the `inputs` the recovered `state` contains. At first, none is known.
     pub fn new(
         state: &'p Stored<'a>,
         is_rebuilt_from_wal: bool,
@@ -81,7 +81,7 @@ impl<'p, 'a> Proof<'p, 'a> {
         }
     }
 
-    /// How far the state is known to have the log of the input at `place`.
+    /// Up to which entry the recovered state is known to have the WAL of the input with the index `place`, or `None` without any evidence.
     pub fn contained_log_of(&self, place: usize) -> Option<ContainedLog> {
         self.contained_logs.get(place).copied().flatten()
     }
@@ -104,13 +104,14 @@ impl<'p, 'a> Proof<'p, 'a> {
         }
     }
 
-    /// Each log of which the state has a part, and how far it has it.
+    /// Each input's WAL of which the recovered state is known to have entries, and up to which entry it has them.
     fn logs_in_state(&self) -> impl Iterator<Item = (&'p LogEntries<'a>, ContainedLog)> {
         let pairs = self.inputs.iter().zip(&self.contained_logs);
         pairs.filter_map(|(input, contained)| input.log.as_ref().zip(*contained))
     }
 
-    /// Those of these logs that are copies of the state's own raft log.
+    /// The WALs that are copies of the recovered state's own raft log, with no restore or forced start in between, and up to which entry
+    /// the state has each.
     fn copies_of_own_log(&self) -> impl Iterator<Item = (&'p LogEntries<'a>, ContainedLog)> {
         self.logs_in_state().filter(|(_, contained)| contained.is_own_log)
     }
@@ -125,7 +126,7 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.own_log().next().is_some()
     }
 
-    /// If a restore is known to have begun the state's own log: the last entry that it wrote.
+    /// If a snapshot restore is known to have begun the recovered state's raft log, the index of the last entry that the restore wrote.
     pub fn restore_index(&self) -> Option<u64> {
         self.copies_of_own_log().find_map(|(log, _)| log.restore_index)
     }
@@ -176,7 +177,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.own_log().filter_map(|part| log.rival(part, index)).min_by_key(|entry| entry.index)
     }
 
-    /// The index of the last entry that a forced start wrote into the state's own log.
+    /// The index of the last entry that a start with `--force-new-cluster` wrote into the recovered state's raft log, if an input shows
+    /// one.
     pub fn forced_start_index(&self) -> Option<u64> {
         let last_forced =
             |part: &[EntryRef<'_>]| Some(part.iter().rfind(|it| is_forced(it))?.index);
@@ -204,7 +206,8 @@ impl<'p, 'a> Proof<'p, 'a> {
             || 2 * self.voters_with_whole_log() >= self.state.voters.len()
     }
 
-    /// Whether the state has a whole log from every possible majority of its voters, and so each acknowledged write.
+    /// Whether the inputs have the WALs of at least half of the recovered state's voters up to their last entries. Every quorum includes
+    /// one of those voters, so each acknowledged write has reached one of these WALs.
     pub fn has_complete_logs(&self) -> bool {
         2 * self.voters_with_whole_log() >= self.state.voters.len().max(1)
     }
@@ -246,7 +249,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         has_no_gap
     }
 
-    /// Whether a log that the state has put exactly this key, value and lease. The checksums of that log then vouch for the value.
+    /// Whether a WAL entry that the recovered state has applied puts exactly the key, value and lease of `kv`. A WAL has checksums and a db
+    /// has none, so this shows that the value is undamaged.
     pub fn has_logged_put(&self, kv: &KeyValueRef<'_>) -> bool {
         let is_that_put = |write: KeyWrite<'_>| match write {
             KeyWrite::Put(put) => {
@@ -324,7 +328,7 @@ pub fn remove_changed_by(differing: &mut BTreeSet<Subject>, entry: &EntryRef<'_>
 }
 
 /// The revisions that a client names in the conditions of `request`, with their keys.
-pub fn compared(request: &InternalRaftRequest) -> impl Iterator<Item = (i64, &[u8])> {
+pub fn compared_revisions(request: &InternalRaftRequest) -> impl Iterator<Item = (i64, &[u8])> {
     let compares =
         request.txn.iter().flat_map(TxnRequest::iter).flat_map(|(_, _, txn)| &txn.compare);
     compares.filter_map(|compare| match compare.target_union {

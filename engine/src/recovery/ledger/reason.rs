@@ -182,7 +182,7 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// The status of a part for which this is the reason.
+    /// Whether the recovered state has the writes of a db, WAL or other file for which this reason was found.
     pub fn status(&self) -> LedgerStatus {
         use Reason::*;
         match self {
@@ -273,7 +273,8 @@ impl Reason {
         }
     }
 
-    /// Whether the part and the state have two copies of the same data that differ, so that the state itself may be damaged.
+    /// Whether this reason says that an input and the recovered state disagree about data that should be equal, so that the state itself
+    /// may be damaged.
     pub fn suggests_damaged_state(&self) -> bool {
         self.is_contradicted_by_entries()
             || matches!(
@@ -293,7 +294,7 @@ impl Reason {
         )
     }
 
-    /// Whether the status is unknown only because too little of the part can be read.
+    /// Whether this reason only says that too little of a file can be read to compare it with the recovered state.
     pub fn is_lack_of_readable_data(&self) -> bool {
         matches!(
             self,
@@ -305,7 +306,7 @@ impl Reason {
         )
     }
 
-    /// Whether the part raises no doubt, but the user should hear that it was not used.
+    /// Whether a file with this reason counts as no loss, but the user should still be told that it was not used.
     pub fn deserves_note(&self) -> bool {
         match self {
             Self::AbandonedByRestore

@@ -42,32 +42,39 @@ pub struct Compared<'a> {
     pub is_forked: bool,
 }
 
-/// The first revision from `last` on to which a round bump fits that gave `bumped`.
-pub fn restored_revision_for(last: i64, bumped: i64) -> i64 {
-    last + (bumped - last) % ROUND
+/// Estimates the revision of the backup that a restore has bumped to the revision `bumped`. People choose round bumps, so it is the first
+/// revision from `lowest_possible` on whose distance to `bumped` is a multiple of a million.
+pub fn restored_revision_for(lowest_possible: i64, bumped: i64) -> i64 {
+    lowest_possible + (bumped - lowest_possible) % ROUND
 }
 
 impl<'a> Compared<'a> {
-    /// Compares `old`, up to revision `to`, with `new`.
+    /// Compares the db `old`, up to `old_revision`, with the db `new`, and returns what they share and where they contradict each other.
+    ///
+    /// The records are compared revision by revision. If a compaction has left that incomplete, the live keys are compared too, provided
+    /// that `old` can still be read at `old_revision`.
     pub fn of(
-        (old, to): (&Stored<'a>, i64),
+        old: &Stored<'a>,
+        old_revision: i64,
         new: &Stored<'a>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let mut found = Self::default();
-        if !found.histories((old, to), new, progress)?
-            && old.compacted <= to.max(old.space.last_record())
-        {
-            found.live_keys((old, to), new, progress)?;
+        let mut comparison = Self::default();
+        let is_complete = comparison.compare_revisions(old, old_revision, new, progress)?;
+        if !is_complete && old.compacted <= old_revision.max(old.space.last_record()) {
+            comparison.compare_live_keys(old, old_revision, new, progress)?;
         }
-        found.differing_keys.retain(|key| is_client_key(key));
-        Ok(found)
+        comparison.differing_keys.retain(|key| is_client_key(key));
+        Ok(comparison)
     }
 
-    fn dispute(&mut self, record: &Record<'a>, other: Option<KeyValueRef<'_>>) {
-        let main = record.key.revision.main;
+    /// Notes that one db has `record` where the other db has `other`, or nothing. If only the value differs, that may be damage. Any other
+    /// difference marks the two histories as forked.
+    fn add_difference(&mut self, record: &Record<'a>, other: Option<KeyValueRef<'_>>) {
+        let revision = record.key.revision.main;
         self.differing_keys.insert(record.kv.key);
-        self.first_difference = Some(self.first_difference.map_or(main, |first| first.min(main)));
+        self.first_difference =
+            Some(self.first_difference.map_or(revision, |first| first.min(revision)));
         self.is_forked |=
             other.is_none_or(|other| KeyValueRef { value: other.value, ..record.kv } != other);
         if self.disputed.len() < MAX_LISTED {
@@ -75,94 +82,111 @@ impl<'a> Compared<'a> {
         }
     }
 
-    /// Compares record by record. Returns whether both have the same revisions, so that nothing else can differ.
-    fn histories(
+    /// Compares the records of the dbs `old` and `new` revision by revision, up to `old_revision`. It counts the equal ones, and notes the
+    /// differences and the revision bumps of restores. A record that one db lacks is no difference if that db may have compacted it.
+    ///
+    /// Returns whether the comparison is complete, which means that no compaction has hidden anything from it.
+    fn compare_revisions(
         &mut self,
-        (old, to): (&Stored<'a>, i64),
+        old: &Stored<'a>,
+        old_revision: i64,
         new: &Stored<'a>,
         progress: &dyn Progress,
     ) -> Result<bool, Error> {
-        let main = |item: &Item<'_>| Record::key_of(item).map(|key| key.revision.main);
-        let (mut is_same, mut last) = (new.compacted <= to, 1);
-        for (pair, is_equal) in pairs(old, new) {
+        let revision_of = |item: &Item<'_>| Record::key_of(item).map(|key| key.revision.main);
+        let (mut is_complete, mut previous_in_new) = (new.compacted <= old_revision, 1);
+        for (pair, is_equal) in paired_records(old, new) {
             progress.go_on()?;
-            let pair = pair?;
-            let Some(next) = pair.0.or(pair.1) else { break };
-            let revision = main(&next)?;
+            let (in_old, in_new) = pair?;
+            let Some(either_item) = in_old.or(in_new) else { break };
+            let revision = revision_of(&either_item)?;
             // A bump leaves an empty record, and marks its revision as compacted.
-            let is_bump = next.value.is_empty();
-            match pair {
-                _ if revision > to.min(new.revision).max(new.compacted) => break,
-                (None, Some(_)) if revision > to && is_bump => {
+            let is_bump = either_item.value.is_empty();
+            match (in_old, in_new) {
+                // The records after `old_revision` are only searched for a bump, which cannot lie after the last compaction.
+                _ if revision > old_revision.min(new.revision).max(new.compacted) => break,
+                (None, Some(_)) if revision > old_revision && is_bump => {
                     (self.restored_revision, self.bumped_revision) =
-                        (Some(restored_revision_for(last, revision)), Some(revision));
+                        (Some(restored_revision_for(previous_in_new, revision)), Some(revision));
                     break;
                 }
-                _ if revision > to => {}
+                _ if revision > old_revision => {}
                 _ if is_equal => {
                     (self.equal_records, self.newest_shared) = (self.equal_records + 1, revision);
                 }
-                (Some(one), Some(other)) => {
-                    self.dispute(&Record::decode(&one)?, Some(Record::decode(&other)?.kv))
-                }
-                (Some(_), None) if revision <= new.compacted => is_same = false,
-                (None, Some(_)) if revision <= old.compacted => is_same = false,
-                _ => self.dispute(&Record::decode(&next)?, None),
+                (Some(old_item), Some(new_item)) => self.add_difference(
+                    &Record::decode(&old_item)?,
+                    Some(Record::decode(&new_item)?.kv),
+                ),
+                (Some(_), None) if revision <= new.compacted => is_complete = false,
+                (None, Some(_)) if revision <= old.compacted => is_complete = false,
+                _ => self.add_difference(&Record::decode(&either_item)?, None),
             }
-            if pair.0.is_some() {
-                self.own_bump = (is_bump && revision <= to).then_some(revision).or(self.own_bump);
+            if in_old.is_some() && is_bump && revision <= old_revision {
+                self.own_bump = Some(revision);
             }
-            if pair.1.is_some() {
-                last = revision;
+            if in_new.is_some() {
+                previous_in_new = revision;
             }
         }
-        Ok(is_same)
+        Ok(is_complete)
     }
 
-    /// Compares the keys that a compaction has left. Each shows when it was created, and how often it changed since.
-    fn live_keys(
+    /// Compares the keys that the db `old` had at `old_revision` with those of the db `new`, and notes the matches and the differences.
+    /// This works after a compaction too.
+    ///
+    /// Each key of `new` that was created by `old_revision` must be in `old`: unchanged, or with the same `create_revision` and a lower
+    /// version. Each key of `old` must be in `new`, unless a compaction may have hidden its deletion.
+    fn compare_live_keys(
         &mut self,
-        (old, to): (&Stored<'a>, i64),
+        old: &Stored<'a>,
+        old_revision: i64,
         new: &Stored<'a>,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         // If `old` is ahead, it takes the role of the later one.
-        let (old, to, new) =
-            if to > new.revision { (new, new.revision, old) } else { (old, to, new) };
-        let then = KeyIndex::build(old.space.bucket(), to, progress)?;
-        let now = KeyIndex::build(new.space.bucket(), to.max(new.compacted), progress)?;
-        each_live(&now, |record| {
+        let (old, old_revision, new) = if old_revision > new.revision {
+            (new, new.revision, old)
+        } else {
+            (old, old_revision, new)
+        };
+        let old_keys = KeyIndex::build(old.space.bucket(), old_revision, progress)?;
+        let new_keys =
+            KeyIndex::build(new.space.bucket(), old_revision.max(new.compacted), progress)?;
+        each_live(&new_keys, |record| {
             let kv = record.kv;
-            if kv.create_revision > to {
+            if kv.create_revision > old_revision {
                 return Ok(());
             }
-            let earlier = then.get(kv.key)?.map(|it| it.kv);
-            let leads_here = |it: KeyValueRef<'_>| {
-                kv.mod_revision > to
+            let earlier = old_keys.get(kv.key)?.map(|it| it.kv);
+            let is_earlier_version = |it: KeyValueRef<'_>| {
+                kv.mod_revision > old_revision
                     && it.create_revision == kv.create_revision
                     && it.version < kv.version
             };
-            if earlier.is_some_and(leads_here) {
+            if earlier.is_some_and(is_earlier_version) {
                 (self.creations, self.newest_shared) =
                     (self.creations + 1, self.newest_shared.max(kv.create_revision));
             } else if earlier.map(|it| old.space.form().comparable(it))
                 != Some(new.space.form().comparable(kv))
             {
-                self.dispute(record, earlier);
+                self.add_difference(record, earlier);
             }
             Ok(())
         })?;
-        let is_at_bump =
-            self.restored_revision == Some(to) && restored_revision_for(to, new.compacted) == to;
-        if new.compacted > to
-            && !(is_at_bump
-                && now.get(b"")?.is_some_and(|it| it.key.revision.main == new.compacted))
+        // A later compaction may hide deletions. The exception is the one that a restore of `old` marks at its bump, where it leaves a
+        // record with an empty key.
+        let is_restored_from_old = self.restored_revision == Some(old_revision)
+            && restored_revision_for(old_revision, new.compacted) == old_revision;
+        if new.compacted > old_revision
+            && !(is_restored_from_old
+                && new_keys.get(b"")?.is_some_and(|it| it.key.revision.main == new.compacted))
         {
             return Ok(());
         }
-        each_live(&then, |record| {
-            if now.get(record.kv.key)?.is_none() {
-                self.dispute(record, None);
+        each_live(&old_keys, |record| {
+            if new_keys.get(record.kv.key)?.is_none() {
+                self.add_difference(record, None);
             }
             Ok(())
         })
@@ -172,21 +196,25 @@ impl<'a> Compared<'a> {
 /// What the earlier and the later db have under one revision.
 type Pair<'a> = Result<(Option<Item<'a>>, Option<Item<'a>>), bolt::Error>;
 
-/// The records of both in order, and whether the two are equal. That reads every value, so all threads work it out in batches.
-fn pairs<'a>(old: &Stored<'a>, new: &Stored<'a>) -> impl Iterator<Item = (Pair<'a>, bool)> {
+/// Merges the records of the dbs `old` and `new` by revision. For each, it yields the record of either db, if there is one, and whether
+/// both are equal. Comparing reads every value, so it is done in parallel, in batches.
+fn paired_records<'a>(
+    old: &Stored<'a>,
+    new: &Stored<'a>,
+) -> impl Iterator<Item = (Pair<'a>, bool)> {
     const BATCH: usize = 4096;
-    let (mut left, mut right) = (old.items().peekable(), new.items().peekable());
+    let (mut old_items, mut new_items) = (old.items().peekable(), new.items().peekable());
     let mut merged = std::iter::from_fn(move || -> Option<Pair<'a>> {
         // An error has no key, and so comes first.
         let key = |item: &Result<Item<'a>, _>| item.as_ref().ok().map(|item| item.key);
-        let next = left.peek().into_iter().chain(right.peek()).map(key).min()?;
-        let [one, other] =
-            [&mut left, &mut right].map(|it| it.next_if(|it| key(it) == next).transpose());
-        Some(one.and_then(|one| Ok((one, other?))))
+        let lowest_key = old_items.peek().into_iter().chain(new_items.peek()).map(key).min()?;
+        let [in_old, in_new] = [&mut old_items, &mut new_items]
+            .map(|it| it.next_if(|it| key(it) == lowest_key).transpose());
+        Some(in_old.and_then(|in_old| Ok((in_old, in_new?))))
     });
     let (form, new_form) = (old.space.form(), new.space.form());
     let is_equal = move |pair: &Pair<'a>| match pair {
-        Ok((Some(one), Some(other))) => form.is_same(one.value, (new_form, other.value)),
+        Ok((Some(in_old), Some(in_new))) => form.is_same(in_old.value, (new_form, in_new.value)),
         _ => false,
     };
     let batches = std::iter::from_fn(move || {
@@ -197,6 +225,8 @@ fn pairs<'a>(old: &Stored<'a>, new: &Stored<'a>) -> impl Iterator<Item = (Pair<'
     batches.flatten()
 }
 
+/// Calls `visit` on the newest record of each live key in `index` that a client can read. After the first error, it skips the rest and
+/// returns that error.
 pub fn each_live<'a>(
     index: &KeyIndex<'a>,
     mut visit: impl FnMut(&Record<'a>) -> Result<(), Error>,

@@ -254,7 +254,8 @@ fn skip_cause(cause: SkipCause) -> &'static str {
 }
 
 impl LedgerLine {
-    /// Names the part, its writes and the reason.
+    /// Describes this result for a user: the db, WAL or file, the writes and keys that the recovered state may lack, and the reason. For
+    /// example: `2 writes in entries 7 to 8 of PATH, affecting 1 key (a): REASON`.
     pub fn in_words(&self) -> String {
         let range = |singular: &str, plural: &str, from: u64, to: u64| {
             if from == to {

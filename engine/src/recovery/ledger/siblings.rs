@@ -15,19 +15,19 @@ use crate::input::{
 };
 
 impl NearbyFiles<'_> {
-    /// Checks whether the recovered state has the writes of `sibling`, a file in a folder of backups from which another one was taken,
-    /// and reports the result in `ledger`.
+    /// Checks whether the recovered state has the writes of `sibling`, a file in a folder of backups from which another one was taken, and
+    /// reports the result in `ledger`.
     ///
-    /// Two things then change that result. An unreadable file is only noted if the members' WALs have every write anyway. And if the
-    /// revision falls beside this backup, that fall is reported in place of a possible loss. After a step back of one member, it is
-    /// reported even without a loss.
+    /// Two things then change that result. An unreadable file is no loss if the members' WALs have every write anyway. And if the revision
+    /// goes backwards between this backup and its neighbour (`Fall`), that is given as the reason for a possible loss. If one member sent
+    /// both backups (`StepBack`), it was rolled back, which is reported even without a loss.
     pub fn add_sibling(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
         let (first_line, was_top_revision_unknown) =
             (ledger.lines.len(), ledger.is_top_revision_unknown);
         self.add_by_role(ledger, sibling)?;
-        let open = Vec::from_iter(ledger.possible_losses_from(first_line));
-        let is_only_unreadable =
-            !open.is_empty() && open.iter().all(|line| line.cause.is_lack_of_readable_data());
+        let possible_losses = Vec::from_iter(ledger.possible_losses_from(first_line));
+        let is_only_unreadable = !possible_losses.is_empty()
+            && possible_losses.iter().all(|line| line.cause.is_lack_of_readable_data());
         if is_only_unreadable && self.is_covered_by_logs(sibling) {
             let path = &sibling.entry.path;
             ledger.replace_lines(first_line, path, Part::File, Reason::UnusableButLogsComplete);

@@ -45,8 +45,12 @@ impl<'a> Stored<'a> {
     pub fn of(opened: &'a Opened) -> Result<Self, Error> {
         let stored = Self::read(opened.database()?)?;
         // If a WAL was replayed on it, the index in the name is outdated.
-        let named = opened.archived.as_ref().filter(|_| opened.report().is_none());
-        Ok(Self { index: named.map_or(stored.index, |it| it.index), ..stored })
+        if let Some(archived) = &opened.archived
+            && opened.report().is_none()
+        {
+            return Ok(Self { index: archived.index, ..stored });
+        }
+        Ok(stored)
     }
 
     /// Reads the revision, the raft index, the members, the leases and the users of `db`.
@@ -74,12 +78,13 @@ impl<'a> Stored<'a> {
         Point { index: self.index, revision: self.revision }
     }
 
-    /// Whether no client has left anything in it.
+    /// Whether no key was ever written to this db, and it has no lease, user, role or authentication.
     pub fn is_blank(&self) -> bool {
         self.revision <= 1 && self.subjects.records.is_empty()
     }
 
-    /// Its log began at this revision or later, because an entry makes at most one. More than 1 shows a restore.
+    /// The lowest revision at which the raft log of this db can have begun, given that each entry makes at most one revision. A new cluster
+    /// begins at 1, so a higher result shows that the cluster was restored from a snapshot.
     pub fn lowest_start_revision(&self) -> i64 {
         self.revision.saturating_sub_unsigned(self.index).max(1)
     }
@@ -106,6 +111,7 @@ impl<'a> Stored<'a> {
         self.space.bucket().map(Bucket::items).into_iter().flatten()
     }
 
+    /// Looks up `key`, an encoded revision, in the bucket `key`.
     pub fn item(&self, key: &[u8]) -> Result<Option<Item<'a>>, bolt::Error> {
         self.space.bucket().map_or(Ok(None), |bucket| bucket.item(key))
     }

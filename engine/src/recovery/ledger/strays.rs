@@ -67,17 +67,19 @@ impl<'s> NearbyFiles<'s> {
         }
     }
 
-    /// The same, for judging a backup beside a fall of the revision with this `cause`.
+    /// A copy of this context for checking one of two consecutive backups between which the revision goes backwards. `cause` is the likely
+    /// reason, which decides whether the backup's writes count as given up by a deliberate restore.
     pub fn beside_fall(&self, cause: FallCause) -> Self {
         Self { fall: Some(cause), ..*self }
     }
 
-    /// Checks whether the recovered state has the writes of each file near the main input, and reports the results in `ledger`. These
-    /// are the stray files in its data dir, and, if it was taken from a folder of backups, the other files there. Files that another
-    /// input accounts for are left out.
+    /// Checks whether the recovered state has the writes of each file near the main input, and reports the results in `ledger`. These are
+    /// the files in its data dir that etcd does not read, and, if it was taken from a folder of backups, the other files there
+    /// (`siblings`). Files that are checked with another input are left out.
     pub fn add_lines(&self, ledger: &mut Ledger) -> Result<(), Error> {
-        let strays = self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
-        for entry in &strays {
+        let extra_files =
+            self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
+        for entry in &extra_files {
             if self.is_in_other_input(&entry.path) || self.is_sibling_of_inner_input(&entry.path) {
                 continue;
             }
@@ -94,14 +96,15 @@ impl<'s> NearbyFiles<'s> {
         }
         for sibling in self.siblings {
             let path = &sibling.entry.path;
-            if strays.iter().all(|stray| stray.path != *path) && !self.is_in_other_input(path) {
+            if extra_files.iter().all(|extra| extra.path != *path) && !self.is_in_other_input(path)
+            {
                 self.add_sibling(ledger, sibling)?;
             }
         }
         Ok(())
     }
 
-    /// The given inputs, except the main input and those that it lies in.
+    /// The inputs that the user gave, except the one whose nearby files are being checked, and any directory that contains it.
     fn other_inputs(&self) -> impl Iterator<Item = &Input<'_>> {
         let own = real_path(&self.main_input.located().path);
         self.given.iter().filter(move |input| !own.starts_with(real_path(input.path)))
@@ -113,7 +116,7 @@ impl<'s> NearbyFiles<'s> {
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
     }
 
-    /// Whether another input accounts for the stray file at `path`. That is so if a backup inside the main input's data dir was taken
+    /// Whether the file at `path` is already checked with another input. That is so if a backup inside the main input's data dir was taken
     /// as an input of its own, and `path` is one of the other files in that backup's folder.
     fn is_sibling_of_inner_input(&self, path: &Path) -> bool {
         let own = real_path(&self.main_input.located().path);

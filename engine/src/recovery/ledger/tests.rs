@@ -75,7 +75,7 @@ fn two_dbs_share_records_or_contradict_each_other() {
         ("a=1 b=1 bump:1000000", (2, 0, "", false, Some(3))),
         ("a=1 bump:1000000", (1, 0, "", false, Some(2))),
     ] {
-        let it = Compared::of((&stored("a=1 b=1"), 3), &stored(new), &Silent).unwrap();
+        let it = Compared::of(&stored("a=1 b=1"), 3, &stored(new), &Silent).unwrap();
         assert_eq!(
             (
                 it.equal_records,
@@ -147,7 +147,7 @@ fn a_db_shows_whether_it_had_an_overridden_request() {
     ] {
         assert!(subjects::is_write(&request(word)));
         assert_eq!(
-            subjects.shows(&request(word), &entries(5, later)),
+            subjects.has_effect_of(&request(word), &entries(5, later)),
             expected,
             "{word} | {later}"
         );
@@ -169,7 +169,7 @@ fn entries_lead_from_the_keys_of_one_db_to_those_of_the_next() {
         ("-a c=1", "a=1 b=1~7 (-a) c=1 compact:5", (5, "", "a", true)),
         ("alarm c=1 -alarm", "a=1 b=1~7", (4, "c", "", false)),
     ] {
-        let it = Followed::of((&old, 3), 3, &entries(5, log), &stored(new), &Silent).unwrap();
+        let it = Followed::of(&old, 3, 3, &entries(5, log), &stored(new), &Silent).unwrap();
         assert_eq!(
             (it.revision, &*words(&it.missing), &*words(&it.differing), it.is_certain),
             expected,
@@ -190,7 +190,7 @@ fn a_key_has_vanished_unless_an_entry_can_have_deleted_it() {
         ("a=2~8 -lease:8", true, "b"),
     ] {
         assert_eq!(
-            words(vanished((&old, 3), (&entries(5, log), is_whole), &new, &Silent).unwrap()),
+            words(vanished(&old, 3, &entries(5, log), is_whole, &new, &Silent).unwrap()),
             expected,
             "{log}"
         );

@@ -6,7 +6,7 @@ use super::{
     align::{deletes, locate},
     forward::Followed,
     log_entries::{LogEntries, request},
-    proof::{Proof, compared},
+    proof::{Proof, compared_revisions},
     records::each_live,
 };
 use crate::{
@@ -15,7 +15,11 @@ use crate::{
 };
 
 impl Proof<'_, '_> {
-    /// Whether the state can have applied `entries` after `revision`, although it has none of their records.
+    /// Whether the recovered state can have applied the WAL `entries` right after `revision`, although a search has found none of their
+    /// puts in it.
+    ///
+    /// If it has not compacted the later revisions, each revision that a simulation of the entries gives must be a tombstone. Otherwise the
+    /// compaction must cover all their puts, and the live keys must not contradict them.
     pub fn may_have_applied(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
         let state = self.state;
         let requests = Vec::from_iter(entries.iter().filter_map(request));
@@ -23,52 +27,64 @@ impl Proof<'_, '_> {
         let puts = requests.iter().filter(|it| it.writes().any(is_put)).count() as u64;
         if revision >= state.compacted {
             // Nothing is hidden, so each of them must have failed or deleted.
-            let made =
-                Followed::of((state, revision), revision, entries, state, self.progress)?.revision;
-            for main in (revision..made).map(|before| before + 1) {
-                if !state.record(main)?.is_some_and(|it| it.key.tombstone) {
+            let simulated_revision =
+                Followed::of(state, revision, revision, entries, state, self.progress)?.revision;
+            for made_revision in (revision..simulated_revision).map(|before| before + 1) {
+                if !state.record(made_revision)?.is_some_and(|it| it.key.tombstone) {
                     return Ok(false);
                 }
             }
             return Ok(true);
         }
-        // The key of each put, and whether it should still live.
+        // The key of each put, and whether it should still exist. A key with a lease may have expired.
         let mut written = BTreeMap::new();
         for write in requests.iter().flat_map(|it| it.writes()) {
             match write {
-                KeyWrite::Put(put) => written.extend([(put.key.as_slice(), put.lease == 0)]),
+                KeyWrite::Put(put) => {
+                    written.insert(put.key.as_slice(), put.lease == 0);
+                }
                 KeyWrite::Delete(delete) => written
                     .range_mut(delete.key.as_slice()..)
                     .take_while(|(key, _)| deletes(delete, key))
-                    .for_each(|(_, lives)| *lives = false),
+                    .for_each(|(_, should_exist)| *should_exist = false),
             }
         }
-        // Later writes must have replaced them all, and no other write may have one of their revisions.
-        let end = revision.saturating_add_unsigned(puts);
-        let (live, mut is_foreign) =
+        // No key that the entries did not put may have one of the revisions that they would have made.
+        let last_put_revision = revision.saturating_add_unsigned(puts);
+        let (live_keys, mut is_contradicted) =
             (KeyIndex::build(state.space.bucket(), i64::MAX, self.progress)?, false);
-        each_live(&live, |Record { kv, .. }| {
-            let is_theirs = |main: i64| revision < main && main <= end;
-            is_foreign |= (is_theirs(kv.mod_revision) || is_theirs(kv.create_revision))
+        each_live(&live_keys, |Record { kv, .. }| {
+            let is_made_by_entries =
+                |made_revision: i64| revision < made_revision && made_revision <= last_put_revision;
+            is_contradicted |= (is_made_by_entries(kv.mod_revision)
+                || is_made_by_entries(kv.create_revision))
                 && !written.contains_key(kv.key);
             Ok(())
         })?;
-        for (key, _) in written.into_iter().filter(|(_, lives)| *lives) {
-            is_foreign |= live.get(key)?.is_none();
+        for (key, _) in written.into_iter().filter(|(_, should_exist)| *should_exist) {
+            is_contradicted |= live_keys.get(key)?.is_none();
         }
-        Ok(end <= state.compacted && !is_foreign && !self.has_missed(entries, revision)?)
+        Ok(last_put_revision <= state.compacted
+            && !is_contradicted
+            && !self.has_missed_write(entries, revision)?)
     }
 
-    /// Whether the state has the last writes of `log`, and an older value in place of an earlier one.
+    /// Whether the recovered state has the last writes of the WAL `log`, but has missed an earlier one, so that a key still has an outdated
+    /// value. Returns `false` if the last writes are not found.
     pub fn lacks_earlier_write_of(&self, log: &LogEntries<'_>) -> Result<bool, Error> {
         let located = locate(self.state, log.up_to(self.state.index))?;
-        located.map_or(Ok(false), |(index, revision)| self.has_missed(log.up_to(index), revision))
+        located.map_or(Ok(false), |(index, revision)| {
+            self.has_missed_write(log.up_to(index), revision)
+        })
     }
 
-    /// Whether a key has not changed after `revision`, and lacks a write among `entries` that cannot have failed.
-    fn has_missed(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
-        let live = KeyIndex::build(self.state.space.bucket(), i64::MAX, self.progress)?;
-        let mut explained = BTreeSet::new();
+    /// Whether the recovered state lacks a put or a deletion among the WAL `entries` that cannot have failed.
+    ///
+    /// Only live keys that have not changed after `revision` are checked. Going backwards through the entries, the put of a key's present
+    /// value must come before any other sure write to it. The search ends where authentication or an alarm may have refused requests.
+    fn has_missed_write(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
+        let live_keys = KeyIndex::build(self.state.space.bucket(), i64::MAX, self.progress)?;
+        let mut up_to_date_keys = BTreeSet::new();
         let requests = entries.iter().rev().filter_map(request);
         for request in requests.take_while(|it| {
             !self.state.may_refuse && it.alarm.is_none() && it.auth_disable.is_none()
@@ -79,26 +95,26 @@ impl Proof<'_, '_> {
                     KeyWrite::Put(put) => &put.key,
                     KeyWrite::Delete(delete) => &delete.key,
                 };
-                let Some(Record { kv, .. }) = live
-                    .get(key)?
-                    .filter(|it| it.kv.mod_revision <= revision && !explained.contains(it.kv.key))
-                else {
+                let Some(Record { kv, .. }) = live_keys.get(key)?.filter(|it| {
+                    it.kv.mod_revision <= revision && !up_to_date_keys.contains(it.kv.key)
+                }) else {
                     continue;
                 };
-                // Kubernetes names the revision that it replaces.
-                let is_sure = request.txn.as_ref().is_none_or(|txn| {
+                // A transaction must have succeeded if it only compares the revision that the key still has, as Kubernetes does.
+                let must_succeed = request.txn.as_ref().is_none_or(|txn| {
                     txn.outermost().compare.len() == 1
-                        && compared(&request).eq([(kv.mod_revision, kv.key)])
+                        && compared_revisions(&request).eq([(kv.mod_revision, kv.key)])
                 });
                 match write {
                     KeyWrite::Put(put)
                         if put.ignore_value
                             || self.state.space.form().value(kv.value).is(&put.value) =>
                     {
-                        explained.insert(kv.key);
+                        up_to_date_keys.insert(kv.key);
                     }
+                    // This put fails if its lease has expired.
                     KeyWrite::Put(put) if put.lease != 0 => {}
-                    _ if is_sure => return Ok(true),
+                    _ if must_succeed => return Ok(true),
                     _ => {}
                 }
             }

@@ -13,27 +13,40 @@ use crate::{
     keyspace::mvcc::{Error, KeyIndex, Record},
 };
 
-/// The keys that `old` has at revision `to`, and that are gone in `new`. Unless `entries` are all that lie between them, only keys
-/// count whose place in `new` is an emptied leaf.
+/// The keys that the db `old` has at `old_revision` and the db `new` lacks, although none of the WAL `entries` deletes them or revokes a
+/// lease that they had.
+///
+/// `has_all_entries` says whether these are all entries between both dbs. If not, an unknown entry may have deleted any key. Then a key
+/// only counts if its record would lie on an empty leaf page of `new`, which is a sign of damage.
 pub fn vanished<'a>(
-    (old, to): (&Stored<'a>, i64),
-    (entries, is_whole): (&[EntryRef<'_>], bool),
+    old: &Stored<'a>,
+    old_revision: i64,
+    entries: &[EntryRef<'_>],
+    has_all_entries: bool,
     new: &Stored<'a>,
     progress: &dyn Progress,
 ) -> Result<BTreeSet<Vec<u8>>, Error> {
-    let spans = if is_whole { vec![(0, i64::MAX)] } else { emptied(new)? };
-    if spans.is_empty() {
+    let suspect_ranges =
+        if has_all_entries { vec![(0, i64::MAX)] } else { ranges_of_empty_leaves(new)? };
+    if suspect_ranges.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let now = KeyIndex::build(new.space.bucket(), i64::MAX, progress)?;
-    let mut gone = BTreeMap::new();
-    each_live(&KeyIndex::build(old.space.bucket(), to, progress)?, |Record { kv, .. }| {
-        let span = spans.get(spans.partition_point(|(_, last)| *last < kv.mod_revision));
-        if span.is_some_and(|(first, _)| *first <= kv.mod_revision) && now.get(kv.key)?.is_none() {
-            gone.insert(kv.key.to_vec(), vec![kv.lease]);
-        }
-        Ok(())
-    })?;
+    let new_keys = KeyIndex::build(new.space.bucket(), i64::MAX, progress)?;
+    // Each missing key, with all leases that it may have had.
+    let mut missing_keys = BTreeMap::new();
+    each_live(
+        &KeyIndex::build(old.space.bucket(), old_revision, progress)?,
+        |Record { kv, .. }| {
+            let range = suspect_ranges
+                .get(suspect_ranges.partition_point(|(_, last)| *last < kv.mod_revision));
+            if range.is_some_and(|(first, _)| *first <= kv.mod_revision)
+                && new_keys.get(kv.key)?.is_none()
+            {
+                missing_keys.insert(kv.key.to_vec(), vec![kv.lease]);
+            }
+            Ok(())
+        },
+    )?;
     let mut revoked = BTreeSet::new();
     for request in entries.iter().filter_map(request) {
         progress.go_on()?;
@@ -41,36 +54,42 @@ pub fn vanished<'a>(
         for write in request.writes() {
             match write {
                 KeyWrite::Put(put) => {
-                    gone.get_mut(&put.key).into_iter().for_each(|leases| leases.push(put.lease))
+                    if let Some(leases) = missing_keys.get_mut(&put.key) {
+                        leases.push(put.lease);
+                    }
                 }
                 KeyWrite::Delete(delete) => {
-                    let keys = gone.range(delete.key.clone()..).map(|(key, _)| key.clone());
+                    let keys = missing_keys.range(delete.key.clone()..).map(|(key, _)| key.clone());
                     for key in Vec::from_iter(keys.take_while(|key| deletes(delete, key))) {
-                        gone.remove(&key);
+                        missing_keys.remove(&key);
                     }
                 }
             }
         }
     }
-    gone.retain(|_, leases| !leases.iter().any(|id| revoked.contains(id)));
-    Ok(gone.into_keys().collect_set())
+    missing_keys.retain(|_, leases| !leases.iter().any(|id| revoked.contains(id)));
+    Ok(missing_keys.into_keys().collect_set())
 }
 
-/// The revisions on both sides of each leaf without records. bbolt never keeps such a leaf beside others.
-fn emptied(db: &Stored<'_>) -> Result<Vec<(i64, i64)>, Error> {
-    let (mut spans, mut before, mut is_open) = (Vec::new(), 0, false);
+/// For each run of empty leaf pages in the bucket `key` of `db`, the revisions of the records before and after it. bbolt never keeps an
+/// empty leaf beside others, so records in that range may be lost. A run at the end reaches up to `i64::MAX`.
+fn ranges_of_empty_leaves(db: &Stored<'_>) -> Result<Vec<(i64, i64)>, Error> {
+    let (mut ranges, mut previous_revision, mut follows_empty_leaf) = (Vec::new(), 0, false);
     for leaf in db.space.bucket().map(Bucket::leaves).into_iter().flatten() {
         let leaf = leaf?;
-        let main = |at: usize| Ok::<_, Error>(Record::key_of(&leaf.item(at)?)?.revision.main);
+        let revision_at =
+            |position: usize| Ok::<_, Error>(Record::key_of(&leaf.item(position)?)?.revision.main);
         let Some(last) = leaf.count().checked_sub(1) else {
-            is_open = true;
+            follows_empty_leaf = true;
             continue;
         };
-        if std::mem::take(&mut is_open) {
-            spans.push((before, main(0)?));
+        if std::mem::take(&mut follows_empty_leaf) {
+            ranges.push((previous_revision, revision_at(0)?));
         }
-        before = main(last)?;
+        previous_revision = revision_at(last)?;
     }
-    spans.extend((is_open && before > 0).then_some((before, i64::MAX)));
-    Ok(spans)
+    if follows_empty_leaf && previous_revision > 0 {
+        ranges.push((previous_revision, i64::MAX));
+    }
+    Ok(ranges)
 }
