@@ -29,13 +29,16 @@ pub struct FileStanding {
 }
 
 impl FileStanding {
-    /// Whether revision numbers show which of them is newer.
+    /// Whether the snapshot file and the chosen state have one history, so that their revisions show which is newer.
     pub fn has_same_history(&self) -> bool {
         self.differing.is_none() && !self.unrelated
     }
 
-    /// Whether clients may have written something that only the file has, and something that only the members have.
-    /// `agreeing` is the number of members with the same contents.
+    /// Whether the snapshot file and the members may each have writes that the other lacks. `agreeing` is the number of members with the
+    /// same contents.
+    ///
+    /// A difference at a common revision counts, unless it looks like damage and at least two members agree. Without one, the file must
+    /// have later revisions, and nothing must show that it continues the members' history.
     pub fn contradicts(&self, agreeing: usize) -> bool {
         match &self.differing {
             Some(differing) => agreeing < 2 || !differing.difference.may_be_damage(),
@@ -44,28 +47,38 @@ impl FileStanding {
     }
 }
 
-/// Compares each other backup with the state of `one`.
-pub(crate) fn beside(inputs: &Inputs<'_>, one: &Proposal) -> Result<Vec<FileStanding>, Error> {
-    let (mut standings, chosen) = (Vec::new(), one.candidate.place());
-    let Some(state) = one.candidate.opened(inputs).map(space).transpose()?.flatten() else {
+/// Describes how each backup among the `inputs` differs from the state of `proposal`: which of the two has later revisions, and where
+/// common revisions differ. A backup that is this state, or that its cluster was restored from, is left out.
+pub(crate) fn compare_backups_with(
+    inputs: &Inputs<'_>,
+    proposal: &Proposal,
+) -> Result<Vec<FileStanding>, Error> {
+    let (mut standings, chosen) = (Vec::new(), proposal.candidate.place());
+    let Some(state) = proposal.candidate.opened(inputs).map(space).transpose()?.flatten() else {
         return Ok(standings);
     };
-    let is_restored = |place: usize| one.candidate.origin.is_some() && place == one.candidate.base;
+    let is_restored =
+        |place: usize| proposal.candidate.origin.is_some() && place == proposal.candidate.base;
     for (place, _, opened) in
         inputs.backups().filter(|(place, ..)| *place != chosen && !is_restored(*place))
     {
         let Some(file) = space(opened)? else { continue };
-        let (own, other) = (file.current_revision(), state.current_revision());
-        let ahead =
-            (own > other && !one.has(place)).then(|| Held::behind(&file, other)).transpose()?;
-        let behind = (other > own).then(|| Held::behind(&state, own)).transpose()?;
-        let mut lines = one.ledger.lines.iter().filter(|line| {
+        let (file_revision, state_revision) = (file.current_revision(), state.current_revision());
+        let ahead = (file_revision > state_revision && !proposal.has_all_writes_of(place))
+            .then(|| Held::behind(&file, state_revision))
+            .transpose()?;
+        let behind = (state_revision > file_revision)
+            .then(|| Held::behind(&state, file_revision))
+            .transpose()?;
+        let mut db_lines = proposal.ledger.lines.iter().filter(|line| {
             line.place == place && line.origin == Origin::Input && line.kind != Part::Log
         });
-        let line =
-            lines.next().filter(|line| line.is_open() || line.cause == Reason::DiffersOnlyByDamage);
+        // Comparing the records is slow, so it is only done if the ledger has found a possible loss or damage in this backup's db.
+        let line = db_lines
+            .next()
+            .filter(|line| line.is_open() || line.cause == Reason::DiffersOnlyByDamage);
         let difference =
-            line.map(|_| compare(&state, &file, inputs.progress)).transpose()?.flatten();
+            if line.is_some() { compare(&state, &file, inputs.progress)? } else { None };
         let differing =
             difference.map(|difference| Differing { one: chosen, other: place, difference });
         let unrelated =

@@ -100,7 +100,7 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Whether it is shown to have every write that an input holds, and no value that is in doubt.
+    /// Whether the recovered state is proven to have every write of every input, and has no missing or possibly damaged data.
     pub fn is_whole(&self) -> bool {
         self.left_out.is_empty()
             && self.unsettled.is_empty()
@@ -171,6 +171,7 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
+    /// The writes that the ledger's `line` proves to be missing from the recovered state, or `None` if it proves no loss.
     pub(crate) fn of(line: &LedgerLine) -> Option<Self> {
         (line.status == LedgerStatus::LeftOut).then(|| Self {
             held_by: line.path.clone(),

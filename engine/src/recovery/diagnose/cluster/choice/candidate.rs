@@ -61,7 +61,7 @@ const REPLACED: [Code; 7] = [
 ];
 
 impl Candidate {
-    /// The input at `place` as it was examined.
+    /// The candidate state that is just the input with the index `place`, without a repair or another input's WAL.
     pub fn of(inputs: &Inputs<'_>, place: usize) -> Self {
         Self {
             base: place,
@@ -76,14 +76,16 @@ impl Candidate {
         }
     }
 
-    /// The input with the last log, or the base.
+    /// The index of the input in which this state ends: the one whose WAL was applied last, or else the one with its db.
     pub fn place(&self) -> usize {
         self.applied_logs.last().map_or(self.base, |last| last.place)
     }
 
-    /// The rule that proposes such a state.
+    /// Classifies this state by how it was built, for the report. A plain backup is `NewerBackup` if some member has data too, and
+    /// `NewestBackup` otherwise.
     pub fn rule(&self, inputs: &Inputs<'_>) -> Rule {
-        let has_data = |one: &Facts| !one.is_file && one.usable().is_some_and(|it| it.revision > 1);
+        let is_member_with_data =
+            |input: &Facts| !input.is_file && input.usable().is_some_and(|it| it.revision > 1);
         let is_member = self
             .opened(inputs)
             .is_some_and(|it| it.located().member.is_some() || it.report().is_some());
@@ -95,13 +97,14 @@ impl Candidate {
             Rule::ContinuedLog
         } else if is_member {
             Rule::NewestMember
-        } else if inputs.facts.iter().any(has_data) {
+        } else if inputs.facts.iter().any(is_member_with_data) {
             Rule::NewerBackup
         } else {
             Rule::NewestBackup
         }
     }
 
+    /// If another input's WAL was applied to this state's db, returns the indexes of the inputs with that db and with the last such WAL.
     pub fn pair(&self) -> Option<Pair> {
         self.applied_logs.last().map(|last| Pair {
             log: last.place,
@@ -110,54 +113,63 @@ impl Candidate {
         })
     }
 
+    /// The data of this state: the db that was built for it, or else that of its unchanged base input.
     pub fn opened<'s>(&'s self, inputs: &Inputs<'s>) -> Option<&'s Opened> {
         self.built.as_ref().map(|(opened, _)| opened).or(inputs.opened(self.base))
     }
 
+    /// The facts about this state: those of the db that was built for it, or else those of its unchanged base input.
     pub fn facts<'s>(&'s self, inputs: &'s Inputs<'_>) -> Option<&'s Facts> {
         self.built.as_ref().map(|(_, facts)| facts).or(inputs.facts.get(self.base))
     }
 
-    /// The input at `place` with its own log, and with the values that this log proves.
+    /// The best state that the input with the index `place` gives on its own. That is its db as repaired from its WAL, if `states` has one;
+    /// or its db alone, if the WAL cannot be used; or else the input as it was examined. If the replay did not start from the db file, the
+    /// damage in that file is listed as repaired.
     pub fn of_input(
         inputs: &Inputs<'_>,
         states: &mut States,
         place: usize,
     ) -> Result<Self, AgainstError> {
         let mut candidate = Self::of(inputs, place);
-        let (Some(one), Some(examined)) = (inputs.facts.get(place), inputs.opened(place)) else {
+        let (Some(facts), Some(examined)) = (inputs.facts.get(place), inputs.opened(place)) else {
             return Ok(candidate);
         };
-        let opened = match (states.take(place), one.ways()) {
-            (Some(proven), _) => {
-                (candidate.repairs, candidate.unsettled) = (proven.repairs, proven.unsettled);
-                let state = Some(state_of(&proven.opened, inputs)?);
-                Some((proven.opened, Facts { state, ..one.clone() }))
+        let opened = match (states.take(place), facts.ways()) {
+            (Some(repaired), _) => {
+                (candidate.repairs, candidate.unsettled) = (repaired.repairs, repaired.unsettled);
+                let state = Some(state_of(&repaired.opened, inputs)?);
+                Some((repaired.opened, Facts { state, ..facts.clone() }))
             }
             (None, [Way::NoWal]) => {
-                let alone = Options { no_wal: true, ..inputs.given.reading.for_file() };
-                Some((member::open(&one.path, &alone, inputs.progress)?, one.clone()))
+                let without_wal = Options { no_wal: true, ..inputs.given.reading.for_file() };
+                Some((member::open(&facts.path, &without_wal, inputs.progress)?, facts.clone()))
             }
             (None, _) => None,
         };
         let report = opened.as_ref().map_or(examined, |(opened, _)| opened).report();
         if report.is_some_and(|report| report.base != Base::Db) {
-            let replaced =
-                |it: &&Finding| it.severity == Severity::Damage && REPLACED.contains(&it.code);
-            candidate.repairs.extend(one.findings().iter().filter(replaced).cloned());
+            let is_db_damage = |finding: &&Finding| {
+                finding.severity == Severity::Damage && REPLACED.contains(&finding.code)
+            };
+            candidate.repairs.extend(facts.findings().iter().filter(is_db_damage).cloned());
         }
         (candidate.applied, candidate.built) =
             (report.map_or(candidate.applied, |report| report.applied), opened);
         Ok(candidate)
     }
 
-    /// A log that has lost its db, on the db of another input.
+    /// Applies the WAL of the input `pair.log`, which cannot be recovered alone, to the db of the input `pair.db`. A member's own WAL is
+    /// applied first only with `pair.after_own`.
+    ///
+    /// Returns `None` if the WAL does not continue that db, or if the db is known to be wrong: it contradicts its own WAL, or `contents`
+    /// shows that other members have the right data.
     pub fn of_pair(
         inputs: &Inputs<'_>,
         pair: Pair,
         contents: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let is_compared = contents.groups.iter().flatten().any(|one| *one == pair.db);
+        let is_compared = contents.groups.iter().flatten().any(|place| *place == pair.db);
         let is_outvoted =
             is_compared && contents.right().is_some_and(|right| !right.contains(&pair.db));
         let db = inputs.facts.get(pair.db).filter(|db| !db.differs_from_log() && !is_outvoted);
@@ -171,8 +183,11 @@ impl Candidate {
         Self { applied: 0, ..candidate }.with_log(inputs, pair.log, opened)
     }
 
-    /// The log of the restored member at `place`, on the backup that it was restored from, or why it is unsure which that is.
-    /// Returns `None` if there is no backup.
+    /// The member with the index `place` was created by a snapshot restore. Finds the restored backup among the `inputs`, and applies the
+    /// member's WAL to it. Backups with equal contents count as one.
+    ///
+    /// The inner error says why the backup or the revision bump cannot be determined. Returns `None` if there is no backup, or if the WAL
+    /// cannot be applied.
     pub fn of_restore(
         inputs: &Inputs<'_>,
         place: usize,
@@ -185,15 +200,17 @@ impl Candidate {
         let log = raft.log();
         let mut backups: Vec<(usize, &Opened)> = Vec::new();
         let mut all = Vec::from_iter(inputs.backups());
-        all.shared_sort_by_key(|(_, one, _)| {
-            (std::cmp::Reverse(one.usable().map(|it| it.contained)), &one.path)
+        all.shared_sort_by_key(|(_, facts, _)| {
+            (std::cmp::Reverse(facts.usable().map(|it| it.contained)), &facts.path)
         });
-        for (number, _, opened) in all {
+        for (backup_place, _, opened) in all {
             let mut is_new = true;
             for (_, known) in &backups {
                 is_new &= !are_equal(known, opened, inputs)?;
             }
-            backups.extend(is_new.then_some((number, opened)));
+            if is_new {
+                backups.push((backup_place, opened));
+            }
         }
         let dbs: Vec<_> = backups.iter().filter_map(|(_, opened)| opened.database().ok()).collect();
         let origin = match restored::origin(&dbs, &log, inputs.given.bump(), inputs.progress) {
@@ -214,13 +231,17 @@ impl Candidate {
             .map(Ok))
     }
 
-    /// This state with the later entries of the member or the archive at `place`, or `None` if it has none that follow.
+    /// Returns a new candidate: this state, with the later entries of the input with the index `place` applied to it. That input is a
+    /// member with a WAL, or a continuous archive.
+    ///
+    /// Returns `None` if its entries do not continue this state, if this state already ends in that input, or if this state is ambiguous
+    /// because its own db and WAL disagree.
     pub fn continued(
         &self,
         inputs: &Inputs<'_>,
         place: usize,
     ) -> Result<Option<Self>, AgainstError> {
-        let (Some(opened), Some(own), Some(other), Some(holder)) = (
+        let (Some(opened), Some(own_facts), Some(log_facts), Some(log_input)) = (
             self.opened(inputs),
             self.facts(inputs),
             inputs.facts.get(place),
@@ -228,47 +249,55 @@ impl Candidate {
         ) else {
             return Ok(None);
         };
-        let Some(state) =
-            own.state.as_ref().filter(|_| place != self.place() && own.ways().len() < 2)
-        else {
+        if place == self.place() || own_facts.ways().len() > 1 {
+            return Ok(None);
+        }
+        let Some(state) = &own_facts.state else {
             return Ok(None);
         };
         let mut candidate = Self {
             applied_logs: self.applied_logs.clone(),
-            after_own: self.after_own || (self.applied_logs.is_empty() && !own.is_file),
+            after_own: self.after_own || (self.applied_logs.is_empty() && !own_facts.is_file),
             built: None,
             repairs: self.repairs.clone(),
             unsettled: self.unsettled.clone(),
             mending: None,
             ..*self
         };
-        let (options, after) = (inputs.options(place), state.contained);
+        let (options, applied_index) = (inputs.options(place), state.contained);
         if let Some(wal_dir) = wal_dir(inputs, place) {
             let longer = opened.extended(wal_dir, &options, inputs.progress)?;
             return candidate.with_log(inputs, place, longer);
         }
-        let log = holder.run_log(true, &options)?;
-        let longer = log.map(|log| log.applied_to(opened, after, inputs.progress)).transpose()?;
+        // Without a WAL dir, only a continuous archive has entries.
+        let log = log_input.run_log(true, &options)?;
+        let longer =
+            log.map(|log| log.applied_to(opened, applied_index, inputs.progress)).transpose()?;
         let Some(longer) = longer.flatten() else { return Ok(None) };
-        let reached = state_of(&longer, inputs)?;
-        candidate.applied += reached.contained.saturating_sub(after);
+        let new_state = state_of(&longer, inputs)?;
+        candidate.applied += new_state.contained.saturating_sub(applied_index);
         candidate.applied_logs.push(AppliedLog {
             place,
-            index_before: after,
+            index_before: applied_index,
             revision_before: state.revision,
-            last_index: reached.contained,
+            last_index: new_state.contained,
         });
         let judged = Diagnosis {
             verdict: Verdict::Recoverable,
             findings: Vec::new(),
             ways: vec![Way::Plain],
         };
-        candidate.built =
-            Some((longer, Facts { state: Some(reached), judged: Ok(judged), ..other.clone() }));
+        candidate.built = Some((
+            longer,
+            Facts { state: Some(new_state), judged: Ok(judged), ..log_facts.clone() },
+        ));
         Ok(Some(candidate))
     }
 
-    /// Makes `opened` the state, if it has all entries of the log of the input at `place`, and some of them are new.
+    /// `opened` is the result of replaying the WAL of the input with the index `place` on this candidate's db. Makes it the candidate's
+    /// state, and records that replay. If the WAL breaks off at damage, the state is marked as having a loss.
+    ///
+    /// Returns `None` if the replay did not start from that db, applied nothing, or stopped before the end of the WAL.
     fn with_log(
         mut self,
         inputs: &Inputs<'_>,
@@ -276,7 +305,7 @@ impl Candidate {
         opened: Opened,
     ) -> Result<Option<Self>, AgainstError> {
         opened.check()?;
-        let (Some(report), Some(own), Some(db), Some(wal_dir)) = (
+        let (Some(report), Some(log_facts), Some(db_facts), Some(wal_dir)) = (
             opened.report(),
             inputs.facts.get(place),
             inputs.facts.get(self.base),
@@ -284,11 +313,11 @@ impl Candidate {
         ) else {
             return Ok(None);
         };
-        let last = own.log.as_ref().map_or(u64::MAX, |log| log.last().index);
+        let last_index = log_facts.log.as_ref().map_or(u64::MAX, |log| log.last().index);
         // A member stops at the entry that removes it.
         if report.base != Base::Db
             || report.applied == 0
-            || (report.applied_to() < last && report.removed_self.is_none())
+            || (report.applied_to() < last_index && report.removed_self.is_none())
         {
             return Ok(None);
         }
@@ -298,11 +327,11 @@ impl Candidate {
             if to.is_some() { Verdict::RecoverableWithLoss } else { Verdict::Recoverable };
         let ways = vec![Way::LogOf { wal_dir: wal_dir.to_owned(), after_own: self.after_own, to }];
         let facts = Facts {
-            path: db.path.clone(),
-            given_wal_dir: db.given_wal_dir.clone(),
+            path: db_facts.path.clone(),
+            given_wal_dir: db_facts.given_wal_dir.clone(),
             state: Some(state_of(&opened, inputs)?),
-            judged: Ok(Diagnosis { verdict, findings: own.findings().to_vec(), ways }),
-            ..own.clone()
+            judged: Ok(Diagnosis { verdict, findings: log_facts.findings().to_vec(), ways }),
+            ..log_facts.clone()
         };
         self.applied += report.applied;
         self.applied_logs.extend(AppliedLog::of(place, &opened));
@@ -311,6 +340,7 @@ impl Candidate {
     }
 }
 
+/// The WAL directory of the input with the index `place`, or `None` if that is no member.
 fn wal_dir<'i>(inputs: &Inputs<'i>, place: usize) -> Option<&'i Path> {
     Some(&inputs.opened(place)?.files()?.wal_dir)
 }

@@ -5,7 +5,7 @@
 use std::cmp::Reverse;
 
 use super::{
-    backup_standing::{FileStanding, beside},
+    backup_standing::{FileStanding, compare_backups_with},
     best_state::Choice,
     proposal::Proposal,
     rules::Proposals,
@@ -45,18 +45,23 @@ pub(crate) struct Best {
     pub unsure: Option<(usize, Unsure)>,
 }
 
-/// Builds the best state of `inputs`. `contents` compares the members' dbs as they are.
+/// Builds the possible states of the `inputs`, and chooses the newest one that leaves out no writes which another one has. If there is
+/// none, the result lists the states among which the user must choose.
+///
+/// `contents` compares the members' dbs before any repair. `divergence` is set if members have different data after the same entries.
 pub(crate) fn best(
     inputs: &Inputs<'_>,
     contents: Contents,
     divergence: Option<Divergence>,
 ) -> Result<Best, AgainstError> {
+    // Compare the members' WALs and their dbs, after repairing each db that its own WAL shows to be wrong.
     let survey = Survey::new(&inputs.facts);
     let states = States::repaired(inputs)?;
     let repaired = (!states.is_empty()).then(|| states.contents(inputs, &survey)).transpose()?;
     let mut survey = survey.corrected(&inputs.facts, repaired.as_ref().unwrap_or(&contents));
     survey.apply_contents(&inputs.facts, repaired.as_ref().unwrap_or(&contents));
-    let divergence = divergence.filter(|_| survey.kinship == Kinship::One);
+    let divergence = if survey.kinship == Kinship::One { divergence } else { None };
+    // No state may start from a member that is known to have wrong data.
     let mut outvoted = divergence.as_ref().map(|it| it.outvoted(&inputs.facts)).unwrap_or_default();
     if repaired.as_ref().is_some_and(|repaired| repaired.groups.len() < 2) {
         // After the repair from their WAL, these agree with the others.
@@ -66,39 +71,54 @@ pub(crate) fn best(
         survey.choose(&inputs.facts, |place| !outvoted.contains(&place));
     }
     let Proposals { mut all, mut salvage, unsure, .. } =
-        Proposals::of(inputs, (&survey, &contents), states, &outvoted)?;
-    if let Some(wanted) = salvage.take_if(|_| inputs.given.salvage) {
+        Proposals::of(inputs, &survey, &contents, states, &outvoted)?;
+    if inputs.given.salvage
+        && let Some(wanted) = salvage.take()
+    {
         all = vec![wanted];
     }
 
-    let rivals = rivals(inputs, &all);
-    let is_member = |one: &Proposal| {
-        one.candidate
+    let rivals = unbeaten_proposals(inputs, &all);
+    let is_member_with_data = |proposal: &Proposal| {
+        proposal
+            .candidate
             .facts(inputs)
             .is_some_and(|it| !it.is_file && it.usable().is_some_and(|it| it.revision > 1))
     };
-    // A wrong guess about a restore turns transactions around.
-    let unsure = unsure.filter(|_| !all.iter().any(|one| is_member(one) || one.is_clean()));
-    let wins = |one: &Proposal| {
-        let is_alone = survey.kinship == Kinship::One
-            || apart(inputs, &survey, one).into_iter().all(|place| one.has(place));
-        let is_allowed = divergence.as_ref().is_none_or(|found| can_be_chosen(one, found));
+    // `unsure` is the WAL of a restored cluster whose backup is unknown. On the wrong backup, its transactions would take other
+    // branches. So it prevents any choice, unless a member has data or some state lacks nothing.
+    let has_reliable_state =
+        all.iter().any(|proposal| is_member_with_data(proposal) || proposal.is_clean());
+    let unsure = if has_reliable_state { None } else { unsure };
+    let wins = |proposal: &Proposal| {
+        let covers_other_histories = survey.kinship == Kinship::One
+            || dirs_of_other_histories(inputs, &survey, proposal)
+                .into_iter()
+                .all(|place| proposal.has_all_writes_of(place));
+        let is_allowed = divergence.as_ref().is_none_or(|found| can_be_chosen(proposal, found));
         unsure.is_none()
-            && is_alone
+            && covers_other_histories
             && is_allowed
-            && !rivals.iter().any(|(_, other)| loses(one, other))
+            && !rivals.iter().any(|(_, other)| loses_against(proposal, other))
     };
-    let winner = rivals.iter().find(|(_, one)| wins(one)).copied();
-    // A backup is described by what it has beyond the members.
-    let members = all.first().filter(|first| {
-        let continues =
-            |one: &Proposal| !is_member(one) && !first.ledger.open().any(|line| line.is_forked());
+    let winner = rivals.iter().find(|(_, proposal)| wins(proposal)).copied();
+    // The report compares each backup with one state. That is the members' state if no state wins, or if a backup that continues
+    // it does, so that the report shows what the backup adds.
+    let members_state = all.first().filter(|first| {
+        let continues = |proposal: &Proposal| {
+            !is_member_with_data(proposal) && !first.ledger.open().any(|line| line.is_forked())
+        };
         first.candidate.facts(inputs).is_some_and(|it| !it.is_file)
-            && winner.is_none_or(|(_, one)| continues(one))
+            && winner.is_none_or(|(_, proposal)| continues(proposal))
     });
-    let shown = members.or(winner.or(rivals.first().copied()).map(|(_, one)| one));
-    let shown = shown.filter(|_| winner.is_some() || !survey.is_contradictory());
-    let files = shown.map(|one| beside(inputs, one)).transpose()?.unwrap_or_default();
+    let reference =
+        members_state.or(winner.or(rivals.first().copied()).map(|(_, proposal)| proposal));
+    let files = match reference {
+        Some(proposal) if winner.is_some() || !survey.is_contradictory() => {
+            compare_backups_with(inputs, proposal)?
+        }
+        _ => Vec::new(),
+    };
 
     let mut best = Best {
         chosen: None,
@@ -111,72 +131,100 @@ pub(crate) fn best(
         apart: Vec::new(),
         unsure,
     };
-    match winner.map(|(number, _)| number) {
-        Some(number) => best.take(inputs, all.swap_remove(number)),
-        None => best.refuse(inputs, &Vec::from_iter(rivals.into_iter().map(|(_, one)| one))),
+    match winner.map(|(index, _)| index) {
+        Some(index) => best.set_chosen(inputs, all.swap_remove(index)),
+        None => best.offer_choices(
+            inputs,
+            &Vec::from_iter(rivals.into_iter().map(|(_, proposal)| proposal)),
+        ),
     }
     Ok(best)
 }
 
-/// Whether a state can be chosen although members have diverged. It is not enough that it has the writes of all others, because a
-/// member that has applied entries twice has them too. A repair of damage rests on other evidence than a quorum.
-fn can_be_chosen(one: &Proposal, divergence: &Divergence) -> bool {
-    let is_repaired = one.candidate.mending.is_some() || !one.candidate.repairs.is_empty();
-    let has_minority = divergence.contents.groups.iter().any(|group| group.len() > 1);
+/// Whether `proposal` may be chosen although members have different data after the same entries. Having the writes of all others is not
+/// enough, because a member that has applied entries twice has them too.
+///
+/// One of three things must hold: a quorum or a WAL shows which members are wrong; the state was repaired and lacks nothing; or damage to
+/// single values explains the `divergence`, and no two members agree.
+fn can_be_chosen(proposal: &Proposal, divergence: &Divergence) -> bool {
+    let is_repaired =
+        proposal.candidate.mending.is_some() || !proposal.candidate.repairs.is_empty();
+    let do_some_agree = divergence.contents.groups.iter().any(|group| group.len() > 1);
     divergence.evidence() != Evidence::Missing
-        || (is_repaired && one.is_clean())
-        || (divergence.may_be_damage() && !has_minority)
+        || (is_repaired && proposal.is_clean())
+        || (divergence.may_be_damage() && !do_some_agree)
 }
 
-/// How much of the input at `place` a state lacks: of its own db, and of its other parts.
-fn cost(one: &Proposal, place: usize) -> (usize, usize) {
-    let lines = || one.ledger.open().filter(|line| line.place == place);
+/// Scores how much `proposal` lacks of the input with the index `place`; lower is better. A proven loss counts 2, and a possible one counts
+/// 1. Suspected damage in the state adds 1 for the input that it is based on.
+fn loss_score(proposal: &Proposal, place: usize) -> LossScore {
+    let losses = || proposal.ledger.open().filter(|line| line.place == place);
     let weight = |line: &LedgerLine| 1 + usize::from(line.status == LedgerStatus::LeftOut);
-    let own = lines().filter(|line| {
+    let db_losses = losses().filter(|line| {
         line.origin == Origin::Input
             && matches!(line.kind, Part::Db | Part::DbAndLog | Part::History)
     });
-    let doubt = usize::from(one.is_doubtful && one.candidate.base == place);
-    (own.map(weight).sum(), lines().map(weight).sum::<usize>() + doubt)
+    let damage_penalty = usize::from(proposal.is_doubtful && proposal.candidate.base == place);
+    LossScore {
+        of_db: db_losses.map(weight).sum(),
+        total: losses().map(weight).sum::<usize>() + damage_penalty,
+    }
 }
 
-/// Whether `one` leaves out writes that `other` has.
-fn loses(one: &Proposal, other: &Proposal) -> bool {
-    let mut lost = one.ledger.open().filter(|line| line.status == LedgerStatus::LeftOut);
-    lost.any(|line| cost(one, line.place) > cost(other, line.place))
+/// How much a state lacks of one input. Scores are compared by the db first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LossScore {
+    /// For the input's own db.
+    of_db: usize,
+    /// For all its files, including that db.
+    total: usize,
 }
 
-/// The proposals that no other equals or beats in every input, with their indexes, the newest first.
-fn rivals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Proposal)> {
+/// Whether `proposal` is proven to lack writes of some input of which the `other` proposal lacks less.
+fn loses_against(proposal: &Proposal, other: &Proposal) -> bool {
+    let mut lost = proposal.ledger.open().filter(|line| line.status == LedgerStatus::LeftOut);
+    lost.any(|line| loss_score(proposal, line.place) > loss_score(other, line.place))
+}
+
+/// Drops each of `all` proposals for which another one lacks no more of any input, and returns the rest with their indexes, the newest
+/// first. Of two that are equally good, the newer one stays.
+fn unbeaten_proposals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Proposal)> {
     let mut sorted = Vec::from_iter(all.iter().enumerate());
-    sorted.shared_sort_by_key(|(_, one)| {
-        let facts = one.candidate.facts(inputs);
-        let position = one.position(inputs);
+    sorted.shared_sort_by_key(|(_, proposal)| {
+        let facts = proposal.candidate.facts(inputs);
+        let position = proposal.position(inputs);
         // Two backups of etcd 3.4 that differ only in leases have the same index.
-        let written =
-            one.candidate.opened(inputs).and_then(|it| Some(it.database().ok()?.meta().txid));
-        (Reverse((position, written)), facts.map(|it| &it.path))
+        let bolt_txid =
+            proposal.candidate.opened(inputs).and_then(|it| Some(it.database().ok()?.meta().txid));
+        (Reverse((position, bolt_txid)), facts.map(|it| &it.path))
     });
-    let covers = |one: &Proposal, other: &Proposal| {
-        (0..inputs.facts.len()).all(|place| cost(one, place) <= cost(other, place))
+    let is_as_good = |proposal: &Proposal, other: &Proposal| {
+        (0..inputs.facts.len()).all(|place| loss_score(proposal, place) <= loss_score(other, place))
     };
-    let mut rivals: Vec<(usize, &Proposal)> = Vec::new();
-    for (number, one) in sorted {
-        if !rivals.iter().any(|(_, rival)| covers(rival, one)) {
-            rivals.retain(|(_, rival)| !covers(one, rival));
-            rivals.push((number, one));
+    let mut unbeaten: Vec<(usize, &Proposal)> = Vec::new();
+    for (index, proposal) in sorted {
+        if !unbeaten.iter().any(|(_, kept)| is_as_good(kept, proposal)) {
+            unbeaten.retain(|(_, kept)| !is_as_good(proposal, kept));
+            unbeaten.push((index, proposal));
         }
     }
-    rivals
+    unbeaten
 }
 
-/// The data dirs that do not belong to the cluster of this state.
-fn apart(inputs: &Inputs<'_>, survey: &Survey, one: &Proposal) -> Vec<usize> {
-    let own = one.candidate.place();
-    let is_tied =
+/// The indexes of the data dirs that belong to another cluster or history than the state of `proposal`.
+///
+/// If the `survey` of the WALs has found several groups of dirs, these are the dirs outside the state's group, and those whose WAL has
+/// diverged from the state's. Otherwise they are the dirs whose writes the state has without sharing their raft log, as after a restore.
+fn dirs_of_other_histories(
+    inputs: &Inputs<'_>,
+    survey: &Survey,
+    proposal: &Proposal,
+) -> Vec<usize> {
+    let own_place = proposal.candidate.place();
+    let shares_raft_log =
         |place: &usize| {
-            *place == own
-                || one.ledger.lines.iter().any(|line| {
+            *place == own_place
+                || proposal.ledger.lines.iter().any(|line| {
                     line.place == *place && line.shares_log_entries() && !line.is_forked()
                 })
         };
@@ -185,100 +233,121 @@ fn apart(inputs: &Inputs<'_>, survey: &Survey, one: &Proposal) -> Vec<usize> {
         Kinship::Clusters(clusters) => clusters.iter().map(|(_, group)| group).collect(),
         Kinship::Histories { groups, .. } => groups.iter().collect(),
     };
-    let group = groups.iter().filter(|group| group.iter().any(is_tied));
-    let group = group.max_by_key(|group| {
-        (group.contains(&own), group.iter().all(|place| one.has(*place)), group.len())
+    let related_groups = groups.iter().filter(|group| group.iter().any(shares_raft_log));
+    let own_group = related_groups.max_by_key(|group| {
+        (
+            group.contains(&own_place),
+            group.iter().all(|place| proposal.has_all_writes_of(*place)),
+            group.len(),
+        )
     });
-    let facts = one.candidate.facts(inputs);
-    let is_apart = |(place, dir): &(usize, &Facts)| match (groups.is_empty(), facts) {
+    let facts = proposal.candidate.facts(inputs);
+    let has_other_history = |(place, dir): &(usize, &Facts)| match (groups.is_empty(), facts) {
+        // A restore can only lie between them if the state comes from a backup, or if the same member once was further in its log.
         (true, Some(own))
             if own.is_file
-                || one.candidate.origin.is_some()
+                || proposal.candidate.origin.is_some()
                 || (own.member == dir.member && dir.reach() > own.reach()) =>
         {
-            !dir.has_nothing() && !is_tied(place) && one.has(*place)
+            !dir.has_nothing() && !shares_raft_log(place) && proposal.has_all_writes_of(*place)
         }
         (true, _) => false,
         (false, _) => {
-            let is_split =
+            let has_diverged =
                 facts.is_some_and(|own| matches!(relate(own, dir), Some(Relation::Split { .. })));
             groups.iter().any(|group| group.contains(place))
-                && *place != own
-                && (is_split || group.is_none_or(|group| !group.contains(place)))
+                && *place != own_place
+                && (has_diverged || own_group.is_none_or(|group| !group.contains(place)))
         }
     };
     let dirs = inputs.facts.iter().enumerate().filter(|(_, dir)| dir.log.is_some() && !dir.is_file);
-    dirs.filter(is_apart).map(|(place, _)| place).collect()
+    dirs.filter(has_other_history).map(|(place, _)| place).collect()
 }
 
 impl Best {
-    fn take(&mut self, inputs: &Inputs<'_>, one: Proposal) {
-        self.apart = apart(inputs, &self.survey, &one);
-        let (place, pair) = (one.candidate.place(), one.candidate.pair());
+    /// Records `proposal` as the chosen state, and updates the survey, which compares each member's WAL with that state. Data dirs of other
+    /// histories are noted in `apart`, and left out of the survey.
+    fn set_chosen(&mut self, inputs: &Inputs<'_>, proposal: Proposal) {
+        self.apart = dirs_of_other_histories(inputs, &self.survey, &proposal);
+        let (place, pair) = (proposal.candidate.place(), proposal.candidate.pair());
         let facts = inputs.only(|place| !self.apart.contains(&place));
         if !self.apart.is_empty() {
             self.survey = Survey::new(&facts);
         }
         match pair {
             Some(pair) => self.survey.use_pair(&facts, pair),
-            None => self.survey.choose(&facts, |one| one == place),
+            None => self.survey.choose(&facts, |other| other == place),
         }
         (self.survey.chosen, self.survey.pair, self.survey.undecided) = (Some(place), pair, false);
-        self.chosen = Some(one);
+        self.chosen = Some(proposal);
     }
 
-    fn refuse(&mut self, inputs: &Inputs<'_>, rivals: &[&Proposal]) {
+    /// Records that no state can be chosen automatically, and lists the `rivals`, the best proposals, for the user to choose from. Each
+    /// choice names the inputs to pass for it: those that it is built from, and those of its history of which no rival has more.
+    ///
+    /// Nothing is offered if it is unknown which backup a restored cluster's WAL continues (`unsure`).
+    fn offer_choices(&mut self, inputs: &Inputs<'_>, rivals: &[&Proposal]) {
         (self.survey.chosen, self.survey.pair) = (None, None);
         if self.unsure.is_some() {
             return;
         }
-        let choice = |one: &&Proposal| {
-            let facts = one.candidate.facts(inputs)?;
+        let choice = |proposal: &&Proposal| {
+            let facts = proposal.candidate.facts(inputs)?;
             let state = facts.state.as_ref()?;
             let is_forked = |place: usize| {
-                one.ledger.open().any(|line| line.place == place && line.is_forked())
+                proposal.ledger.open().any(|line| line.place == place && line.is_forked())
             };
-            let fits = |place: &usize| {
-                [one.candidate.base, one.candidate.place()].contains(place)
+            let belongs_to_choice = |place: &usize| {
+                [proposal.candidate.base, proposal.candidate.place()].contains(place)
                     || (!is_forked(*place)
-                        && rivals.iter().all(|other| cost(one, *place) <= cost(other, *place)))
+                        && rivals
+                            .iter()
+                            .all(|other| loss_score(proposal, *place) <= loss_score(other, *place)))
             };
-            let places = Vec::from_iter((0..inputs.facts.len()).filter(fits));
+            let places = Vec::from_iter((0..inputs.facts.len()).filter(belongs_to_choice));
             Some(Choice {
                 paths: places.iter().map(|place| inputs.path(*place)).collect(),
                 revision: state.revision,
                 keys: state.keys,
-                ledger: one.ledger.lines.clone(),
-                base: one.candidate.base,
-                place: one.candidate.place(),
+                ledger: proposal.ledger.lines.clone(),
+                base: proposal.candidate.base,
+                place: proposal.candidate.place(),
                 places,
             })
         };
         self.choices = rivals.iter().filter_map(choice).collect();
         self.choices.shared_sort_by_key(|choice| choice.place);
 
-        // Logs without a common entry can hide that their members have two histories.
+        self.note_diverged_choices(inputs);
+    }
+
+    /// Marks the survey as having several histories if the ledgers of two offered data dirs show that: one has other writes at the same
+    /// revisions, or WAL entries from another raft log. The survey alone misses this if their WALs have no entry in common. It stays
+    /// as it is if it has found a contradiction already, or if the members have diverged within one raft log.
+    fn note_diverged_choices(&mut self, inputs: &Inputs<'_>) {
         let is_dir = |place: &usize| inputs.facts.get(*place).is_some_and(|one| !one.is_file);
-        let of_dirs = Vec::from_iter(self.choices.iter().filter(|choice| is_dir(&choice.place)));
-        let forks = |one: &Choice, other: &Choice| {
+        let dir_choices =
+            Vec::from_iter(self.choices.iter().filter(|choice| is_dir(&choice.place)));
+        let forks_from = |one: &Choice, other: &Choice| {
             one.ledger.iter().any(|line| {
                 line.place == other.place
                     && line.is_open()
                     && (line.is_forked() || !line.shares_log_entries() && line.entries.is_some())
             })
         };
-        let pairs = of_dirs.iter().flat_map(|one| of_dirs.iter().map(move |other| (*one, *other)));
-        let parted = pairs.filter(|(one, other)| {
-            one.place < other.place && (forks(one, other) || forks(other, one))
+        let pairs =
+            dir_choices.iter().flat_map(|one| dir_choices.iter().map(move |other| (*one, *other)));
+        let forked_pairs = pairs.filter(|(one, other)| {
+            one.place < other.place && (forks_from(one, other) || forks_from(other, one))
         });
-        let partings = Vec::from_iter(parted.map(|(one, other)| Parting {
+        let partings = Vec::from_iter(forked_pairs.map(|(one, other)| Parting {
             one: one.place,
             other: other.place,
             at: None,
         }));
         let has_diverged = self.divergence.as_ref().is_some_and(|found| found.shares_wal);
         if !self.survey.is_contradictory() && !has_diverged && !partings.is_empty() {
-            let groups = of_dirs
+            let groups = dir_choices
                 .iter()
                 .map(|one| one.places.iter().copied().filter(is_dir).collect())
                 .collect();

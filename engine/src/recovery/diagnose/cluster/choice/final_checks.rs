@@ -68,8 +68,9 @@ pub(crate) struct Checked {
 }
 
 impl Checked {
-    /// Whether the member at `place`, which has these `facts`, may not start with the right data on its files as they are. For
-    /// a release that was not tested, nothing in the files speaks against it.
+    /// Whether etcd may fail to start, or start with wrong data, on the unchanged files of the input with the index `place`, which has
+    /// these `facts`. Returns `false` for an etcd release that was not tested, because the prediction is then unknown for that reason
+    /// alone.
     pub fn is_unsafe_to_start(&self, place: usize, facts: &Facts) -> bool {
         let start = self.starts.get(place).and_then(Option::as_ref);
         start.is_some_and(|it| it.outcome != StartOutcome::Starts)
@@ -82,8 +83,10 @@ impl Checked {
     }
 }
 
-/// Predicts the start of each member from its own files, and from the comparison with the others.
-fn starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
+/// For each input that is the data dir of a stopped member, predicts what etcd does when it starts there. The member's own files give the
+/// prediction. It is downgraded if the member's data differs from that of the others and is not known to be right, or if the dir is an
+/// outdated copy or has another history than the `best` state.
+fn predict_starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
     let contents = best.divergence.as_ref().map_or(&best.contents, |it| &it.contents);
     let start = |place: usize| {
         let findings = inputs.facts.get(place)?.findings();
@@ -107,36 +110,46 @@ fn starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
     (0..inputs.facts.len()).map(start).collect()
 }
 
-/// Checks `best`.
+/// Turns the decision `best` into the facts for the report: the recovery with its bump and its losses, the alternatives, and whether each
+/// member would start.
+///
+/// A chosen state is withheld if there is an obstacle: an input could not be read, the backup of a restored WAL is unknown, the member's db
+/// and WAL give different states, or no key was ever written.
 pub(crate) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, AgainstError> {
     let unread = Some(inputs.given.unread.clone()).filter(|unread| !unread.is_empty());
     let unsure = best.unsure.map(|(place, why)| Obstacle::Unsure(place, why));
     let obstacle = unread.map(Obstacle::Unread).or(unsure);
     let (mut choices, apart) = (best.choices.clone(), best.apart.clone());
-    let offered =
-        best.salvage.as_ref().filter(|_| obstacle.is_none() && best.survey.kinship == Kinship::One);
+    let has_one_history = best.survey.kinship == Kinship::One;
+    let offered = if obstacle.is_none() && has_one_history { best.salvage.as_ref() } else { None };
     let salvage = offered
-        .and_then(|one| Some(recovery(inputs, one, one.candidate.facts(inputs)?.state.as_ref()?)))
+        .and_then(|proposal| {
+            Some(describe_recovery(
+                inputs,
+                proposal,
+                proposal.candidate.facts(inputs)?.state.as_ref()?,
+            ))
+        })
         .transpose()?;
-    let divergence = best.divergence.clone().filter(|_| best.survey.kinship == Kinship::One);
+    let divergence = if has_one_history { best.divergence.clone() } else { None };
     if let Some(divergence) = &divergence {
         for choice in &mut choices {
             blame_divergence(divergence, choice.base, &mut choice.ledger);
         }
     }
-    let starts = starts(inputs, best);
+    let starts = predict_starts(inputs, best);
     let checked =
         Checked { salvage, obstacle, choices, apart, divergence, starts, ..Checked::default() };
-    let chosen = best.chosen.as_ref().and_then(|one| {
-        let facts = one.candidate.facts(inputs)?;
-        Some((one, facts, facts.state.as_ref()?))
+    let chosen = best.chosen.as_ref().and_then(|proposal| {
+        let facts = proposal.candidate.facts(inputs)?;
+        Some((proposal, facts, facts.state.as_ref()?))
     });
-    let Some((one, facts, state)) = chosen else {
-        return Ok(Checked { alone: of_histories(inputs, best)?, ..checked });
+    let Some((proposal, facts, state)) = chosen else {
+        return Ok(Checked { alone: entries_only_in_one_wal(inputs, best)?, ..checked });
     };
-    let mut recovery = recovery(inputs, one, state)?;
+    let mut recovery = describe_recovery(inputs, proposal, state)?;
     if let Some(divergence) = &checked.divergence {
-        blame_divergence(divergence, one.candidate.base, &mut recovery.ledger);
+        blame_divergence(divergence, proposal.candidate.base, &mut recovery.ledger);
         recovery.left_out = recovery.ledger.iter().filter_map(LeftOut::of).collect();
     }
     let is_empty = state.revision <= 1 && recovery.is_whole();
@@ -144,26 +157,28 @@ pub(crate) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
         .obstacle
         .or((facts.ways().len() > 1).then_some(Obstacle::TwoStates))
         .or(is_empty.then_some(Obstacle::Empty));
-    let lacking = |line: &LedgerLine| {
-        let (from, to) = line.entries.filter(|_| {
-            line.origin == ledger::Origin::Input && line.status != LedgerStatus::Unknown
-        })?;
+    // The entries of an input's own WAL that the state is proven to lack, with the keys that they write.
+    let lacking_entries = |line: &LedgerLine| {
+        if line.origin != ledger::Origin::Input || line.status == LedgerStatus::Unknown {
+            return None;
+        }
+        let (from, to) = line.entries?;
         let keys = line.keys.iter().map(|key| key.0.clone()).collect();
         let held = Held {
             entries: to.saturating_sub(from).saturating_add(1),
             keys,
             count: line.keys_written?,
         };
-        Some((Alone { place: line.place, lacking: one.candidate.place(), from, to }, held))
+        Some((Alone { place: line.place, lacking: proposal.candidate.place(), from, to }, held))
     };
-    let alone = one.ledger.lines.iter().filter_map(lacking).collect();
-    let db = one.candidate.opened(inputs).and_then(|opened| opened.database().ok());
+    let alone = proposal.ledger.lines.iter().filter_map(lacking_entries).collect();
+    let db = proposal.candidate.opened(inputs).and_then(|opened| opened.database().ok());
     let meta = db.map(|db| MetaRecords::read(&Store::new(db))).transpose();
     Ok(Checked {
         meta: meta.map_err(mvcc::Error::from)?.unwrap_or_default().0,
         recovery: obstacle.is_none().then_some(recovery),
         obstacle,
-        origin: one.candidate.origin,
+        origin: proposal.candidate.origin,
         alone,
         ..checked
     })
@@ -181,29 +196,37 @@ fn blame_divergence(divergence: &Divergence, base: usize, lines: &mut [LedgerLin
     }
 }
 
-/// What each of several histories has alone.
-fn of_histories(inputs: &Inputs<'_>, best: &Best) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
-    let mut alone = Vec::new();
-    for one in best.survey.alone(&inputs.facts) {
-        let Some(raft) = inputs.opened(one.place).and_then(Opened::raft_files) else { continue };
-        let lacking = inputs
-            .opened(one.lacking)
-            .filter(|_| inputs.facts.get(one.lacking).is_some_and(|it| it.state.is_some()));
+/// For a report without a chosen state: each range of entries that one member's WAL has and another input lacks, with the keys that these
+/// entries would change in that other input.
+fn entries_only_in_one_wal(
+    inputs: &Inputs<'_>,
+    best: &Best,
+) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
+    let mut ranges = Vec::new();
+    for range in best.survey.alone(&inputs.facts) {
+        let Some(raft) = inputs.opened(range.place).and_then(Opened::raft_files) else { continue };
+        let has_state = inputs.facts.get(range.lacking).is_some_and(|facts| facts.state.is_some());
+        let lacking = if has_state { inputs.opened(range.lacking) } else { None };
         let space = lacking.map(space).transpose()?.flatten();
         let view = space.map(|space| View::at(&space, None, inputs.progress)).transpose()?;
-        alone.extend(
-            Held::in_log(&raft.log(), (one.from, one.to), view.as_ref())?.map(|held| (one, held)),
+        ranges.extend(
+            Held::in_log(&raft.log(), (range.from, range.to), view.as_ref())?
+                .map(|held| (range, held)),
         );
     }
-    Ok(alone)
+    Ok(ranges)
 }
 
-fn recovery(
+/// Describes `proposal`, whose db has the facts `state`, for the user: what it is made of, what it lacks, and how to restore it.
+///
+/// The revision bump passes the highest revision of any input by at least half of `BUMP`, and is a multiple of `BUMP`. It is much larger if
+/// that revision is unknown. If the db exceeds the quota, its size is measured again without the history.
+fn describe_recovery(
     inputs: &Inputs<'_>,
-    one: &Proposal,
+    proposal: &Proposal,
     state: &StateFacts,
 ) -> Result<Recovery, AgainstError> {
-    let Proposal { candidate, ledger, .. } = one;
+    let Proposal { candidate, ledger, .. } = proposal;
     let is_top_revision_unknown = ledger.is_top_revision_unknown
         || candidate.origin.is_some_and(|origin| origin.bump.is_none());
     let gap = ledger.highest.abs_diff(state.revision)
@@ -228,7 +251,7 @@ fn recovery(
             .unsettled
             .iter()
             .cloned()
-            .chain(candidate.origin.and_then(doubts))
+            .chain(candidate.origin.and_then(wrong_restore_finding))
             .collect(),
         left_out: ledger.lines.iter().filter_map(LeftOut::of).collect(),
         ledger: ledger.lines.clone(),
@@ -239,14 +262,18 @@ fn recovery(
         quota_bytes: inputs.given.quota_bytes.unwrap_or(DEFAULT_QUOTA),
         quota_assumed: inputs.given.quota_bytes.is_none(),
     };
-    if let Some(opened) = candidate.opened(inputs).filter(|_| !recovery.fits_quota()) {
+    if !recovery.fits_quota()
+        && let Some(opened) = candidate.opened(inputs)
+    {
         recovery.db_bytes = live_bytes(opened, inputs)?.unwrap_or(state.bytes);
     }
     Ok(recovery)
 }
 
-/// The caller may insist on a bump or a backup that the compares do not fit.
-fn doubts(origin: Origin) -> Option<Finding> {
+/// The WAL of a restored cluster was applied to a backup, with a revision bump, as `origin` describes. The user may have insisted on
+/// either. Returns a finding if the revisions that the WAL's transactions compare speak against that: another bump fits them better, or
+/// most of them, and at least three, do not match.
+fn wrong_restore_finding(origin: Origin) -> Option<Finding> {
     if let Some(bump) = origin.better_bump {
         let message = format!(
             "the comparisons in the WAL fit a bump of {bump} better than the one that you passed, so some transactions may have taken \

@@ -27,26 +27,34 @@ const NAMED: usize = 20;
 /// The signs that a member may have had later entries than any of its files.
 const LOST_END: [Code; 3] = [Code::NextSegmentMissing, Code::WalBehind, Code::WalMissing];
 
-fn lacks_end(one: &Facts) -> bool {
-    LOST_END.iter().any(|code| one.has(*code))
+/// Whether the findings about `input` show that its member may have had later WAL entries than its files have.
+fn may_lack_last_entries(input: &Facts) -> bool {
+    LOST_END.iter().any(|code| input.has(*code))
 }
 
-fn has_damage(one: &Facts) -> bool {
-    one.findings().iter().any(|it| {
-        it.severity == Severity::Damage || matches!(it.code, Code::TornMeta | Code::UnsyncedWal)
+/// Whether `input` has a finding of damage, a torn bbolt meta page, or a WAL that was not synced.
+fn has_damage(input: &Facts) -> bool {
+    input.findings().iter().any(|finding| {
+        finding.severity == Severity::Damage
+            || matches!(finding.code, Code::TornMeta | Code::UnsyncedWal)
     })
 }
 
-/// If a disk has damaged any input, names the values of `lead` that look overwritten. No check of pages notices that.
+/// Returns a finding that names the keys of `candidate` in whose values a disk sector looks overwritten, or `None` if there are none.
+///
+/// bbolt has no checksums for values, so no check of pages notices that. The search only runs if some input is damaged, and the candidate's
+/// db does not come from a file with a checksum.
 pub(crate) fn overwritten_values(
     inputs: &Inputs<'_>,
     candidate: &Candidate,
 ) -> Result<Option<Finding>, mvcc::Error> {
-    let has_digest = inputs
-        .opened(candidate.base)
-        .is_some_and(|it| it.is_snapshot() || it.outline().is_some() || it.archived.is_some());
-    let opened =
-        candidate.opened(inputs).filter(|_| !has_digest && inputs.facts.iter().any(has_damage));
+    let has_digest = inputs.opened(candidate.base).is_some_and(|base| {
+        base.is_snapshot() || base.outline().is_some() || base.archived.is_some()
+    });
+    if has_digest || !inputs.facts.iter().any(has_damage) {
+        return Ok(None);
+    }
+    let opened = candidate.opened(inputs);
     let Some((opened, space)) = opened.zip(opened.map(space).transpose()?.flatten()) else {
         return Ok(None);
     };
@@ -59,27 +67,30 @@ pub(crate) fn overwritten_values(
     Ok((!keys.is_empty()).then(|| Finding::damage(Code::NotSettled, Place::File, message)))
 }
 
-/// Joins each history that has a damaged input. `do_differ` is whether inputs that look sound differ, or are in doubt.
+/// Groups the `inputs` by history, and proposes states that are joined from the intact pages and WAL entries of each group with a damaged
+/// input. It skips the remaining groups once a state lacks nothing. Nothing is joined while a member is running.
+///
+/// With `suspects_all`, every input counts as damaged, because inputs that look intact disagree.
 pub(crate) fn proposals(
     inputs: &Inputs<'_>,
-    do_differ: bool,
+    suspects_all: bool,
 ) -> Result<Vec<Proposal>, AgainstError> {
-    let is_damaged = |one: &Facts| do_differ || has_damage(one);
+    let is_damaged = |input: &Facts| suspects_all || has_damage(input);
     // A single db has nothing to join, so it is only read this way on request.
-    let has_no_log = |one: &Facts| one.is_file || one.has(Code::WalMissing);
-    let is_idle =
-        |one: &Facts| has_no_log(one) && (!inputs.given.salvage || one.usable().is_some());
-    let is_lone_file = matches!(inputs.facts.as_slice(), [one] if is_idle(one));
-    // An outline has no values to give. The caller unpacks it, and asks again.
+    let has_no_log = |input: &Facts| input.is_file || input.has(Code::WalMissing);
+    let needs_no_join =
+        |input: &Facts| has_no_log(input) && (!inputs.given.salvage || input.usable().is_some());
+    let is_lone_file = matches!(inputs.facts.as_slice(), [input] if needs_no_join(input));
+    // A compressed snapshot that was read without its values cannot fill any gap. The caller unpacks it, and asks again.
     let is_packed = inputs.all().any(|(.., opened)| opened.outline().is_some());
     if is_lone_file
         || is_packed
-        || inputs.facts.iter().any(|one| one.running)
+        || inputs.facts.iter().any(|input| input.running)
         || !inputs.facts.iter().any(is_damaged)
     {
         return Ok(Vec::new());
     }
-    let (files, progress) = (files(inputs)?, inputs.progress);
+    let (files, progress) = (joinable_files(inputs)?, inputs.progress);
     let (places, copies): (Vec<usize>, Vec<Copy<'_>>) =
         parallel::filter_map(&files, |(place, files)| Some((*place, Copy::read(files, progress)?)))
             .into_iter()
@@ -87,34 +98,40 @@ pub(crate) fn proposals(
     inputs.progress.go_on().map_err(mvcc::Error::from)?;
     let mut found = Vec::new();
     for family in Family::all(&copies) {
-        let tied = || {
+        let family_inputs = || {
             family.numbers().map(|at| (places[at], &inputs.facts[places[at]], copies[at].reach()))
         };
-        let newest = tied().max_by_key(|(_, one, reach)| {
-            (!one.is_file, *reach, !lacks_end(one), Reverse(&one.path))
+        let newest = family_inputs().max_by_key(|(_, input, last_position)| {
+            (!input.is_file, *last_position, !may_lack_last_entries(input), Reverse(&input.path))
         });
-        let is_needed =
-            tied().any(|(_, one, _)| is_damaged(one)) && !found.iter().any(Proposal::is_clean);
-        let Some((base, ..)) = newest.filter(|_| is_needed) else { continue };
+        let is_needed = family_inputs().any(|(_, input, _)| is_damaged(input))
+            && !found.iter().any(Proposal::is_clean);
+        if !is_needed {
+            continue;
+        }
+        let Some((base, ..)) = newest else { continue };
         for mut joined in family.join(inputs.progress)? {
             let entries = std::mem::take(&mut joined.entries);
-            let mut candidate = candidate(inputs, base, joined)?;
-            candidate
-                .unsettled
-                .extend(stale_root(inputs, &candidate).filter(|_| entries.is_empty()));
-            candidate.unsettled.extend(lost_writes(&candidate, &entries)?);
-            found.extend(Proposal::claiming(inputs, candidate, Some(&entries))?);
+            let mut candidate = candidate_of_joined(inputs, base, joined)?;
+            if entries.is_empty() {
+                candidate.unsettled.extend(stale_root_finding(inputs, &candidate));
+            }
+            candidate.unsettled.extend(lost_writes_finding(&candidate, &entries)?);
+            found.extend(Proposal::judged_with_entries(inputs, candidate, Some(&entries))?);
         }
     }
     Ok(found)
 }
 
-/// If the pages of a db are intact and yet records are missing, one page is stale. It may be the root, with the leases and users.
-fn stale_root(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Finding> {
-    let (own, state) =
+/// Returns a finding if the leases and users of the joined `candidate` may be outdated.
+///
+/// If its base db has intact pages and yet lacks records, a page has missed a write. That may be the root page, which holds the leases and
+/// users. An intact input with the same raft index and revision removes this suspicion.
+fn stale_root_finding(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Finding> {
+    let (base, state) =
         (inputs.facts.get(candidate.base)?, candidate.facts(inputs)?.state.as_ref()?);
-    let mut damage = own.findings().iter().filter(|it| it.severity == Severity::Damage);
-    let is_stale = own.has(Code::RevisionGap)
+    let mut damage = base.findings().iter().filter(|it| it.severity == Severity::Damage);
+    let is_stale = base.has(Code::RevisionGap)
         && damage.all(|it| matches!(it.code, Code::RevisionGap | Code::Generation));
     let is_confirmed = inputs
         .facts
@@ -128,79 +145,97 @@ fn stale_root(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Finding> {
     (is_stale && !is_confirmed).then(|| Finding::damage(Code::NotSettled, Place::File, message))
 }
 
-/// A stale page looks intact, so a joined state can inherit its loss. Names the writes in `entries` that show this.
-fn lost_writes(
+/// Returns a finding if the joined `candidate` lacks writes of the WAL `entries` that it claims to have applied. A page that has missed a
+/// write looks intact, so joining can inherit that loss.
+///
+/// It checks backwards from the last applied entry, up to a gap or a start with `--force-new-cluster`. A candidate that is already known to
+/// be damaged is not checked.
+fn lost_writes_finding(
     candidate: &Candidate,
     entries: &[EntryRef<'_>],
 ) -> Result<Option<Finding>, mvcc::Error> {
-    let is_whole = candidate.unsettled.is_empty()
+    let seems_intact = candidate.unsettled.is_empty()
         && candidate.mending.as_ref().is_some_and(|it| it.holes.is_empty());
-    let Some((opened, facts)) = candidate.built.as_ref().filter(|_| is_whole) else {
+    if !seems_intact {
+        return Ok(None);
+    }
+    let Some((opened, facts)) = &candidate.built else {
         return Ok(None);
     };
     let store = Store::new(opened.database()?);
     let mut outcomes = Outcomes::new(&store, true)?;
     let last = facts.state.as_ref().map_or(0, |it| it.contained);
     let first = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
-    let row = entries.iter().rev().zip((first..=last).rev());
-    row.take_while(|(entry, index)| entry.index == *index)
+    let newest_first = entries.iter().rev().zip((first..=last).rev());
+    newest_first
+        .take_while(|(entry, index)| entry.index == *index)
         .try_for_each(|(entry, _)| outcomes.visit(entry, 0))?;
     Ok(outcomes.finding())
 }
 
-/// The inputs that can be joined, with their places.
-fn files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstError> {
+/// The db and the WAL of each input that can be joined with others, with the index of that input. An input whose db and WAL belong to
+/// different histories is left out. A db that looks intact but has an empty leaf page is replaced by an empty file, so that only its WAL is
+/// used.
+fn joinable_files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstError> {
     // A restored log that has lost its first records looks like one from before the restore.
-    let has_two_states = |one: &Facts| {
-        (one.ways().len() > 1 || one.has(Code::RestoredDb)) && !one.has(Code::WalDamaged)
+    let has_two_states = |input: &Facts| {
+        (input.ways().len() > 1 || input.has(Code::RestoredDb)) && !input.has(Code::WalDamaged)
     };
-    let is_one_state = |one: &Facts| {
-        !has_two_states(one) && !one.has(Code::ForeignWal) && !one.has(Code::MixedHistories)
+    let is_one_state = |input: &Facts| {
+        !has_two_states(input) && !input.has(Code::ForeignWal) && !input.has(Code::MixedHistories)
     };
     let mut files = Vec::new();
-    for (place, one, opened) in inputs.all().filter(|(_, one, _)| is_one_state(one)) {
+    for (place, input, opened) in inputs.all().filter(|(_, input, _)| is_one_state(input)) {
         let options = inputs.options(place);
-        let digest = match () {
-            () if one.has(Code::Digest) => Digest::Fails,
-            () if opened.is_snapshot() && one.usable().is_some() => Digest::Matches,
-            () => Digest::Absent,
+        let digest = if input.has(Code::Digest) {
+            Digest::Fails
+        } else if opened.is_snapshot() && input.usable().is_some() {
+            Digest::Matches
+        } else {
+            Digest::Absent
         };
         let (db, archived) = (opened.db_file(options.access)?, opened.run_log(true, &options)?);
         // The records of an emptied leaf would count as compacted.
         let is_emptied =
             opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
-        let db = if is_emptied && (one.usable().is_some() || one.differs_from_log()) {
+        let db = if is_emptied && (input.usable().is_some() || input.differs_from_log()) {
             Source::from_bytes(Vec::new())
         } else {
             db
         };
         files.push((
             place,
-            Files { path: &one.path, db, digest, wal: opened.raft_files(), archived },
+            Files { path: &input.path, db, digest, wal: opened.raft_files(), archived },
         ));
     }
     Ok(files)
 }
 
-/// `base` is the input that stands for the state.
-fn candidate(
+/// Turns a db that was `joined` from several damaged inputs into a candidate state. It takes its path and ids from the input with the index
+/// `base`. Of that input's findings, it keeps those that joining cannot cure: v2 data, and a lost end of the WAL.
+fn candidate_of_joined(
     inputs: &Inputs<'_>,
     base: usize,
     joined: Joined<'_>,
 ) -> Result<Candidate, mvcc::Error> {
     let Joined { db, verification, start, mending, .. } = joined;
-    let own = &inputs.facts[base];
-    let opened = Opened::alone(Located::file(&own.path), db);
+    let base_facts = &inputs.facts[base];
+    let opened = Opened::alone(Located::file(&base_facts.path), db);
     let state =
         state(&Store::new(opened.database()?), &opened, verification.live_keys, &Clock::default())?;
     let applied = state.contained.saturating_sub(start);
-    let stays = |it: &&Finding| it.code == Code::V2Data || LOST_END.contains(&it.code);
-    let findings = own.findings().iter().filter(stays).cloned().collect();
-    let verdict = if lacks_end(own) { Verdict::RecoverableWithLoss } else { Verdict::Recoverable };
+    let still_applies =
+        |finding: &&Finding| finding.code == Code::V2Data || LOST_END.contains(&finding.code);
+    let findings = base_facts.findings().iter().filter(still_applies).cloned().collect();
+    let verdict = if may_lack_last_entries(base_facts) {
+        Verdict::RecoverableWithLoss
+    } else {
+        Verdict::Recoverable
+    };
     let facts = Facts {
         state: Some(StateFacts { applied: Some(state.contained), ..state }),
         judged: Ok(Diagnosis { verdict, findings, ways: vec![Way::Plain] }),
-        ..own.clone()
+        ..base_facts.clone()
     };
     Ok(Candidate {
         built: Some((opened, facts)),

@@ -17,13 +17,18 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// Returns `None` if no cluster ever had this state.
+    /// Checks which writes of the `inputs` the `candidate` state has, and returns it with that ledger. Returns `None` if it cannot be read,
+    /// or if it combines a db and a WAL of different histories.
     pub fn judged(inputs: &Inputs<'_>, candidate: Candidate) -> Result<Option<Self>, AgainstError> {
-        Self::claiming(inputs, candidate, None)
+        Self::judged_with_entries(inputs, candidate, None)
     }
 
-    /// The same for a state that may be `joined` from several inputs, with these entries.
-    pub fn claiming(
+    /// Checks which writes of the `inputs` the `candidate` state has, and returns it with that ledger. If it was joined from several
+    /// damaged inputs, `joined` has the WAL entries that it claims to contain. Returns `None` if it cannot be read, or if it combines a db
+    /// and a WAL of different histories.
+    ///
+    /// The result is marked as doubtful if it has damage that no input settles, or if its db and its WAL give different states.
+    pub fn judged_with_entries(
         inputs: &Inputs<'_>,
         mut candidate: Candidate,
         joined: Option<&[EntryRef<'_>]>,
@@ -53,46 +58,51 @@ impl Proposal {
             ledger::Error::Open(error) => AgainstError::Open(error),
             ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
         })?;
+        // If the backup was rebuilt by repeating an earlier recovery, what that recovery left out is reported too.
         if let Some(source) = &inputs.given.source {
             ledger.lines.extend_from_slice(&source.ledger);
             ledger.highest = ledger.highest.max(source.highest);
         }
-        let has_two_ways = facts.ways().len() > 1;
-        for doubt in
-            inputs.disagreements.iter().filter(|it| it.new == candidate.base || joined.is_some())
+        let has_two_states = facts.ways().len() > 1;
+        for disagreement in inputs
+            .disagreements
+            .iter()
+            .filter(|pair| pair.new == candidate.base || joined.is_some())
         {
-            // Otherwise the ledger has its own word on the older db, or that has another history.
-            let is_passed = ledger.lines.iter().any(|it| {
-                it.place == doubt.old
-                    && it.kind != ledger::Part::Log
-                    && it.shares_log_entries()
-                    && !it.is_open()
-                    && it.cause != ledger::Reason::DiffersOnlyByDamage
+            // An older db disagrees with the candidate's db. Add that finding only if the ledger takes the older db as contained in the same
+            // raft log. Otherwise the ledger reports it already, or it has another history.
+            let is_unreported = ledger.lines.iter().any(|line| {
+                line.place == disagreement.old
+                    && line.kind != ledger::Part::Log
+                    && line.shares_log_entries()
+                    && !line.is_open()
+                    && line.cause != ledger::Reason::DiffersOnlyByDamage
             });
-            if is_passed && !candidate.unsettled.contains(&doubt.finding) {
-                candidate.unsettled.push(doubt.finding.clone());
+            if is_unreported && !candidate.unsettled.contains(&disagreement.finding) {
+                candidate.unsettled.push(disagreement.finding.clone());
             }
         }
-        let is_doubtful = !candidate.unsettled.is_empty() || has_two_ways;
+        let is_doubtful = !candidate.unsettled.is_empty() || has_two_states;
         Ok((!ledger.is_misjoined).then_some(Self { candidate, ledger, is_doubtful }))
     }
 
-    /// Whether it lacks something of which no input has an intact copy.
+    /// Whether this state was joined from damaged inputs, and lacks data of which none of them has an intact copy.
     pub fn has_holes(&self) -> bool {
         self.candidate.mending.as_ref().is_some_and(|it| !it.holes.is_empty())
     }
 
-    /// Its revision and its last entry.
+    /// The revision of this state and the raft index of its last entry, by which proposals are ordered.
     pub fn position(&self, inputs: &Inputs<'_>) -> Option<(i64, u64)> {
         self.candidate.facts(inputs)?.state.as_ref().map(|it| (it.revision, it.contained))
     }
 
+    /// Whether this state has every write of every input, and no suspected damage or missing data, so that no other can be better.
     pub fn is_clean(&self) -> bool {
         !self.is_doubtful && !self.has_holes() && self.ledger.open().next().is_none()
     }
 
-    /// Whether it has everything of the input at `place`.
-    pub fn has(&self, place: usize) -> bool {
+    /// Whether the ledger reports no write of the input with the index `place` that this state lacks or may lack.
+    pub fn has_all_writes_of(&self, place: usize) -> bool {
         self.ledger.open().all(|line| line.place != place)
     }
 }

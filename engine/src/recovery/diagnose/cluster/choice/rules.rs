@@ -37,13 +37,18 @@ pub(crate) struct Proposals<'p> {
 }
 
 impl<'p> Proposals<'p> {
+    /// Collects the states that could be recovered from the `inputs`. It tries each of the `RULES` in turn, until a state lacks nothing.
+    ///
+    /// `survey` compares the members' WALs, and `contents` their dbs. `states` has the dbs that were repaired from their WALs, and
+    /// `outvoted` the indexes of the inputs that are known to have wrong data.
     pub fn of(
         inputs: &'p Inputs<'p>,
-        (survey, contents): (&'p Survey, &'p Contents),
+        survey: &'p Survey,
+        contents: &'p Contents,
         states: States,
         outvoted: &'p [usize],
     ) -> Result<Self, AgainstError> {
-        let mut found = Self {
+        let mut proposals = Self {
             inputs,
             survey,
             contents,
@@ -57,40 +62,44 @@ impl<'p> Proposals<'p> {
         #[cfg(test)]
         let rules = if sabotage::IS_ON.get() { &[sabotage::oldest_input as Rule] } else { rules };
         for rule in rules {
-            if !found.is_done() {
-                rule(&mut found)?;
+            if !proposals.is_done() {
+                rule(&mut proposals)?;
             }
         }
-        Ok(found)
+        Ok(proposals)
     }
 
+    /// Whether the search can stop, because the last proposed state is undamaged and has every write of every input.
     fn is_done(&self) -> bool {
         self.all.last().is_some_and(Proposal::is_clean)
     }
 
-    /// Adds a state, and then that state with each log that continues it. Returns whether the state is possible.
+    /// Adds `candidate` to the proposals. Then it applies further WALs as long as one continues the result, and adds each of those states
+    /// too. Returns `false`, and adds nothing, if its db is known to be wrong, or if no cluster ever had that state.
     fn offer(&mut self, mut candidate: Candidate) -> Result<bool, AgainstError> {
         if self.outvoted.contains(&candidate.base) {
             return Ok(false);
         }
         candidate.unsettled.extend(joined_candidates::overwritten_values(self.inputs, &candidate)?);
         let Some(mut last) = Proposal::judged(self.inputs, candidate)? else { return Ok(false) };
-        while let Some(longer) = self.longer(&last)? {
+        while let Some(longer) = self.with_next_wal(&last)? {
             self.all.push(std::mem::replace(&mut last, longer));
         }
         self.all.push(last);
         Ok(true)
     }
 
-    fn longer(&self, one: &Proposal) -> Result<Option<Proposal>, AgainstError> {
-        let open =
-            one.ledger.open().filter(|line| !line.is_forked() && line.origin == Origin::Input);
-        let mut logs = Vec::from_iter(open.filter_map(|line| {
+    /// Extends `proposal` by the WAL of an input with entries that it lacks, and that has not diverged from it. WALs that share entries
+    /// with its raft log are tried first, and among them the one that goes furthest. Returns `None` if none can be applied.
+    fn with_next_wal(&self, proposal: &Proposal) -> Result<Option<Proposal>, AgainstError> {
+        let possible_losses =
+            proposal.ledger.open().filter(|line| !line.is_forked() && line.origin == Origin::Input);
+        let mut logs = Vec::from_iter(possible_losses.filter_map(|line| {
             Some((!line.shares_log_entries(), Reverse(line.entries?.1), &line.path, line.place))
         }));
         logs.sort_unstable();
         for (.., place) in logs {
-            if let Some(candidate) = one.candidate.continued(self.inputs, place)?
+            if let Some(candidate) = proposal.candidate.continued(self.inputs, place)?
                 && let Some(longer) = Proposal::judged(self.inputs, candidate)?
             {
                 return Ok(Some(longer));
@@ -99,22 +108,29 @@ impl<'p> Proposals<'p> {
         Ok(None)
     }
 
-    /// Offers the input at `place` with its own log, unless a proposal has all that already.
+    /// Proposes the state that the input with the index `place` gives on its own. It does nothing if the search is over, if that state was
+    /// proposed before, or if a proposal without suspected damage has all its writes.
     fn offer_input(&mut self, place: usize) -> Result<(), AgainstError> {
-        let is_it =
-            |one: &Proposal| one.candidate.base == place && one.candidate.applied_logs.is_empty();
-        let has_it = |one: &Proposal| is_it(one) || (one.has(place) && !one.is_doubtful);
-        if !self.is_done() && !self.all.iter().any(has_it) {
+        let is_same_state = |proposal: &Proposal| {
+            proposal.candidate.base == place && proposal.candidate.applied_logs.is_empty()
+        };
+        let covers_input = |proposal: &Proposal| {
+            is_same_state(proposal) || (proposal.has_all_writes_of(place) && !proposal.is_doubtful)
+        };
+        if !self.is_done() && !self.all.iter().any(covers_input) {
             let candidate = Candidate::of_input(self.inputs, &mut self.states, place)?;
             self.offer(candidate)?;
         }
         Ok(())
     }
 
-    /// The inputs with a state, the newest first. The order of the paths decides nothing.
+    /// The indexes of the inputs from which a state can be saved, by descending revision and raft index. Ties are broken by path, so that
+    /// the order of the arguments decides nothing.
     fn usable(&self) -> Vec<usize> {
-        let usable =
-            self.inputs.all().filter_map(|(place, one, _)| Some((one.usable()?, &one.path, place)));
+        let usable = self
+            .inputs
+            .all()
+            .filter_map(|(place, facts, _)| Some((facts.usable()?, &facts.path, place)));
         let mut usable = Vec::from_iter(usable);
         usable.shared_sort_by_key(|(state, path, _)| {
             (Reverse((state.revision, state.contained)), *path)
@@ -123,101 +139,119 @@ impl<'p> Proposals<'p> {
     }
 }
 
-/// For each history, the log that raft would choose: on the db of another input if it has lost its own.
-fn newest_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    let inputs = found.inputs;
-    let alone = |group: &Vec<usize>| {
+/// For each cluster or history among the inputs, proposes the state with the most advanced WAL, as a raft election would choose it. If that
+/// WAL has no usable db, it is applied to the first db of another input that fits. The best member that can be recovered alone is proposed
+/// after that.
+fn newest_logs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    let inputs = proposals.inputs;
+    let survey_of_group = |group: &Vec<usize>| {
         let facts = inputs.only(|place| group.contains(&place));
         (Survey::new(&facts), facts)
     };
-    let histories: Vec<(Survey, Vec<Facts>)> = match &found.survey.kinship {
-        Kinship::One => vec![(found.survey.clone(), inputs.facts.clone())],
-        Kinship::Clusters(clusters) => clusters.iter().map(|(_, group)| alone(group)).collect(),
-        Kinship::Histories { groups, .. } => groups.iter().map(alone).collect(),
+    let histories: Vec<(Survey, Vec<Facts>)> = match &proposals.survey.kinship {
+        Kinship::One => vec![(proposals.survey.clone(), inputs.facts.clone())],
+        Kinship::Clusters(clusters) => {
+            clusters.iter().map(|(_, group)| survey_of_group(group)).collect()
+        }
+        Kinship::Histories { groups, .. } => groups.iter().map(survey_of_group).collect(),
     };
     for (survey, facts) in histories {
         for pair in survey.pairs(&facts) {
-            if found.is_done() {
+            if proposals.is_done() {
                 return Ok(());
             }
-            if let Some(candidate) = Candidate::of_pair(inputs, pair, found.contents)?
-                && found.offer(candidate)?
+            if let Some(candidate) = Candidate::of_pair(inputs, pair, proposals.contents)?
+                && proposals.offer(candidate)?
             {
                 break;
             }
         }
-        survey.chosen.map(|place| found.offer_input(place)).transpose()?;
+        if let Some(place) = survey.chosen {
+            proposals.offer_input(place)?;
+        }
     }
     Ok(())
 }
 
-/// Each backup and each other member that has something of its own.
-fn other_inputs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    found.usable().into_iter().try_for_each(|place| found.offer_input(place))
+/// Proposes each usable backup and member on its own, the newest first, unless an earlier proposal has all its writes.
+fn other_inputs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    proposals.usable().into_iter().try_for_each(|place| proposals.offer_input(place))
 }
 
-/// The log of a restored cluster whose dbs are all lost, on the backup that it was restored from.
-fn restored_logs(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    let restored = found.inputs.all().filter_map(|(place, one, _)| {
-        let log = one
-            .log
-            .as_ref()
-            .filter(|log| log.restored.is_some() && (one.has_lost_db() || one.is_file))?;
-        Some((Reverse(log.last()), &one.path, place))
+/// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored backup with that WAL applied. The most
+/// advanced WAL comes first. A WAL is skipped if a proposal has all its writes, or is in the same raft log. The first WAL whose backup
+/// cannot be determined is noted in `unsure`.
+fn restored_logs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    let restored = proposals.inputs.all().filter_map(|(place, input, _)| {
+        let log = input.log.as_ref()?;
+        let needs_backup = log.restored.is_some() && (input.has_lost_db() || input.is_file);
+        if !needs_backup {
+            return None;
+        }
+        Some((Reverse(log.last()), &input.path, place))
     });
     let mut logs = Vec::from_iter(restored);
     logs.sort_unstable();
     for (.., place) in logs {
-        let is_later = |one: &Proposal| {
-            one.has(place)
-                || one.ledger.lines.iter().any(|line| {
+        let accounts_for_wal = |proposal: &Proposal| {
+            proposal.has_all_writes_of(place)
+                || proposal.ledger.lines.iter().any(|line| {
                     line.place == place
                         && line.origin == Origin::Input
                         && line.shares_log_entries()
                         && line.entries.is_some()
                 })
         };
-        if found.is_done() || found.all.iter().any(is_later) {
+        if proposals.is_done() || proposals.all.iter().any(accounts_for_wal) {
             continue;
         }
-        match Candidate::of_restore(found.inputs, place)? {
-            Some(Ok(candidate)) => drop(found.offer(candidate)?),
-            Some(Err(unsure)) => found.unsure = found.unsure.or(Some((place, unsure))),
+        match Candidate::of_restore(proposals.inputs, place)? {
+            Some(Ok(candidate)) => drop(proposals.offer(candidate)?),
+            Some(Err(unsure)) => proposals.unsure = proposals.unsure.or(Some((place, unsure))),
             None => {}
         }
     }
     Ok(())
 }
 
-/// Each hole of a damaged input, filled from the others.
-fn joined_copies(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    let inputs = found.inputs;
+/// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. Such a state is only kept if it has keys, and
+/// either lacks nothing or ranks above all others. One that still has missing data is kept apart as `salvage`, which the user must ask for.
+fn joined_copies(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
+    let inputs = proposals.inputs;
     // The right members have an intact state, and a join could add records of the wrong ones to it.
-    if !found.outvoted.is_empty() && found.all.iter().any(|one| !one.is_doubtful) {
+    if !proposals.outvoted.is_empty() && proposals.all.iter().any(|proposal| !proposal.is_doubtful)
+    {
         return Ok(());
     }
-    let is_disputed = |one: &Proposal| {
-        one.is_doubtful || one.ledger.open().any(|line| line.cause.suggests_damaged_state())
+    let may_be_damaged = |proposal: &Proposal| {
+        proposal.is_doubtful
+            || proposal.ledger.open().any(|line| line.cause.suggests_damaged_state())
     };
-    let do_differ = found.contents.groups.len() > 1 || found.all.iter().any(is_disputed);
-    let mut joined = joined_candidates::proposals(inputs, do_differ)?;
-    joined.shared_sort_by_key(|one| (one.has_holes(), Reverse(one.position(inputs))));
-    for one in joined {
-        let mut others = found.all.iter().chain(&found.salvage);
-        let rank = |it: &Proposal| {
+    let suspects_all =
+        proposals.contents.groups.len() > 1 || proposals.all.iter().any(may_be_damaged);
+    let mut joined = joined_candidates::proposals(inputs, suspects_all)?;
+    joined
+        .shared_sort_by_key(|proposal| (proposal.has_holes(), Reverse(proposal.position(inputs))));
+    for proposal in joined {
+        let mut others = proposals.all.iter().chain(&proposals.salvage);
+        let rank = |ranked: &Proposal| {
             (
-                it.position(inputs),
-                !it.has_holes(),
-                !is_disputed(it),
-                Reverse(it.ledger.open().count()),
+                ranked.position(inputs),
+                !ranked.has_holes(),
+                !may_be_damaged(ranked),
+                Reverse(ranked.ledger.open().count()),
             )
         };
-        let is_newest = others.all(|other| rank(other) < rank(&one));
-        let has_keys = one.position(inputs).is_some_and(|(revision, _)| revision > 1);
-        match one.has_holes() {
-            _ if found.is_done() || !has_keys || !(is_newest || one.is_clean()) => {}
-            true => found.salvage = Some(one),
-            false => found.all.push(one),
+        let ranks_highest = others.all(|other| rank(other) < rank(&proposal));
+        let has_keys = proposal.position(inputs).is_some_and(|(revision, _)| revision > 1);
+        let is_improvement = has_keys && (ranks_highest || proposal.is_clean());
+        if proposals.is_done() || !is_improvement {
+            continue;
+        }
+        if proposal.has_holes() {
+            proposals.salvage = Some(proposal);
+        } else {
+            proposals.all.push(proposal);
         }
     }
     Ok(())
@@ -233,10 +267,10 @@ pub(crate) mod sabotage {
         pub static IS_ON: Cell<bool> = const { Cell::new(false) };
     }
 
-    pub(crate) fn oldest_input(found: &mut Proposals<'_>) -> Result<(), AgainstError> {
-        if let Some(place) = found.usable().pop() {
-            let candidate = Candidate::of_input(found.inputs, &mut found.states, place)?;
-            found.all.extend(Proposal::judged(found.inputs, candidate)?);
+    pub(crate) fn oldest_input(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
+        if let Some(place) = proposals.usable().pop() {
+            let candidate = Candidate::of_input(proposals.inputs, &mut proposals.states, place)?;
+            proposals.all.extend(Proposal::judged(proposals.inputs, candidate)?);
         }
         Ok(())
     }
