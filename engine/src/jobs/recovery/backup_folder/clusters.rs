@@ -44,33 +44,41 @@ pub(super) fn has_ids(series: &Series) -> bool {
     series.iter().any(|backup| backup.cluster.is_some() || !backup.members.is_empty())
 }
 
-/// For each of `all` series, whether it may belong to the history of the `inputs`. Without inputs, the history is that of the
-/// latest backup.
+/// For each of `all` series of backups, whether it may belong to the history of the `inputs`. Without inputs, the history is that of the
+/// latest series with known ids.
+///
+/// A restore changes the ids, so other ids do not rule a series out. It is only unrelated if both clusters ran at the same time, or if its
+/// latest backup shares neither a peer URL nor its oldest records with the known dbs. What cannot be read counts as related.
 pub(super) fn related_series(
     all: &[Series],
     inputs: &[&Examined],
     options: &Options,
     progress: &dyn Progress,
 ) -> Vec<bool> {
-    let is_of_inputs = |series: &Series| series.iter().any(|one| has_ids_of_input(one, inputs));
-    let own = if inputs.is_empty() {
+    let is_of_inputs =
+        |series: &Series| series.iter().any(|backup| has_ids_of_input(backup, inputs));
+    let own_series = if inputs.is_empty() {
         all.iter().rfind(|series| has_ids(series))
     } else {
         all.iter().rfind(|series| is_of_inputs(series))
     };
     let is_related = |series: &Series| {
-        if all.len() == 1 || own == Some(series) || is_of_inputs(series) || !has_ids(series) {
+        if all.len() == 1 || own_series == Some(series) || is_of_inputs(series) || !has_ids(series)
+        {
             return true;
         }
-        if own.is_some_and(|own| ran_side_by_side(series, own)) {
+        if own_series.is_some_and(|own_series| ran_side_by_side(series, own_series)) {
             return false;
         }
         // The choice never falls on a series that ends before ours. Counting it as related is harmless, and spares opening it.
-        if !inputs.is_empty() && own.is_some_and(|own| ends_before(series, own)) {
+        if !inputs.is_empty()
+            && own_series.is_some_and(|own_series| ends_before(series, own_series))
+        {
             return true;
         }
         let Some(latest) = open_latest(series, options, progress) else { return true };
-        let own_latest = own.and_then(|own| open_latest(own, options, progress));
+        let own_latest =
+            own_series.and_then(|own_series| open_latest(own_series, options, progress));
         let known = inputs.iter().filter_map(|input| input.opened.as_ref()).chain(&own_latest);
         known.filter_map(|opened| have_common_past(opened, &latest)).max().unwrap_or(true)
     };

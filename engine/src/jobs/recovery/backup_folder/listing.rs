@@ -201,7 +201,8 @@ impl BackupFolder {
         members.map(|entry| entry.path.as_path())
     }
 
-    /// The same folder without the members and their files in one of the `dirs`. The backups there stay.
+    /// This folder without the member dirs, and the files of members or archives, that lie in one of the `dirs`. Backups in single files
+    /// stay.
     pub fn without_dirs(mut self, dirs: &[&Path]) -> Self {
         self.entries.retain(|entry| {
             entry.is_standalone_file() || !dirs.iter().any(|dir| entry.path.starts_with(dir))
@@ -216,10 +217,10 @@ fn is_broken_link_to_listed_file(entry: &Entry, all: &[Entry]) -> bool {
     all.iter().any(|other| other.bytes.is_some() && other.path.file_name() == target.file_name())
 }
 
-/// The paths of the `backups` that may have the highest revision, and so are worth unpacking even beside a WAL.
+/// The paths of the `backups` that may have the highest revision, and so are worth unpacking to read it.
 ///
-/// Of each job's files, these are all that may be the latest by time, the last one by name, and one that is much larger than the
-/// latest, as a backup from before an empty start is.
+/// The files are grouped by job, which is their path without dates and numbers. Each job gives all files that may be the latest by time,
+/// the last one by name, and the last one that is over twice as large as the latest, because etcd may have started empty after it.
 fn candidates_for_newest(backups: &[BackupFacts]) -> BTreeSet<PathBuf> {
     let mut jobs: BTreeMap<&str, Vec<&BackupFacts>> = BTreeMap::new();
     for backup in backups {

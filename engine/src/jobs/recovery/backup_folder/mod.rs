@@ -114,8 +114,8 @@ impl BackupFolder {
     }
 
     /// This folder is the data dir of `member`, with backups in it. Returns the files that need no full comparison with the recovered
-    /// state, each with the reason: for example, backups that a later one supersedes. The ledger compares all other files in full, as
-    /// stray files of that member.
+    /// state, each with the reason: for example, backups that a later one supersedes. All other files are compared in full, like any extra
+    /// file in a data dir.
     pub fn files_passed_over(&self, member: &Examined, progress: &dyn Progress) -> Vec<Sibling> {
         let is_unreadable = |path: &Path| {
             self.backups().any(|it| it.path == path && it.is_db_read && it.revision.is_none())

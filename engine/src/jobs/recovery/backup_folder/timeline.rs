@@ -16,7 +16,9 @@ pub(super) struct Timeline<'t> {
 }
 
 impl Timeline<'_> {
-    /// Whether the backup at `position` has a lower revision than the one before it because the cluster was restored.
+    /// Whether the backup at `position` has a lower revision than the one before it because the cluster was restored: it is clearly later,
+    /// and its raft index shows a new log. Backups without a known revision, or whose names mark their member as corrupt or cut off, are
+    /// ignored.
     fn has_fallen_by_restore(&self, position: usize) -> bool {
         let is_reliable =
             |backup: &BackupFacts| backup.revision.is_some() && Suspect::of(&backup.path).is_none();
@@ -141,8 +143,8 @@ impl Timeline<'_> {
     }
 }
 
-/// The cause of a fall from the `higher` backup to the `lower` one that no restore explains. Unless the lower one is clearly later,
-/// a copy may only have mixed their times.
+/// Says why the revision goes backwards from the backup `higher` to the next one, `lower`, if no restore explains it. If `lower` is clearly
+/// later, the cluster really went back, for an `Unknown` reason. Otherwise copying may have changed the files' times, and so their `Order`.
 fn unexplained_fall(higher: &BackupFacts, lower: &BackupFacts) -> FallCause {
     if lower.order_to(higher).is_later() { FallCause::Unknown } else { FallCause::Order }
 }

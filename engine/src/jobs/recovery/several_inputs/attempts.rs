@@ -1,6 +1,6 @@
 //! Decides what to take from the folders among the inputs. The first attempt takes the least, and the ledger shows whether that is enough.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use super::{BackupFolder, Examiner, Known, Preference, Slot, earlier};
 use crate::{
@@ -16,50 +16,58 @@ const SOURCES: usize = 8;
 /// The inputs in the order of their slots, and their best state.
 pub(super) type Attempt = (Vec<Examined>, Recovered);
 
+/// The state that this attempt has recovered, or `None` if it could not choose one.
 pub(super) fn recovery((_, recovered): &Attempt) -> Option<&Recovery> {
     recovered.answer.recovery.as_ref()
 }
 
+/// Whether `attempt` has recovered an undamaged state that is proven to have every write of the inputs and of the files near them.
 pub(super) fn is_whole(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(Recovery::is_whole)
 }
 
-/// Whether the state has the writes of all that was taken, whatever lies beside that.
-pub(super) fn fits(attempt: &Attempt) -> bool {
+/// Whether `attempt` has recovered a state with all writes in the inputs' own dbs and WALs. Other files, such as the backups that were not
+/// taken from a folder, do not count.
+pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|it| {
         !it.ledger.iter().any(|line| line.is_open() && line.origin == Origin::Input)
     })
 }
 
 impl Examiner<'_> {
-    /// Examines the inputs and builds their best state, until their files hold still.
+    /// Examines the inputs and builds their best state. `known` has what the user has said about the cluster.
+    ///
+    /// It then tries again with more inputs, if any may help: first the backups inside the data dirs, and then the copies of members in the
+    /// folders. They are kept if all can be read, and the new state lacks nothing, is the first one, or has a higher revision.
     pub fn recovered(&mut self, known: Known) -> Result<Attempt, Error> {
         let mut best = self.attempt(known)?;
-        for find in [Self::backups_in_data_dirs, Self::needed_copies] {
-            let (more, count) = (find(self, &best), self.slots.len());
-            if more.is_empty() {
+        for find_inputs in [Self::backups_in_data_dirs, Self::needed_copies] {
+            let (more_inputs, old_count) = (find_inputs(self, &best), self.slots.len());
+            if more_inputs.is_empty() {
                 continue;
             }
-            self.slots.extend(more);
+            self.slots.extend(more_inputs);
             let next = self.attempt(known)?;
             let revision = |it: &Attempt| recovery(it).map(|it| it.revision);
-            let is_read = self.slots.iter().skip(count).all(|slot| slot.refused.is_none());
-            let is_later =
+            let are_all_readable =
+                self.slots.iter().skip(old_count).all(|slot| slot.refused.is_none());
+            // While an earlier recovery is repeated, members of the clusters that came after it must stay out.
+            let is_of_later_cluster =
                 |it: &Examined| !it.facts.is_file && self.search.later.contains(&it.facts.cluster);
-            if is_read
-                && !next.0.iter().any(is_later)
-                && (is_whole(&next)
-                    || recovery(&best).is_none()
-                    || revision(&next) > revision(&best))
-            {
+            let (examined, _) = &next;
+            let is_better =
+                is_whole(&next) || recovery(&best).is_none() || revision(&next) > revision(&best);
+            if are_all_readable && !examined.iter().any(is_of_later_cluster) && is_better {
                 best = next;
             } else {
-                self.slots.truncate(count);
+                self.slots.truncate(old_count);
             }
         }
         Ok(best)
     }
 
+    /// Builds the best state of the present inputs, with the best backup of each folder. The WAL of a restored cluster may not continue
+    /// that backup. So two other bases are tried for such a WAL: the state that an earlier recovery gave, and then the older backups.
     fn attempt(&mut self, known: Known) -> Result<Attempt, Error> {
         let first = self.with_best_backup(known)?;
         if let Some(continued) = self.after_earlier_recovery(&first, known)? {
@@ -68,15 +76,21 @@ impl Examiner<'_> {
         Ok(self.with_restored_backup(&first, known)?.unwrap_or(first))
     }
 
+    /// The inputs that are folders of backups.
     fn folders(&self) -> impl Iterator<Item = &BackupFolder> {
         self.slots.iter().filter_map(|slot| slot.folder.as_ref())
     }
 
+    /// Builds the best state with the newest backup of the present history from each folder.
+    ///
+    /// If no WAL confirms that choice, the revisions of all backups are read, and it is made again. If the state may still lack writes and
+    /// a folder has several histories, the backup with the highest revision and the latest one are tried too. Such a result is taken if it
+    /// lacks nothing, or if it has all writes of the inputs themselves while the first one does not.
     fn with_best_backup(&mut self, known: Known) -> Result<Attempt, Error> {
         let mut first = self.recovered_with(Preference::Present, known)?;
-        let has_log = recovery(&first).is_some_and(|it| {
-            it.ledger.iter().any(|line| line.kind == Part::Log && line.origin == Origin::Input)
-                && !it.is_backup_alone()
+        let has_log = recovery(&first).is_some_and(|state| {
+            state.ledger.iter().any(|line| line.kind == Part::Log && line.origin == Origin::Input)
+                && !state.is_backup_alone()
         });
         if !has_log {
             let mut has_read = false;
@@ -91,35 +105,40 @@ impl Examiner<'_> {
             return Ok(first);
         }
         // The members may have another history, and an old backup may have been put into the folder lately.
-        for preference in [Preference::HighestRevision]
-            .into_iter()
-            .chain((!fits(&first)).then_some(Preference::Latest))
-        {
+        let mut preferences = vec![Preference::HighestRevision];
+        if !covers_inputs(&first) {
+            preferences.push(Preference::Latest);
+        }
+        for preference in preferences {
             let next = self.recovered_with(preference, known)?;
-            if is_whole(&next) || (fits(&next) && !fits(&first)) {
+            if is_whole(&next) || (covers_inputs(&next) && !covers_inputs(&first)) {
                 return Ok(next);
             }
         }
         Ok(first)
     }
 
-    /// A restore may have used an earlier backup than the latest. Only the log can show that, so the caller's word does not count.
+    /// If the `first` attempt has left the WAL of a restored cluster without a proven base, tries the few backups before the latest one,
+    /// because the restore may have used one of them. Returns the first attempt whose WAL is proven to continue its backup.
+    ///
+    /// Only the revisions that the WAL's transactions compare can prove that. A bump that the user has stated is ignored, because it would
+    /// vouch for any backup.
     fn with_restored_backup(
         &mut self,
         first: &Attempt,
         known: Known,
     ) -> Result<Option<Attempt>, Error> {
-        let names_revisions = recovery(first).is_none_or(|it| it.restored_with_bump.is_some());
+        let may_identify_backup = recovery(first).is_none_or(|it| it.restored_with_bump.is_some());
         if earlier::is_confirmed(first)
-            || !names_revisions
-            || earlier::without_base(first).is_empty()
+            || !may_identify_backup
+            || earlier::restored_members_without_db(first).is_empty()
         {
             return Ok(None);
         }
         let count = self.folders().map(BackupFolder::backup_count).max().unwrap_or_default();
-        for places in 1..count.min(SOURCES) {
+        for steps_back in 1..count.min(SOURCES) {
             let next = self.recovered_with(
-                Preference::Earlier(places),
+                Preference::Earlier(steps_back),
                 Known { restored_with_bump: None, ..known },
             )?;
             if earlier::is_confirmed(&next) {
@@ -129,10 +148,15 @@ impl Examiner<'_> {
         Ok(None)
     }
 
+    /// If the `best` attempt so far may lack writes, returns a further input for each given data dir that has backups inside it: the folder
+    /// of those backups.
     fn backups_in_data_dirs(&self, best: &Attempt) -> Vec<Slot> {
+        if is_whole(best) {
+            return Vec::new();
+        }
+        let (examined, _) = best;
         let folder = |(place, slot): (usize, &Slot)| {
-            let member =
-                best.0.iter().find(|one| one.facts.path == slot.path && !is_whole(best))?;
+            let member = examined.iter().find(|input| input.facts.path == slot.path)?;
             Some(Slot {
                 folder: Some(self.backups_in(place, member)?),
                 ..slot.inner(slot.path.clone())
@@ -141,10 +165,14 @@ impl Examiner<'_> {
         self.slots.iter().enumerate().filter_map(folder).collect()
     }
 
-    /// The copies of members that may have more than the state. The others are old, and must have no vote.
+    /// Returns further inputs: the copies of data dirs, plain or packed, in the folders of backups that may have writes which the `best`
+    /// attempt lacks. A plain copy is also added if a server is using it, or if there is no state yet. One that an input already covers is
+    /// not.
+    ///
+    /// The other copies are old, and must not take part when the members vote on differing data.
     fn needed_copies(&self, best: &Attempt) -> Vec<Slot> {
-        let lines = || {
-            recovery(best).into_iter().flat_map(|it| &it.ledger).filter(|line| {
+        let possible_losses = || {
+            recovery(best).into_iter().flat_map(|state| &state.ledger).filter(|line| {
                 line.is_open()
                     && line.origin == Origin::Sibling
                     && !line.cause.suggests_damaged_state()
@@ -152,29 +180,30 @@ impl Examiner<'_> {
         };
         let is_needed = |path: &&Path| {
             recovery(best).is_none()
-                || lines().any(|line| Path::new(&line.path) == *path)
+                || possible_losses().any(|line| Path::new(&line.path) == *path)
                 || datadir::is_in_use(path)
         };
         let mut copies: Vec<Slot> = Vec::new();
         for (slot, folder) in
             self.slots.iter().filter_map(|slot| Some((slot, slot.folder.as_ref()?)))
         {
-            let logs = lines().filter(|line| matches!(line.kind, Part::Log | Part::DbAndLog));
+            let logs =
+                possible_losses().filter(|line| matches!(line.kind, Part::Log | Part::DbAndLog));
             let packed =
                 logs.map(|line| Path::new(&line.path)).filter(|path| folder.has_backup(path));
             for member in folder.member_dirs().filter(is_needed).chain(packed) {
-                let path = PathBuf::from(
-                    member
-                        .parent()
-                        .filter(|it| member.ends_with("member") && *it != slot.path)
-                        .unwrap_or(member),
-                );
-                let is_taken = |it: &Slot| {
-                    it.folder.is_none()
-                        && real_path(member).starts_with(real_path(&it.path))
-                        && !real_path(&slot.path).starts_with(real_path(&it.path))
+                let path = match member.parent() {
+                    Some(data_dir) if member.ends_with("member") && data_dir != slot.path => {
+                        data_dir.to_owned()
+                    }
+                    _ => member.to_owned(),
                 };
-                if !self.slots.iter().chain(&copies).any(is_taken) {
+                let covers_member = |input: &Slot| {
+                    input.folder.is_none()
+                        && real_path(member).starts_with(real_path(&input.path))
+                        && !real_path(&slot.path).starts_with(real_path(&input.path))
+                };
+                if !self.slots.iter().chain(&copies).any(covers_member) {
                     copies.push(slot.inner(path));
                 }
             }

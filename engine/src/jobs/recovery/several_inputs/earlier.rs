@@ -50,126 +50,149 @@ pub(super) struct Rebuilt {
 }
 
 impl Rebuilt {
+    /// Examines this rebuilt state as if it were a backup at `path`. Its siblings are the files that may have later writes, which still
+    /// have to be checked. `diagnoses` says whether to do the extra work of a diagnosis.
     pub fn examined(
         &self,
         path: &Path,
-        reading: (&Options, bool),
+        reading: &Options,
+        diagnoses: bool,
         progress: &dyn Progress,
     ) -> Result<WithSiblings, Error> {
         let backup = self.state.as_backup(path).map_err(|error| refused(path, error))?;
-        let examined = Examined::of(path, backup, reading, progress)?;
+        let examined = Examined::of(path, backup, (reading, diagnoses), progress)?;
         Ok(WithSiblings { examined, siblings: self.later.clone() })
     }
 }
 
-/// A member of each restored cluster of which no db and no backup is left, the latest first.
-pub(super) fn without_base(attempt: &Attempt) -> Vec<&Examined> {
-    let all = &attempt.0;
-    let lines = || {
+/// The members in `attempt` whose WAL begins with a snapshot restore and has no db to continue: every member of that cluster has lost its
+/// db, and the recovered state is no later backup from the same raft log.
+///
+/// Dirs that lie inside other inputs come last, and otherwise the most recently written comes first. Of consecutive members of one cluster,
+/// only the first is kept.
+pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
+    let (examined, _) = attempt;
+    let ledger_lines = || {
         recovery(attempt).into_iter().filter(|it| !it.is_restored_log()).flat_map(|it| &it.ledger)
     };
-    let lacks_base = |(place, one): &(usize, &Examined)| {
-        !one.facts.is_file
-            && one.facts.log.as_ref().is_some_and(|log| log.restored.is_some())
-            && !all
+    let lacks_base = |(place, member): &(usize, &Examined)| {
+        !member.facts.is_file
+            && member.facts.log.as_ref().is_some_and(|log| log.restored.is_some())
+            && !examined
                 .iter()
-                .any(|it| it.facts.cluster == one.facts.cluster && !it.facts.has_lost_db())
-            && !lines().any(|line| {
+                .any(|it| it.facts.cluster == member.facts.cluster && !it.facts.has_lost_db())
+            && !ledger_lines().any(|line| {
                 line.place == *place && line.origin == Origin::Input && line.shares_log_entries()
             })
     };
-    let mut found = Vec::from_iter(all.iter().enumerate().filter(lacks_base).map(|(_, one)| one));
-    found.shared_sort_by_key(|one| {
+    let mut members =
+        Vec::from_iter(examined.iter().enumerate().filter(lacks_base).map(|(_, member)| member));
+    members.shared_sort_by_key(|member| {
         (
-            all.iter().filter(|it| one.facts.path.starts_with(&it.facts.path)).count(),
-            Reverse((one.facts.modified, &one.facts.path)),
+            examined.iter().filter(|it| member.facts.path.starts_with(&it.facts.path)).count(),
+            Reverse((member.facts.modified, &member.facts.path)),
         )
     });
-    found.dedup_by_key(|one| one.facts.cluster);
-    found
+    members.dedup_by_key(|member| member.facts.cluster);
+    members
 }
 
-/// Whether the state is a backup with a restored log that is shown to continue it.
+/// Whether `attempt` has applied the WAL of a restored cluster to a backup, and that is proven to be the right backup: no finding is
+/// unsettled, and the ledger leaves nothing unknown about the applied WALs.
 pub(super) fn is_confirmed(attempt: &Attempt) -> bool {
-    recovery(attempt).is_some_and(|it| {
-        it.is_restored_log()
-            && it.unsettled.is_empty()
-            && !it
+    recovery(attempt).is_some_and(|state| {
+        state.is_restored_log()
+            && state.unsettled.is_empty()
+            && !state
                 .ledger
                 .iter()
-                .any(|line| line.status == LedgerStatus::Unknown && it.logs.contains(&line.path))
+                .any(|line| line.status == LedgerStatus::Unknown && state.logs.contains(&line.path))
     })
 }
 
 impl Slot {
-    fn again(&self) -> Self {
+    /// A copy of this input for another attempt. It keeps the listing of its folder, but no result of an examination.
+    fn fresh_copy(&self) -> Self {
         Self {
             folder: self.folder.clone(),
             found_in: self.found_in.clone(),
-            ..Self::new((self.path.clone(), self.reading.clone()))
+            ..Self::new(self.path.clone(), self.reading.clone())
         }
     }
 }
 
 impl Examiner<'_> {
-    /// Returns `None` if that gives nothing better than the `first` attempt.
+    /// Handles a cluster that an earlier recovery created, and that lost its dbs before its first backup. It repeats that recovery, from
+    /// each old member dir in turn and at last from none, and applies the cluster's WAL to the result.
+    ///
+    /// Returns the first attempt that the cluster id or the revisions in the WAL prove right. Otherwise it returns the first unproven one
+    /// whose base the user has named as an input, or `None`, so that the `first` attempt stands.
     pub(super) fn after_earlier_recovery(
         &mut self,
         first: &Attempt,
         known: Known,
     ) -> Result<Option<Attempt>, Error> {
+        // This function is recursive. Only the outermost call resets the count that limits the search.
         if self.search.later.is_empty() {
             self.search.states = 0;
         }
-        let mut likely = None;
-        for member in without_base(first) {
+        let mut unproven = None;
+        for member in restored_members_without_db(first) {
             let dirs = self.old_dirs(first, member)?;
             if !self.unread().is_empty() || (dirs.is_empty() && is_whole(first)) {
                 break;
             }
-            for older in (0..=dirs.len()).filter_map(|at| dirs.get(at..)) {
-                let Some((path, rebuilt)) = self.rebuild(first, member, older, known)? else {
+            for older in (0..=dirs.len()).filter_map(|start| dirs.get(start..)) {
+                let Some((path, rebuilt)) =
+                    self.repeat_earlier_recovery(first, member, older, known)?
+                else {
                     continue;
                 };
                 let is_proven = rebuilt.source.is_proven;
-                // The caller can only vouch for what it has named.
+                // By stating a bump, the user vouches for the base. That only holds for a base that the user has named.
                 let is_named = self.is_input(&path);
-                let restored_with_bump = known.restored_with_bump.filter(|_| is_proven || is_named);
+                let restored_with_bump =
+                    if is_proven || is_named { known.restored_with_bump } else { None };
                 if !is_proven && is_whole(first) && known.restored_with_bump.is_none() {
                     continue;
                 }
                 let slot =
-                    Slot { rebuilt: Some(Rc::new(rebuilt)), ..Slot::new((path, self.reading())) };
+                    Slot { rebuilt: Some(Rc::new(rebuilt)), ..Slot::new(path, self.reading()) };
                 let slots = self
-                    .of_cluster(first, member.facts.cluster)
-                    .map(Slot::again)
+                    .inputs_of_cluster(first, member.facts.cluster)
+                    .map(Slot::fresh_copy)
                     .chain([slot])
                     .collect();
-                let mut present =
+                let mut examiner =
                     Self { slots, launch: self.launch.clone(), search: Search::default(), ..*self };
-                let next = present
+                let next = examiner
                     .recovered_with(Preference::Present, Known { restored_with_bump, ..known })?;
                 if is_proven || is_confirmed(&next) {
                     return Ok(Some(next));
                 }
-                likely = likely.or(Some(next)
-                    .filter(|it| is_named && recovery(it).is_some_and(|it| it.is_restored_log())));
+                let has_applied_wal = recovery(&next).is_some_and(|state| state.is_restored_log());
+                if unproven.is_none() && is_named && has_applied_wal {
+                    unproven = Some(next);
+                }
             }
         }
-        Ok(likely)
+        Ok(unproven)
     }
 
+    /// The options for opening a further file: those of the first input, without the ones about its WAL.
     pub(super) fn reading(&self) -> Options {
         self.slots.first().map(|slot| slot.reading.for_file()).unwrap_or_default()
     }
 
+    /// Whether `dir`, or the `member` dir in it, is one of the inputs, after resolving links.
     fn is_input(&self, dir: &Path) -> bool {
         self.slots.iter().any(|slot| {
             [real_path(dir), real_path(dir).join("member")].contains(&real_path(&slot.path))
         })
     }
 
-    fn of_cluster<'s>(
+    /// The inputs in which the given attempt has found the id `cluster`.
+    fn inputs_of_cluster<'s>(
         &'s self,
         (examined, _): &'s Attempt,
         cluster: Option<ClusterId>,
@@ -177,11 +200,12 @@ impl Examiner<'_> {
         self.slots
             .iter()
             .zip(examined)
-            .filter(move |(_, one)| one.facts.cluster == cluster)
+            .filter(move |(_, input)| input.facts.cluster == cluster)
             .map(|(slot, _)| slot)
     }
 
-    /// The members that lie aside in the data dirs of the cluster of `member`, the newest first.
+    /// The old member dirs that were moved aside inside the data dirs of the cluster of `member`. They are sorted by descending name, which
+    /// puts the newest timestamp first. The still older dirs that the search has found before follow them.
     fn old_dirs(&self, (examined, _): &Attempt, member: &Examined) -> Result<Vec<PathBuf>, Error> {
         let mut dirs = Vec::new();
         for opened in examined
@@ -206,27 +230,33 @@ impl Examiner<'_> {
         Ok(dirs)
     }
 
-    /// The best state of the first of the `older` dirs and the inputs from before the cluster of `member`, with the path of its last part.
-    fn rebuild(
+    /// Repeats the recovery that created the cluster of `member`. Its inputs are those of the `first` attempt that do not belong to that
+    /// cluster, and the first of the `older` member dirs. Returns the resulting state, with the path of the input in which it ends.
+    ///
+    /// Returns `None` if there is no such state, a server is running on its files, or the search has built too many states. Unless the
+    /// cluster id of `member` proves the state right, it must also be undamaged, and a data dir must be among its inputs.
+    fn repeat_earlier_recovery(
         &mut self,
         first: &Attempt,
         member: &Examined,
         older: &[PathBuf],
         known: Known,
     ) -> Result<Option<(PathBuf, Rebuilt)>, Error> {
-        let present = Vec::from_iter(
-            self.of_cluster(first, member.facts.cluster).map(|slot| slot.path.as_path()),
+        let present_paths = Vec::from_iter(
+            self.inputs_of_cluster(first, member.facts.cluster).map(|slot| slot.path.as_path()),
         );
-        let others = self.slots.iter().zip(&first.0).filter(|(slot, one)| {
-            let is_copy = slot.found_in.is_some() && slot.folder.is_none() && !one.facts.is_file;
-            one.facts.cluster != member.facts.cluster && !is_copy
+        let others = self.slots.iter().zip(&first.0).filter(|(slot, input)| {
+            let is_copy = slot.found_in.is_some() && slot.folder.is_none() && !input.facts.is_file;
+            input.facts.cluster != member.facts.cluster && !is_copy
         });
         let mut slots = Vec::from_iter(others.map(|(slot, _)| Slot {
-            folder: slot.folder.clone().map(|it| it.without_dirs(&present)),
-            ..slot.again()
+            folder: slot.folder.clone().map(|it| it.without_dirs(&present_paths)),
+            ..slot.fresh_copy()
         }));
-        let (aside, place) = (older.first().filter(|dir| !self.is_input(dir)), present.len());
-        slots.extend(aside.map(|dir| Slot::new((dir.clone(), self.reading()))));
+        let old_dir = older.first().filter(|dir| !self.is_input(dir));
+        // The caller appends the rebuilt state to the inputs of the present cluster, so this will be its index.
+        let place = present_paths.len();
+        slots.extend(old_dir.map(|dir| Slot::new(dir.clone(), self.reading())));
         if slots.is_empty() || self.search.states >= MOST_STATES {
             return Ok(None);
         }
@@ -235,13 +265,13 @@ impl Examiner<'_> {
             states: self.search.states + 1,
             later: self.search.later.iter().copied().chain([member.facts.cluster]).collect(),
         };
-        let mut before = Self {
+        let mut examiner = Self {
             slots,
             search,
             ..Self::new(&[], &[], self.progress, &crate::jobs::PlainWords).only_for_state()
         };
-        let attempt = before.recovered(Known { restored_with_bump: None, ..known });
-        self.search.states = before.search.states;
+        let attempt = examiner.recovered(Known { restored_with_bump: None, ..known });
+        self.search.states = examiner.search.states;
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
@@ -255,13 +285,15 @@ impl Examiner<'_> {
             return Ok(None);
         };
         let proof = founding::proof(member, (&state, &recovered), self.progress)?;
-        let has_log = examined.iter().any(|one| !one.facts.is_file);
-        let is_sound = recovery.unsettled.is_empty() && recovery.holes.is_empty();
-        if examined.iter().any(|one| one.facts.running)
-            || (proof.is_none() && !(has_log && is_sound))
+        let has_data_dir = examined.iter().any(|input| !input.facts.is_file);
+        let is_undamaged = recovery.unsettled.is_empty() && recovery.holes.is_empty();
+        if examined.iter().any(|input| input.facts.running)
+            || (proof.is_none() && !(has_data_dir && is_undamaged))
         {
             return Ok(None);
         }
+        // Files with writes that this state may lack can be from after the recovery. They leave its ledger, and are checked again once the
+        // WAL of `member` is applied.
         let mut ledger = recovery.ledger.clone();
         later.retain(|it| {
             ledger.iter().any(|line| line.is_open() && it.entry.path == Path::new(&line.path))
@@ -271,7 +303,7 @@ impl Examiner<'_> {
             line.move_to_recovered_cluster(place);
             if line.is_open()
                 && proof.is_some()
-                && aside.is_some_and(|dir| Path::new(&line.path).starts_with(dir))
+                && old_dir.is_some_and(|dir| Path::new(&line.path).starts_with(dir))
             {
                 line.excuse_by_earlier_recovery();
             }

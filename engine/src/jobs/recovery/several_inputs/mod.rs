@@ -11,7 +11,10 @@ use std::{
     rc::Rc,
 };
 
-use self::earlier::{Rebuilt, Search};
+use self::{
+    attempts::Attempt,
+    earlier::{Rebuilt, Search},
+};
 use super::backup_folder::{BackupFolder, Preference, WithSiblings, with_newest_backup};
 use crate::{
     base::progress::Progress,
@@ -56,7 +59,8 @@ struct Slot {
 }
 
 impl Slot {
-    fn new((path, reading): (PathBuf, Options)) -> Self {
+    /// An input at `path` that has not been examined yet, and will be opened with the options `reading`.
+    fn new(path: PathBuf, reading: Options) -> Self {
         Self {
             path,
             reading,
@@ -68,9 +72,9 @@ impl Slot {
         }
     }
 
-    /// An input that lies in this one.
+    /// A further input at `path`, which was found inside this one. It inherits the options for reading, except those about the WAL.
     fn inner(&self, path: PathBuf) -> Self {
-        Self { found_in: Some(self.path.clone()), ..Self::new((path, self.reading.for_file())) }
+        Self { found_in: Some(self.path.clone()), ..Self::new(path, self.reading.for_file()) }
     }
 }
 
@@ -96,6 +100,7 @@ pub(crate) struct Examiner<'e> {
 }
 
 impl<'e> Examiner<'e> {
+    /// Prepares to diagnose the `paths`, each with the options at the same position in `readings`. `words` renders errors and commands.
     pub fn new(
         paths: &[PathBuf],
         readings: &[Options],
@@ -103,7 +108,11 @@ impl<'e> Examiner<'e> {
         words: &'e dyn Words,
     ) -> Self {
         Self {
-            slots: paths.iter().cloned().zip(readings.iter().cloned()).map(Slot::new).collect(),
+            slots: paths
+                .iter()
+                .zip(readings)
+                .map(|(path, reading)| Slot::new(path.clone(), reading.clone()))
+                .collect(),
             progress,
             words,
             preference: None,
@@ -126,32 +135,35 @@ impl<'e> Examiner<'e> {
         Self { launch, ..self }
     }
 
-    /// Reads only the outlines of compressed snapshots. [`Examiner::recovered`] unpacks them if it must.
+    /// Saves memory by reading only the keys and the checksums of the values of compressed snapshots. [`Examiner::recovered`] still unpacks
+    /// them if the comparison needs the values.
     pub fn in_place(self) -> Self {
         Self { is_in_place: true, ..self }
     }
 
-    /// Like [`Examiner::in_place`], for a caller that will unpack the state itself. A single input is that state.
+    /// Prepares for a caller that needs the recovered state as a full bbolt db. Among several inputs, compressed snapshots stay packed as
+    /// long as possible, because most are only compared. A single input is unpacked at once, because it will be that state.
     pub fn for_pages(self) -> Self {
         Self { is_in_place: self.slots.len() > 1, needs_pages: true, ..self }
     }
 
-    /// Spares the passes that find the times of the revisions, and the releases that start.
+    /// Skips the work that only a diagnosis needs: dating the revisions, and finding out which etcd releases would start on the files.
     pub fn only_for_state(self) -> Self {
         Self { diagnoses: false, ..self }
     }
 
-    fn recovered_with(
-        &mut self,
-        preference: Preference,
-        known: Known,
-    ) -> Result<(Vec<Examined>, Recovered), Error> {
+    /// Examines all inputs and builds their best state, taking from each folder the backup that `preference` picks. `known` has what the
+    /// user has said about the cluster. If a file changes meanwhile, it starts again, and in the end goes on without that input.
+    fn recovered_with(&mut self, preference: Preference, known: Known) -> Result<Attempt, Error> {
         self.preference = Some(preference);
         until_still(|is_last| {
             let attempt = self.examine().map(|mut all| (self.compare_packed(&mut all, known), all));
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
-            let is_still = self.held_still(is_last, inputs.map(|one| one.opened.as_ref()));
-            is_still.then(|| attempt.and_then(|(recovered, examined)| Ok((examined, recovered?))))
+            let is_unchanged = self.held_still(is_last, inputs.map(|input| input.opened.as_ref()));
+            if !is_unchanged {
+                return None;
+            }
+            Some(attempt.and_then(|(recovered, examined)| Ok((examined, recovered?))))
         })
     }
 
@@ -166,7 +178,8 @@ impl<'e> Examiner<'e> {
         self.slots.get_mut(place)?.refused.take()
     }
 
-    /// The inputs that were refused and may hold data. An empty directory and a ruined file hold none.
+    /// The indexes of the inputs that could not be read and may hold data, for example for lack of a permission or a key. An empty
+    /// directory does not count, nor does a file that was read and is damaged.
     fn unread(&self) -> Vec<usize> {
         let may_hold = |(_, slot): &(usize, &Slot)| {
             slot.refused.as_ref().is_some_and(|error| {
@@ -176,18 +189,20 @@ impl<'e> Examiner<'e> {
         self.slots.iter().enumerate().filter(may_hold).map(|(place, _)| place).collect()
     }
 
-    /// Examines all inputs that were not refused before.
+    /// Examines all inputs, and returns one result for each, in order. An input that cannot be opened gets a result that says so. One that
+    /// turns out to be a folder stays pending, and is examined again as such.
     ///
     /// # Errors
+    ///
     /// If no input can be read, or the work was interrupted.
     pub fn examine(&mut self) -> Result<Vec<Examined>, Error> {
         let mut examined = BTreeMap::new();
-        while let Some((place, slot)) = self.next(&examined) {
+        while let Some((place, slot)) = self.next_to_examine(&examined) {
             match self.examine_slot(slot, &examined) {
-                Ok(found) if self.becomes_folder(place, &found.examined) => {}
+                Ok(found) if self.reopen_as_folder(place, &found.examined) => {}
                 Ok(found) => {
                     self.slots[place].siblings = found.siblings;
-                    if let Some(input) = self.with_backups(place, found.examined) {
+                    if let Some(input) = self.note_backups_in_data_dir(place, found.examined) {
                         examined.insert(place, input);
                     }
                 }
@@ -209,7 +224,7 @@ impl<'e> Examiner<'e> {
         slot: &Slot,
         examined: &BTreeMap<usize, Examined>,
     ) -> Result<WithSiblings, Error> {
-        let examine = |path: &Path| self.examine_still(path, &slot.reading);
+        let examine = |path: &Path| self.examine_with_retries(path, &slot.reading);
         let alone = |examined| WithSiblings { examined, siblings: Vec::new() };
         if let Some(error) = &slot.refused {
             Ok(alone(self.unreadable(&slot.path, error)))
@@ -217,17 +232,19 @@ impl<'e> Examiner<'e> {
             let others = Vec::from_iter(examined.values().filter(|other| other.opened.is_some()));
             folder.take_backup(&others, preference, self.progress, examine)
         } else if let Some(rebuilt) = &slot.rebuilt {
-            rebuilt.examined(&slot.path, (&slot.reading, self.diagnoses), self.progress)
+            rebuilt.examined(&slot.path, &slot.reading, self.diagnoses, self.progress)
         } else {
             examine(&slot.path).map(alone)
         }
     }
 
-    /// The next input to examine. Making an outline takes twice its memory for a moment, which is best over before the logs take
-    /// theirs. But a mixed folder needs the other inputs.
-    fn next(&self, examined: &BTreeMap<usize, Examined>) -> Option<(usize, &Slot)> {
-        let open = self.slots.iter().enumerate().filter(|(place, _)| !examined.contains_key(place));
-        open.min_by_key(|(_, Slot { path, folder, .. })| {
+    /// The next input that is not `examined` yet, with its index. Files come before directories and data dirs, because reading a compressed
+    /// snapshot has a peak of memory that should be over before the WALs are loaded. A folder with backups of several histories comes last,
+    /// because the other inputs show which backup to take.
+    fn next_to_examine(&self, examined: &BTreeMap<usize, Examined>) -> Option<(usize, &Slot)> {
+        let pending =
+            self.slots.iter().enumerate().filter(|(place, _)| !examined.contains_key(place));
+        pending.min_by_key(|(_, Slot { path, folder, .. })| {
             (
                 folder.as_ref().is_some_and(BackupFolder::has_several_histories),
                 path.join("member").is_dir(),
@@ -236,32 +253,41 @@ impl<'e> Examiner<'e> {
         })
     }
 
-    /// A tar with one readable backup opens as that backup. If it has ruined ones too, the rules of a folder must judge them.
-    fn becomes_folder(&mut self, place: usize, one: &Examined) -> bool {
-        let slot =
-            self.slots.get_mut(place).filter(|it| it.folder.is_none() && self.preference.is_some());
-        let Some((slot, opened)) = slot.zip(one.opened.as_ref()) else { return false };
+    /// A tar with one readable backup opens as that backup, which is `examined`. If it also has entries that are ruined backups, this turns
+    /// the input with the index `place` into a folder of backups, so that those are reported. Returns whether it did; the input must then
+    /// be examined again. Nothing happens if this examiner takes no backups from folders.
+    fn reopen_as_folder(&mut self, place: usize, examined: &Examined) -> bool {
+        if self.preference.is_none() {
+            return false;
+        }
+        let slot = self.slots.get_mut(place).filter(|slot| slot.folder.is_none());
+        let Some((slot, opened)) = slot.zip(examined.opened.as_ref()) else { return false };
         slot.folder =
             BackupFolder::of_archive_with_ruin(&slot.path, opened, &slot.reading, self.progress);
         slot.folder.is_some()
     }
 
-    /// The backups in the data dir at `place` that no other input names.
+    /// Lists the backups inside the data dir of `member`, the input with the index `place`, except those in a directory that is another
+    /// input. Returns `None` if there are none, or if this input is a folder of backups or was itself found inside another input.
     fn backups_in(&self, place: usize, member: &Examined) -> Option<BackupFolder> {
         let slot = self
             .slots
             .get(place)
             .filter(|slot| slot.folder.is_none() && slot.found_in.is_none())?;
         let is_given = |path: &Path| {
-            self.slots
-                .iter()
-                .any(|it| it.path != slot.path && !it.path.is_file() && path.starts_with(&it.path))
+            self.slots.iter().any(|other| {
+                other.path != slot.path && !other.path.is_file() && path.starts_with(&other.path)
+            })
         };
         BackupFolder::in_data_dir(member.opened.as_ref()?, is_given, &slot.reading, self.progress)
     }
 
-    /// Tells the ledger about the backups in a data dir. Returns `None` if they have taken the place of its empty member.
-    fn with_backups(&mut self, place: usize, member: Examined) -> Option<Examined> {
+    /// Records the backups inside the data dir of `member`, the input with the index `place`, for the later check for lost writes, and
+    /// returns `member`.
+    ///
+    /// If the member is empty and backups may be taken from folders, the input becomes a folder of those backups instead. The result is
+    /// then `None`, and the input must be examined again.
+    fn note_backups_in_data_dir(&mut self, place: usize, member: Examined) -> Option<Examined> {
         let Some(folder) = self.backups_in(place, &member) else { return Some(member) };
         if self.preference.is_some()
             && member.opened.as_ref().is_some_and(sibling_backups::can_replace)
@@ -274,15 +300,18 @@ impl<'e> Examiner<'e> {
         Some(member)
     }
 
-    /// An input that cannot be opened may be a folder of backups, or a folder around a member.
+    /// Handles the `error` of opening the input with the index `place`, so that the next examination can go on.
+    ///
+    /// If the path is a folder around a single member, the input becomes that member. If it is a folder of backups and this examiner may
+    /// choose among them (`preference`), it is listed, and its continuous archives become further inputs. Otherwise the input is refused.
     fn list_or_refuse(&mut self, place: usize, error: Error) {
-        let is_only = self.slots.len() == 1;
+        let is_only_input = self.slots.len() == 1;
         let Some(slot) = self.slots.get_mut(place) else { return };
-        // A diagnosis refuses that path, because no server would find the member there. But charts keep the data dir in `data`.
+        // A diagnosis refuses a folder around a member, because etcd would not find the member there. The exception is the volume of a
+        // Helm chart, which has the data dir in `data`.
         let is_volume = slot.path.join("data/member").is_dir();
-        if let Some(inner) = (!self.diagnoses || is_volume)
-            .then(|| only_member(slot, &error, self.progress))
-            .flatten()
+        if (!self.diagnoses || is_volume)
+            && let Some(inner) = only_member(slot, &error, self.progress)
         {
             slot.path = inner;
             return;
@@ -291,25 +320,31 @@ impl<'e> Examiner<'e> {
             slot.refused = Some(name_newest(error, &slot.reading, self.progress));
             return;
         }
-        let list = || BackupFolder::after_error(&slot.path, &error, &slot.reading, self.progress);
-        let Some(mut folder) = slot.folder.is_none().then(list).flatten() else {
+        if slot.folder.is_some() {
+            slot.refused = Some(error);
+            return;
+        }
+        let Some(mut folder) =
+            BackupFolder::after_error(&slot.path, &error, &slot.reading, self.progress)
+        else {
             slot.refused = Some(error);
             return;
         };
         let mut archives =
             Vec::from_iter(folder.archives().into_iter().map(|path| slot.inner(path)));
-        if is_only && archives.is_empty() {
+        if is_only_input && archives.is_empty() {
             folder.read_unknown_revisions(self.progress);
         }
         slot.folder = Some(folder);
-        archives.retain(|new| self.slots.iter().all(|it| it.path != new.path));
+        archives.retain(|new| self.slots.iter().all(|known| known.path != new.path));
         self.slots.extend(archives);
     }
 
-    /// The caller's paths, each with what was taken from it.
+    /// The paths that the user gave, each with the paths that were really read for it, such as the backup that was taken from a folder.
+    /// `examined` has the result for each input, in order.
     fn given_paths(&self, examined: &[Examined]) -> Vec<GivenPath> {
         let given = |slot: &Slot| {
-            let all = self
+            let inputs_inside = self
                 .slots
                 .iter()
                 .zip(examined)
@@ -317,12 +352,14 @@ impl<'e> Examiner<'e> {
             GivenPath {
                 path: slot.path.clone(),
                 wal_dir: slot.reading.wal_dir.clone(),
-                taken: all.map(|(_, it)| it.facts.path.clone()).collect(),
+                taken: inputs_inside.map(|(_, it)| it.facts.path.clone()).collect(),
             }
         };
         self.slots.iter().filter(|slot| slot.found_in.is_none()).map(given).collect()
     }
 
+    /// The result for an input at `path` that could not be opened because of `error`. If the error has found a path nearby that the
+    /// user probably meant, the result names it.
     fn unreadable(&self, path: &Path, error: &Error) -> Examined {
         let mut unread = Examined::unreadable(path, self.words.sentence(error));
         unread.facts.inside = match error.cause() {
@@ -349,25 +386,30 @@ impl<'e> Examiner<'e> {
         Ok(self.compare(examined, Known::default())?.answer)
     }
 
-    /// Outlines can show that a state has all that the inputs have. Filling a hole, settling a difference and describing a loss
-    /// need the values themselves.
+    /// Compares the `examined` inputs and builds their best state, unpacking compressed snapshots only if necessary.
+    ///
+    /// Their keys and the checksums of their values (an outline) can prove that a state has every write. If the first comparison finds a
+    /// loss or a difference, or the caller needs the full db of a state that was built on an outline, all are unpacked and compared again.
     fn compare_packed(&self, examined: &mut [Examined], known: Known) -> Result<Recovered, Error> {
-        let lacks_pages = |it: &Recovered| {
-            self.needs_pages && it.built.as_ref().is_some_and(|it| it.outline().is_some())
+        let lacks_pages = |result: &Recovered| {
+            self.needs_pages && result.built.as_ref().is_some_and(|built| built.outline().is_some())
         };
         if examined.iter().any(is_packed) {
             match self.compare(examined, known) {
-                Ok(it) if is_undisputed(&it, examined) && !lacks_pages(&it) => return Ok(it),
+                Ok(result) if is_undisputed(&result, examined) && !lacks_pages(&result) => {
+                    return Ok(result);
+                }
                 // An error that is not due to an outline comes again.
                 _ => self.progress.go_on()?,
             }
         }
-        let mut opened = examined.iter_mut().filter_map(|one| one.opened.as_mut());
+        let mut opened = examined.iter_mut().filter_map(|input| input.opened.as_mut());
         opened.try_for_each(|opened| require_pages(opened, self.progress))?;
         self.compare(examined, known)
     }
 
-    /// What to read of a compressed snapshot. The only input of a recovery is its state, whose values will be written.
+    /// What to read of a compressed snapshot besides its keys. Checksums are enough to compare values. The values themselves are only kept
+    /// for the single input of a recovery, which will be written out. A diagnosis also notes the timestamps in them, to date the revisions.
     fn wanted(&self) -> Wanted {
         Wanted {
             values: !self.diagnoses && self.slots.len() == 1,
@@ -377,6 +419,9 @@ impl<'e> Examiner<'e> {
         }
     }
 
+    /// Compares the `examined` inputs, and returns their best state with the diagnosis. This only gathers the user's settings and what is
+    /// known about the paths, and passes them on. If one input was rebuilt by repeating an earlier recovery, the advice names the user's
+    /// original paths.
     fn compare(
         &self,
         examined: &[Examined],
@@ -402,36 +447,41 @@ impl<'e> Examiner<'e> {
         Ok(recovered(examined, &given, &|task| self.words.command(task), self.progress)?)
     }
 
-    /// Returns whether no file has changed, so that what was read can be trusted. After the last attempt, refuses the
-    /// inputs that changed. `opened` has each input that was opened at its place.
+    /// Whether no file of the inputs has changed since it was opened, so that what was read can be trusted. `opened` has one item for each
+    /// input, in order. If this `is_last` attempt, the inputs that changed are refused from now on.
     pub fn held_still<'o>(
         &mut self,
         is_last: bool,
         opened: impl Iterator<Item = Option<&'o Opened>>,
     ) -> bool {
-        let mut still = true;
-        for (place, opened) in opened.enumerate().filter_map(|(place, one)| Some((place, one?))) {
+        let mut is_unchanged = true;
+        for (place, opened) in opened.enumerate().filter_map(|(place, input)| Some((place, input?)))
+        {
             let Err(error) = opened.check() else { continue };
-            still = false;
-            if let Some(slot) = self.slots.get_mut(place).filter(|_| is_last) {
+            is_unchanged = false;
+            if is_last && let Some(slot) = self.slots.get_mut(place) {
                 slot.refused = Some(refused(&opened.located().db, error));
             }
         }
-        still
+        is_unchanged
     }
 
-    fn examine_still(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
+    /// Examines `path`, and tries again a few times if that fails because a running server has changed its files.
+    fn examine_with_retries(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         until_still(|is_last| {
             let examined = self.examine_one(path, reading);
             (is_last || !examined.as_ref().is_err_and(Error::has_moved)).then_some(examined)
         })
     }
 
+    /// Opens the member or the backup at `path`, and checks it on its own. A damaged db gives a result with findings, while a file that is
+    /// no database is an error. A diagnosis also checks whether the wanted etcd release starts on it.
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
-        let alone = reading.for_file();
-        let is_alone = self.slots.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
-        let reading = if is_alone { &alone } else { reading };
+        let file_options = reading.for_file();
+        let ignores_wal_options =
+            self.slots.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
+        let reading = if ignores_wal_options { &file_options } else { reading };
         let outlined = self.is_in_place.then(|| reading.outlined(self.wanted()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
         if input.files().is_none()
@@ -451,7 +501,8 @@ impl<'e> Examiner<'e> {
     }
 }
 
-/// Adds to the error for a folder which of its backups to use.
+/// If `error` says that a folder was given where one backup is needed, adds the newest intact backup in it to that error. If the order of
+/// the backups is unclear, a trial recovery from the folder finds the files that may have other writes.
 pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progress) -> Error {
     with_newest_backup(error, reading, progress, |folder| {
         let examiner =
@@ -462,33 +513,39 @@ pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progre
     })
 }
 
-/// The data dir or member dir below a folder that gave this `error`, if it has all the data there. A tar of the folder gives it too.
+/// If `error` says that the folder of `slot` has no db, looks below it for a data dir or a member dir that contains all etcd data in that
+/// folder. The user can only have meant that one.
 fn only_member(slot: &Slot, error: &Error, progress: &dyn Progress) -> Option<PathBuf> {
     let Cause::Locate(datadir::Error::NoDatabase { .. }) = error.cause() else { return None };
     let entries = Inventory::new(&slot.reading.unpacking, progress).below(&slot.path).ok()?;
     let members = entries.iter().filter(|entry| entry.kind == EntryKind::Member);
-    let mut dirs = members
-        .map(|it| it.path.parent().filter(|_| it.path.ends_with("member")).unwrap_or(&it.path));
-    let has_all =
-        |dir: &Path| entries.iter().all(|it| !it.may_hold_data() || it.path.starts_with(dir));
-    dirs.find(|dir| *dir != slot.path && has_all(dir)).map(Path::to_owned)
+    let mut dirs = members.map(|entry| match entry.path.parent() {
+        Some(data_dir) if entry.path.ends_with("member") => data_dir,
+        _ => entry.path.as_path(),
+    });
+    let has_all_data = |dir: &Path| {
+        entries.iter().all(|entry| !entry.may_hold_data() || entry.path.starts_with(dir))
+    };
+    dirs.find(|dir| *dir != slot.path && has_all_data(dir)).map(Path::to_owned)
 }
 
+/// Whether `input` is a compressed snapshot that was read without unpacking its db.
 fn is_packed(input: &Examined) -> bool {
     input.opened.as_ref().is_some_and(|opened| opened.outline().is_some())
 }
 
-/// Whether the state is whole, and no outline differs from another input.
+/// Whether the `recovered` result can be trusted without unpacking the compressed snapshots among the `examined` inputs. The state must
+/// lack nothing. And no difference may have been put down to damage while either side was still packed, because that needs the values.
 fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
-    let mut outvoted =
+    let mut damaged =
         recovery.ledger.iter().filter(|line| line.cause == Reason::DiffersOnlyByDamage);
     recovery.is_whole()
-        && !outvoted.any(|line| is_packed_at(line.place) || is_packed_at(recovered.base))
+        && !damaged.any(|line| is_packed_at(line.place) || is_packed_at(recovered.base))
 }
 
-/// Unpacks `opened` if it is an outline.
+/// If `opened` is a compressed snapshot that was read without unpacking its db, unpacks that db now.
 pub(super) fn require_pages(opened: &mut Opened, progress: &dyn Progress) -> Result<(), Error> {
     opened.require_pages(progress).map_err(|error| refused(&opened.located().db, error))
 }
