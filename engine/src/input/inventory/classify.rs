@@ -26,7 +26,8 @@ pub(super) struct ReadFile {
     pub content: Result<Holds, String>,
 }
 
-/// Returns the entries for `files`, which all lie below `top`.
+/// Decides what each of the `files` below `top` is. The first pass collects the name patterns, without dates and numbers, of those that are
+/// backups or encrypted backups. The second expects a backup in every file with such a pattern, so that a ruined one is noticed.
 pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
     let series_of = |file: &ReadFile| {
         let path = &file.stored.path;
@@ -150,7 +151,8 @@ fn is_named_as_data(path: &Path) -> bool {
     (has_word || NameHint::of(path) == NameHint::Backup) && !is_about_data && !is_server_copy(path)
 }
 
-/// Whether `--apply`, `node` or the printed steps of an earlier release gave the folder at `path` its name.
+/// Whether the folder at `path` has a name that etcdsnap, or the steps that it printed, gave to data that is not in use: `etcdsnap-new*`
+/// for staged data, or a name such as `member.old-20261128T043000Z` for data that was replaced.
 pub(super) fn is_set_aside(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     if name.starts_with("etcdsnap-new") {

@@ -97,7 +97,8 @@ impl Entry {
         self.bytes.is_some() && !is_log && self.may_hold_data()
     }
 
-    /// Whether this entry counts among the backups of its folder, whatever state it is in.
+    /// Whether this entry counts among the backups of its folder: a file outside any member or chain of deltas that is a backup or should
+    /// be one, even if it is damaged, encrypted or empty.
     pub fn is_backup_of_folder(&self) -> bool {
         self.is_standalone_file() && (self.may_be_backup() || self.kind == EntryKind::Empty)
     }

@@ -66,8 +66,9 @@ impl<'i> Inventory<'i> {
         Self { is_wanted, ..self }
     }
 
-    /// Lets `sift` take things out of each folder before they are opened. It must also limit the depth. A store is only asked
-    /// for subfolders `with_folders`.
+    /// Sets a callback, `sift`, that may remove files and subfolders from each listing before they are opened. The limit on the number of
+    /// folders then no longer applies, so it must limit the depth itself. `with_folders` says whether to ask an object store for
+    /// subfolders.
     pub fn sifted(self, sift: &'i mut dyn FnMut(&mut Folder), with_folders: bool) -> Self {
         Self { sift: Some(sift), with_folders, ..self }
     }
@@ -82,7 +83,8 @@ impl<'i> Inventory<'i> {
         Ok(self.visit_pending(dir)?)
     }
 
-    /// Everything below `top` and in the member's WAL dir, apart from the `files` that make up its state.
+    /// Lists the extra files of a member: everything below `top`, its data dir, and in its WAL dir, except the db, the snapfiles and the
+    /// WAL segments that etcd itself reads. `files` says where those are.
     pub fn around(mut self, files: &MemberFiles, top: &Path) -> Result<Vec<Entry>, Interrupted> {
         let snap = files.member.join("snap");
         for dir in [&files.wal_dir, &snap, &files.member, top] {

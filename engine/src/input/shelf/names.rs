@@ -152,35 +152,48 @@ fn lower_name(path: &Path) -> String {
 /// `cluster-2-20261128`, and a short one attached to a word, as in `node2`.
 pub(crate) fn shape(path: &Path) -> String {
     let path = path.to_string_lossy();
-    let runs = path.as_bytes().chunk_by(|one, next| class(*one) == class(*next));
+    let runs =
+        path.as_bytes().chunk_by(|one, next| character_class(*one) == character_class(*next));
     let runs: Vec<_> = runs.map(String::from_utf8_lossy).collect();
     let runs: Vec<&str> = runs.iter().map(AsRef::as_ref).collect();
-    let date = (0..runs.len()).find(|at| runs.get(*at..).is_some_and(begins_date)).unwrap_or(0);
-    let (mut shape, mut at) = (String::new(), 0);
-    while let Some(run) = runs.get(at) {
-        let before = at.checked_sub(1).and_then(|at| runs.get(at)).copied().unwrap_or_default();
+    let date_start = (0..runs.len())
+        .find(|position| runs.get(*position..).is_some_and(begins_date))
+        .unwrap_or(0);
+    let (mut shape, mut position) = (String::new(), 0);
+    while let Some(run) = runs.get(position) {
+        let previous_run = position
+            .checked_sub(1)
+            .and_then(|position| runs.get(position))
+            .copied()
+            .unwrap_or_default();
         // In `04h30` or `28T04`, the letter after a replaced number is no word, so the next number is replaced too.
-        let is_unit = before.len() == 1 && shape.trim_end_matches(before).ends_with('#');
+        let is_unit =
+            previous_run.len() == 1 && shape.trim_end_matches(previous_run).ends_with('#');
         let is_in_word = run.len() <= 2
-            && before.starts_with(char::is_alphabetic)
+            && previous_run.starts_with(char::is_alphabetic)
             && !is_unit
             && !shape.ends_with('#');
-        let is_variable =
-            if is_number(run) { at >= date && !is_in_word } else { is_month_or_weekday(run) };
+        let is_variable = if is_number(run) {
+            position >= date_start && !is_in_word
+        } else {
+            is_month_or_weekday(run)
+        };
         shape.push_str(if is_variable { "#" } else { run });
-        at += 1;
+        position += 1;
         // A CronJob numbers its Jobs with eight digits, and the random suffix of the pod follows that number.
         if is_variable && run.len() == 8 {
-            at += end_of_pod(runs.get(at..).unwrap_or_default());
+            position += pod_suffix_runs(runs.get(position..).unwrap_or_default());
         }
     }
     shape
 }
 
-fn class(byte: u8) -> (bool, bool) {
+/// Whether `byte` is a digit, and whether it is a letter. A path is split wherever this changes.
+fn character_class(byte: u8) -> (bool, bool) {
     (byte.is_ascii_digit(), byte.is_ascii_alphabetic())
 }
 
+/// Whether `run`, a piece of a path that has either only digits or none, is a number.
 fn is_number(run: &str) -> bool {
     run.starts_with(|c: char| c.is_ascii_digit())
 }
@@ -253,7 +266,7 @@ pub(super) fn is_month_or_weekday(word: &str) -> bool {
 
 /// Kubernetes names the pod of a Job after that Job, with a dash and five random characters. If the `runs` of letters, digits and other
 /// characters begin with such a suffix, returns how many runs it has, and otherwise 0.
-fn end_of_pod(runs: &[&str]) -> usize {
+fn pod_suffix_runs(runs: &[&str]) -> usize {
     let Some((&"-", rest)) = runs.split_first() else { return 0 };
     let word: Vec<&str> = rest
         .iter()

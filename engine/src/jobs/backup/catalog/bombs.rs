@@ -12,11 +12,14 @@ const MOST: usize = 3;
 pub(in crate::jobs) struct Bombs(usize);
 
 impl Bombs {
+    /// Counts `error` if it says that a file unpacks to more than its size limit.
     pub fn count(&mut self, error: &Error) {
-        self.0 +=
-            usize::from(matches!(error.cause(), Cause::Archive(Bomb { .. } | Endless { .. })));
+        if matches!(error.cause(), Cause::Archive(Bomb { .. } | Endless { .. })) {
+            self.0 += 1;
+        }
     }
 
+    /// Whether so many files of the folder were decompression bombs that no more should be unpacked.
     pub fn are_too_many(&self) -> bool {
         self.0 > MOST
     }

@@ -27,6 +27,12 @@ pub(super) struct Sieve<'s> {
     pub progress: &'s dyn Progress,
 }
 
+/// Why a file or folder is not opened.
+struct Skip {
+    reason: &'static str,
+    may_hold_data: bool,
+}
+
 /// What was taken out.
 #[derive(Default)]
 pub(super) struct Sifted {
@@ -39,40 +45,57 @@ pub(super) struct Sifted {
 }
 
 impl Sieve<'_> {
+    /// Moves everything that need not be opened from the listing `folder` to `taken`, judging by names: unwanted and unfinished files,
+    /// certificate bundles, and the subfolders and links that are not searched. The files of etcd-backup-restore are grouped into chains of
+    /// a full snapshot and its deltas, and only the full snapshots stay in `folder`.
     pub fn sift(&self, folder: &mut Folder, taken: &mut Sifted) {
-        self.node_files(folder, taken);
+        self.take_node_files(folder, taken);
         let unwanted = folder.files.extract_if(.., |file| !(self.is_wanted)(&file.path));
         taken.unwanted.extend(unwanted.map(|file| file.path));
-        let mut skip = |path: &Path, (reason, may_hold_data)| {
+        let mut skip = |path: &Path, Skip { reason, may_hold_data }| {
             taken.companions.push(Companion::new(path, reason, may_hold_data));
         };
         let (chains, orphans) = chains(&folder.files);
         for delta in orphans {
-            match chains.is_empty() {
-                true => taken.orphans.push(delta),
-                false => {
-                    skip(&delta.path, ("a delta that is older than every full snapshot", true))
-                }
+            if chains.is_empty() {
+                taken.orphans.push(delta);
+            } else {
+                let reason = "a delta that is older than every full snapshot";
+                skip(&delta.path, Skip { reason, may_hold_data: true });
             }
         }
         folder.files.retain(|file| {
-            Link::of(&file.path).is_none()
-                && self.file(&file.path).inspect(|why| skip(&file.path, *why)).is_none()
+            let is_in_chain = Link::of(&file.path).is_some();
+            if is_in_chain {
+                return false;
+            }
+            let Some(why) = self.reason_to_skip_file(&file.path) else { return true };
+            skip(&file.path, why);
+            false
         });
         for chain in chains {
             folder.files.push(chain.full.clone());
             taken.chains.insert(chain.full.path.clone(), Arc::new(chain));
         }
-        folder.folders.retain(|path| self.folder(path).inspect(|why| skip(path, *why)).is_none());
+        folder.folders.retain(|path| {
+            let Some(why) = self.reason_to_skip_folder(path) else { return true };
+            skip(path, why);
+            false
+        });
         if self.depth != Depth::Everything {
-            folder.others.drain(..).for_each(|path| skip(&path, (SPECIAL, true)));
+            folder
+                .others
+                .drain(..)
+                .for_each(|path| skip(&path, Skip { reason: SPECIAL, may_hold_data: true }));
         }
     }
 
-    fn node_files(&self, folder: &mut Folder, taken: &mut Sifted) {
-        let tars = Vec::from_iter(folder.files.extract_if(.., |file| is_node_files(&file.path)));
+    /// Removes from `folder` the bundles of certificates and configuration that `save` writes beside backups. If the caller wants the
+    /// backup that a bundle is named after, the bundle is listed in `taken` as a companion, which says whether that backup is still there.
+    fn take_node_files(&self, folder: &mut Folder, taken: &mut Sifted) {
+        let bundles = Vec::from_iter(folder.files.extract_if(.., |file| is_node_files(&file.path)));
         let others = set_of(folder.files.iter().map(|file| &file.path));
-        for Stored { path, .. } in tars {
+        for Stored { path, .. } in bundles {
             let backup = backup_of(&path).unwrap_or_default();
             let is_paired = others.contains(&backup);
             let reason = if is_paired {
@@ -88,32 +111,44 @@ impl Sieve<'_> {
         }
     }
 
-    /// Why a file is skipped, and whether it may hold data. What a running job writes does not count yet.
-    fn file(&self, path: &Path) -> Option<(&'static str, bool)> {
+    /// Says why the file at `path` is not opened, or returns `None` if it is. An unfinished backup is skipped, unless everything is
+    /// searched. One that a running job is still writing is always skipped, and does not count as data yet. The leftover of a killed job is
+    /// also reported to `progress`.
+    fn reason_to_skip_file(&self, path: &Path) -> Option<Skip> {
         if path.file_name().and_then(final_name).is_some() {
             if in_use(path) {
-                return Some((UNFINISHED, false));
+                return Some(Skip { reason: UNFINISHED, may_hold_data: false });
             }
             self.progress.remains(path);
         }
-        (is_unfinished(path) && self.depth != Depth::Everything).then_some((UNFINISHED, true))
+        if is_unfinished(path) && self.depth != Depth::Everything {
+            return Some(Skip { reason: UNFINISHED, may_hold_data: true });
+        }
+        None
     }
 
-    /// The same for a folder.
-    fn folder(&self, path: &Path) -> Option<(&'static str, bool)> {
+    /// Says why the subfolder at `path` is not searched for backups, or returns `None` if it is.
+    fn reason_to_skip_folder(&self, path: &Path) -> Option<Skip> {
         let name = path.file_name().unwrap_or_default();
         let is_hidden = name.as_encoded_bytes().starts_with(b".") || name == "lost+found";
         let level = path.strip_prefix(self.top).map_or(0, |below| below.iter().count());
         // A member at the last level has its own folders below it.
-        let most = LEVELS
+        let max_level = LEVELS
             + usize::from(self.depth == Depth::Everything && (name == "snap" || name == "wal"));
-        Some(match () {
-            () if Link::of_chunks(path).is_some() => ("the chunks of an upload", false),
-            () if self.depth == Depth::Top => ("a subdirectory", true),
-            () if is_hidden && self.depth != Depth::Everything => ("a hidden directory", true),
-            () if final_name(name).is_some() => (UNFINISHED, true),
-            () if level > most => ("a directory that is nested too deeply", true),
-            () => return None,
-        })
+        if Link::of_chunks(path).is_some() {
+            return Some(Skip { reason: "the chunks of an upload", may_hold_data: false });
+        }
+        let reason = if self.depth == Depth::Top {
+            "a subdirectory"
+        } else if is_hidden && self.depth != Depth::Everything {
+            "a hidden directory"
+        } else if final_name(name).is_some() {
+            UNFINISHED
+        } else if level > max_level {
+            "a directory that is nested too deeply"
+        } else {
+            return None;
+        };
+        Some(Skip { reason, may_hold_data: true })
     }
 }

@@ -51,6 +51,7 @@ pub struct Companion {
 }
 
 impl Companion {
+    /// Describes a file or folder that lies among backups, and is skipped for this `reason`.
     pub(super) fn new(path: &Path, reason: &'static str, may_hold_data: bool) -> Self {
         Self { path: path.to_owned(), reason, may_hold_data, is_paired: false }
     }
@@ -80,11 +81,12 @@ pub(in crate::jobs) struct Item {
 }
 
 impl Item {
-    /// The options that read it with its deltas.
+    /// The options `reading`, extended so that opening this backup also applies its delta snapshots.
     pub fn reading(&self, reading: &member::Options) -> member::Options {
         member::Options { chain: self.chain.clone(), ..reading.clone() }
     }
 
+    /// The delta snapshots of etcd-backup-restore that follow this full snapshot. Other backups have none.
     pub fn deltas(&self) -> &[Stored] {
         self.chain.as_ref().map_or(&[], |chain| &chain.deltas)
     }
@@ -129,11 +131,10 @@ impl Shelf {
         Self::only(&|_| true, dir, depth, reading, progress)
     }
 
-    /// Lists the backups and the other files in the folder `dir`, and opens no file unless its path `is_wanted`. `has_more` in the
-    /// result says whether that has left any out.
+    /// Lists the backups and the other files in the folder `dir`, and opens no file unless its path `is_wanted`. `has_more` in the result
+    /// says whether that has left any out. A delta without any full snapshot counts as a corrupt backup.
     ///
-    /// `depth` says whether to look into subfolders. Only at the greatest depth, `Hidden`, are the files inside a member dir listed on
-    /// their own.
+    /// `depth` says whether to look into subfolders. Only with `Everything` are the files inside a member dir listed on their own.
     pub fn only(
         is_wanted: &dyn Fn(&Path) -> bool,
         dir: &Path,
@@ -227,7 +228,7 @@ impl Survey<'_> {
                 self.add_companion(path, "a copy of the v2 store without keys", false);
             }
             (EntryKind::Member, _) => {
-                let data_dir = path.parent().filter(|_| path.ends_with("member"));
+                let data_dir = if path.ends_with("member") { path.parent() } else { None };
                 self.add_directory(data_dir.unwrap_or(path), Role::DataDir)?;
             }
             // A search through all folders names what it cannot read, and goes on.
@@ -245,6 +246,7 @@ impl Survey<'_> {
         Ok(())
     }
 
+    /// Lists `path` as something that is not treated as a backup, with the `reason` to show to the user.
     fn add_companion(&mut self, path: &Path, reason: &'static str, may_hold_data: bool) {
         self.shelf.companions.push(Companion::new(path, reason, may_hold_data));
     }
