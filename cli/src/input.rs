@@ -31,7 +31,11 @@ pub fn access(context: &Context) -> Result<Access> {
     Ok(if context.global.no_mmap {
         Access::Read
     } else {
-        Access::Map(FaultGuard::install().context("map files; --no-mmap avoids this")?)
+        Access::Map(
+            FaultGuard::install().context(
+                "cannot set up memory mapping (pass --no-mmap to read files without it)",
+            )?,
+        )
     })
 }
 
@@ -205,14 +209,14 @@ fn describe(found: &Found, (word, fate): (&str, &str), time: Time) -> Vec<String
     lines.extend(match certain {
         Some(certain) if certain == possible => None,
         _ if revision < possible => {
-            Some(format!("{fate}: {} may have been written earlier too", after(revision)))
+            Some(format!("{fate}: {} may also have been written before the requested time", after(revision)))
         }
         Some(certain) => Some(format!(
-            "uncertain: {} may have been written later; revision {certain} was not",
+            "uncertain: {} may have been written after the requested time, but revision {certain} was not",
             after(certain)
         )),
         None => Some(format!(
-            "uncertain: revision {revision} and all earlier ones may have been written later"
+            "uncertain: revision {revision} and all earlier ones may have been written after the requested time"
         )),
     });
     lines

@@ -108,7 +108,7 @@ impl Ui {
                     signal_hook::flag::register(signal, Arc::clone(&self.stops_transfers))
                 })
                 .and_then(|_| signal_hook::flag::register(signal, Arc::clone(&self.interrupt)))
-                .context("install the handlers of SIGINT and SIGTERM")?;
+                .context("cannot install the signal handlers for SIGINT and SIGTERM")?;
         }
         Ok(())
     }

@@ -39,11 +39,11 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     let member = Session::new(context, connection)?;
     ensure!(
         member.has_one_endpoint(),
-        "there are several endpoints: pass only the endpoint of the member that has this data dir"
+        "several endpoints were given: pass only the endpoint of the member that uses this data dir"
     );
     let listening = args.listen_metrics.map(|address| {
         listen(address, options.monitor.insert(Monitor::default()).clone()).with_context(|| {
-            format!("--listen-metrics needs a free port of this machine, not {address}")
+            format!("--listen-metrics needs a free port on this machine, not {address}")
         })
     });
     let _listening = listening.transpose()?.inspect(|listening| {
@@ -59,9 +59,9 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
         Event::Incident(Incident::OtherCluster { cluster, .. }) => say(&format!(
             "if this cluster replaces the archived cluster, add --accept-cluster {cluster}"
         )),
-        Event::Incident(Incident::HistoryKept { history, .. }) => say(&format!(
-            "when nobody needs that timeline any more, add --release-history {history}"
-        )),
+        Event::Incident(Incident::HistoryKept { history, .. }) => {
+            say(&format!("once you no longer need that timeline, add --release-history {history}"))
+        }
         _ => {}
     };
     std::thread::scope(|scope| {

@@ -64,7 +64,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     }
     if cfg!(debug_assertions) {
         context.warn(
-            "warning: this build is not optimised, so its times are far too long: measure the etcdsnap that `cargo install --locked --path cli` builds",
+            "warning: this build is not optimised, so it is much slower than a release build. For realistic timings, build etcdsnap with `cargo install --locked --path cli`",
         );
     }
     let report = Report::measure(&subject, &options, &context.ui, &|note| context.warn(note))?;

@@ -19,8 +19,7 @@ pub struct Beginning<'b> {
 impl Beginning<'_> {
     /// Says from where on the history is complete, and how to get older changes.
     pub fn say(&self, context: &Context) {
-        const OLDER: &str =
-            "before that, only the last change of each key that still existed is left";
+        const OLDER: &str = "for earlier revisions, only the last change to each key that still existed is available";
         if let Some(wal) = self.wal {
             if !wal.is_complete {
                 let (index, written) = (wal.first_index, interval(&wal.written));
@@ -50,7 +49,7 @@ pub fn say_conflicts(context: &Context, wal: Option<WalPeriod>) {
         context.warn("warning: the db does not match the WAL, so some outcomes are unknown; see `etcdsnap verify`");
     }
     if wal.may_repeat_db {
-        context.warn("note: a change can appear twice, as a WAL entry and as a revision of the db; the order between entries and revisions is an estimate");
+        context.warn("note: a change can appear twice, as a WAL entry and as a revision of the db. The relative order of entries and revisions is estimated");
     }
 }
 

@@ -73,7 +73,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     }
     if taken.revision.is_none() {
         say(
-            "warning: the beginning of the WAL is missing: keys that were last written before it are missing, and a put that the server refused counts as written",
+            "warning: the beginning of the WAL is missing. Keys that were last written before its first remaining entry are not included, and puts that the server rejected are treated as successful",
         );
     }
     let (mut keys, mut quota_warning) = (Vec::new(), None);
@@ -103,9 +103,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         Err(error) => {
             say_error(
                 &error
-                    .while_doing(
-                        "not all keys were put back, and it is safe to run this command again",
-                    )
+                    .while_doing("not all keys were put back. It is safe to run this command again")
                     .into(),
             );
             Exit::CouldNot
@@ -133,7 +131,7 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
         false => ("create", "`kubectl replace` for those that still exist"),
     };
     let message = format!(
-        "nothing was written: {}. Send them through the API server, which checks them and allocates their addresses, and use {other}; --bypass-api-server writes them anyway",
+        "nothing was written: {}. Send them through the API server, which checks them and allocates their addresses, and use {other}. To write them directly anyway, pass --bypass-api-server",
         refusal.cause()
     );
     let Some(objects) = deletion::object_words(taken, args.overwrite) else {
@@ -166,10 +164,11 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::Created => ("created", detached),
         Outcome::Replaced => ("replaced", detached),
         Outcome::Equal => ("kept", "equal"),
-        Outcome::Kept => ("kept", "the server has another version; --overwrite replaces it"),
-        Outcome::LeaseEnded => {
-            ("skipped", "its lease no longer exists; --detach-leases writes it without one")
-        }
+        Outcome::Kept => ("kept", "the server has another version; pass --overwrite to replace it"),
+        Outcome::LeaseEnded => (
+            "skipped",
+            "its lease no longer exists; pass --detach-leases to write the key without a lease",
+        ),
         Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
         _ => (
             "skipped",

@@ -43,7 +43,7 @@ fn keys(args: &args::Redact) -> Result<Keys> {
         Some(seed) => Keys::Replace(KeyMap::new(seed.as_bytes())),
         None => Keys::Replace(
             KeyMap::random()
-                .context("read random numbers from /dev/urandom; --seed avoids this")?,
+                .context("cannot read random numbers from /dev/urandom (pass --seed instead)")?,
         ),
     })
 }
@@ -52,7 +52,7 @@ fn keys(args: &args::Redact) -> Result<Keys> {
 fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
     if !args.redact_keys {
         context.warn(
-            "note: the copy has the original keys, whose names may reveal something; --redact-keys replaces them",
+            "note: the copy has the original keys, whose names may be sensitive. Pass --redact-keys to replace them",
         );
     }
     if redacted.has_log {
@@ -72,7 +72,7 @@ fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
         ));
     }
     let differences = [
-        (&redacted.lost, "is missing a finding of the original"),
+        (&redacted.lost, "is missing one of the original's findings"),
         (&redacted.gained, "has an additional finding"),
     ];
     for (findings, how) in differences {
@@ -90,12 +90,12 @@ fn simple(redacted: &Redacted) -> String {
         return output::planned(&redacted.planned) + DRY_RUN;
     }
     let findings = match (redacted.findings.len(), redacted.same_findings) {
-        (0, Some(true)) => "The copy is intact like the original".to_owned(),
+        (0, Some(true)) => "The copy is intact, like the original".to_owned(),
         (count, Some(true)) => {
             let count = counted(count as u64, "finding", "findings");
             format!("The copy has the same {count} as the original")
         }
-        _ => "The findings of the copy differ from the original's".to_owned(),
+        _ => "The copy has different findings than the original".to_owned(),
     };
     format!(
         "wrote {} ({}) without values, and with the keys {}\n{findings}.\n",

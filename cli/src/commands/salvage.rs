@@ -125,7 +125,7 @@ fn rows(answer: &Salvaged) -> Vec<(&'static str, String)> {
 fn verdict(answer: &Salvaged) -> String {
     let (word, tone, what) = match (answer.whole, answer.is_all_there()) {
         (true, _) => ("SALVAGED", Tone::Good, "and nothing is lost"),
-        (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "as damaged as in the source"),
+        (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "with the same damage as the source"),
         _ if answer.wal.replaces_db => {
             ("SALVAGED", Tone::Uneasy, "from a damaged db whose WAL has every entry")
         }
@@ -162,7 +162,7 @@ fn simple(answer: &Salvaged) -> String {
     text += &losses(answer);
     let damaged = answer.damaged_records.iter().map(|one| output::coded(&one.message, one.code));
     text += &list(
-        "damaged records that were copied unchanged, so `etcdsnap verify` reports them for the output too:",
+        "damaged records that were copied unchanged (`etcdsnap verify` will also report them in the output file):",
         damaged,
         answer.damaged_records.len() as u64,
     );
@@ -177,7 +177,7 @@ fn simple(answer: &Salvaged) -> String {
         text += &finding_line(
             "",
             &format!(
-                "note: the history may have holes, so it is marked as compacted to revision {revision}"
+                "note: the history may have gaps, so it is marked as compacted to revision {revision}"
             ),
         );
     }
@@ -223,7 +223,7 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     let applied = match (&wal.not_applied, wal.after_index) {
         (Some(why), _) => Some(format!("NOT APPLIED: {}", escape(why))),
         _ if wal.replaces_db => {
-            Some("used instead of the db, so it supplies what the db lost".to_owned())
+            Some("used instead of the db, which recovers the records that the db lost".to_owned())
         }
         (None, Some(after)) if wal.entries_replayed > 0 => {
             let entries = counted(wal.entries_replayed, "entry", "entries");
@@ -245,7 +245,7 @@ fn losses(answer: &Salvaged) -> String {
     let mut text = list("", pages.lost.iter().map(lost_pages), pages.lost.len() as u64);
     let misnamed = pages.misnamed.iter().map(|page| {
         format!(
-            "page {} has the page number {}; it was used because its keys fit",
+            "page {} identifies itself as page {}, but was used because its keys fit that position in the tree",
             page.page, page.names
         )
     });

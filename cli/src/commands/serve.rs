@@ -32,7 +32,9 @@ pub fn run(context: &Context, args: &Serve) -> Result<Answer> {
     if tls.is_none() && !args.insecure && !args.listen.ip().is_loopback() {
         let danger = match args.auth {
             true => "anyone on the network between a client and this machine can read passwords",
-            false => "everyone who reaches this address can read the whole store, with all Secrets",
+            false => {
+                "anyone who can reach this address can read the whole store, including all Secrets"
+            }
         };
         return Err(anyhow!(
             "{}: without TLS, {danger}; pass --cert-file and --key-file, or --insecure",

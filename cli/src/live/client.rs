@@ -116,7 +116,10 @@ impl Client {
         let name = settings.server_name.as_deref().unwrap_or(endpoint.host());
         let deadline = Instant::now() + settings.dial_timeout;
         let silent = || {
-            anyhow!("no answer within {:?}; --dial-timeout sets this limit", settings.dial_timeout)
+            anyhow!(
+                "no answer within {:?} (use --dial-timeout to wait longer)",
+                settings.dial_timeout
+            )
         };
         let mut greetings = 0;
         // The member may be starting, or a proxy may have dropped the connection.
@@ -342,7 +345,7 @@ fn refused(
 }
 
 fn failure(status: &Status) -> anyhow::Error {
-    failure_of(status, "a snapshot needs a user with the role root")
+    failure_of(status, "taking a snapshot requires a user with the root role")
 }
 
 /// Converts a status. `needs` says which user may send the request.

@@ -49,7 +49,10 @@ impl Endpoint {
         let is_unix = scheme.starts_with("unix");
         let has_port =
             address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
-        ensure!(is_unix || has_port, "endpoint {given:?} has no port; etcd's usual one is 2379");
+        ensure!(
+            is_unix || has_port,
+            "endpoint {given:?} has no port (etcd's default client port is 2379)"
+        );
         let address = match address.rsplit_once(':').filter(|_| !is_unix) {
             Some(("", port)) => format!("localhost:{port}"),
             // Go allows brackets around any host. The system's resolver allows them only around an IPv6 address.

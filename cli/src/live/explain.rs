@@ -51,7 +51,7 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
         let (issuer, traits) = (Certificate::from_der(der)?, Traits::of(der));
         let reason = outdated(&issuer).or_else(|| unusable_key(der));
         let reason = reason.or_else(|| {
-            (!traits.may_sign).then(|| "is missing CA:TRUE or the usage keyCertSign".to_owned())
+            (!traits.may_sign).then(|| "is missing CA:TRUE or the keyCertSign key usage".to_owned())
         });
         // Nobody checks the signature and the extensions of a trusted certificate.
         let reason = reason.or_else(|| refused_form(&traits).filter(|_| !is_root))?;
@@ -69,12 +69,12 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
             format!("has a CN but no SAN, and clients ignore the CN: issue a certificate with {name} as a SAN")
         }
         Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
-            format!("does not have the name {name} in its SANs: use one of them in the endpoint")
+            format!("does not have the name {name} in its SANs: use one of its SANs as the endpoint's host")
         }
         _ if server.is_ca => {
-            "has CA:TRUE, so etcdsnap only accepts it if it is trusted itself: pass this certificate with --cacert, or issue it with CA:FALSE".to_owned()
+            "has CA:TRUE, so etcdsnap only accepts it if it is trusted directly: pass this certificate with --cacert, or issue it with CA:FALSE".to_owned()
         }
-        other => format!("is refused ({}): `openssl verify` may say more", in_words(other)),
+        other => format!("was rejected ({}): `openssl verify` may give more detail", in_words(other)),
     });
     Some(format!("the server's certificate {reason}; the server presented: {}", described(first)))
 }
@@ -107,14 +107,14 @@ fn refused_form(traits: &Traits) -> Option<String> {
     Some(match traits {
         Traits { critical: Some(name), .. } => {
             format!(
-                "has the critical extension {name}, which etcdsnap cannot check: issue it without the mark `critical`"
+                "has the critical extension {name}, which etcdsnap cannot check: reissue the certificate without marking that extension as critical"
             )
         }
         Traits { has_weak_signature: true, .. } => {
             "is signed with SHA-1 or MD5: issue it with SHA-256".to_owned()
         }
         Traits { is_not_for_servers: true, .. } => {
-            "is missing the usage serverAuth: issue it with that usage".to_owned()
+            "is missing the serverAuth key usage: reissue it with serverAuth".to_owned()
         }
         _ => return None,
     })
@@ -138,20 +138,20 @@ fn of_client(trust: &Trust) -> Option<String> {
     let Some(own) = &trust.own else {
         let server = described(trust.presented.get()?.first()?);
         return Some(format!(
-            "the server demands a client certificate: pass --cert and --key; the server presented: {server}"
+            "the server requires a client certificate: pass --cert and --key; the server presented: {server}"
         ));
     };
     let first = own.cert.first()?;
     let is_accepted = |name: &Vec<u8>| own.cert.iter().any(|one| contains(one, name));
     let reason = outdated(&Certificate::from_der(first)?).unwrap_or_else(|| {
         match accepted.is_empty() || accepted.iter().any(is_accepted) {
-            true => "may be missing the usage clientAuth, or come from another CA of the same name"
+            true => "may be missing the clientAuth key usage, or come from another CA with the same name"
                 .to_owned(),
             false => "comes from the wrong CA: the server does not trust its issuer".to_owned(),
         }
     });
     Some(format!(
-        "the server closed the connection after the client certificate, which {reason}; the client presented: {}",
+        "the server closed the connection after receiving the client certificate, which {reason}; the client presented: {}",
         described(first)
     ))
 }

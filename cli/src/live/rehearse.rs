@@ -127,7 +127,7 @@ fn in_memory(bytes: u64) -> Option<PathBuf> {
 /// Gives the server a new key for its tokens, and returns a token for root. So the backup boots unchanged, and needs no password.
 fn admit_root(command: &mut Command, dir: &Path) -> Result<String> {
     let key: [u8; 32] = rand::generate(&rand::SystemRandom::new())
-        .map_err(|_| anyhow!("the system has no random numbers"))?
+        .map_err(|_| anyhow!("cannot get random numbers from the operating system"))?
         .expose();
     fs::write(dir.join("key"), key)?;
     command.args(["--auth-token", "jwt,priv-key=key,sign-method=HS256"]);

@@ -264,7 +264,7 @@ impl Remote<'_> {
     {
         let answer = self.runtime.block_on(self.client.clone().ask_within(patience, path, request));
         answer.map_err(|status| {
-            let error = failure_of(&status, "this needs a user with the role root");
+            let error = failure_of(&status, "this operation requires a user with the root role");
             let message = self
                 .refusal
                 .as_ref()

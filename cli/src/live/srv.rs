@@ -39,7 +39,7 @@ pub fn endpoints(
     let suffix = if service.is_empty() { String::new() } else { format!("-{service}") };
     let [secure, plain] = [("https", "-ssl"), ("http", "")].map(|(scheme, kind)| {
         let name = format!("_etcd-client{kind}{suffix}._tcp.{domain}");
-        let mut found = Err(anyhow!("there is no name server"));
+        let mut found = Err(anyhow!("no DNS server is available"));
         for server in servers {
             found = found.or_else(|_| look_up(*server, &name, patience));
         }

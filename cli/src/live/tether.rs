@@ -37,14 +37,19 @@ impl Enclosure {
             .tempdir_in(parent);
         let dir = dir.with_context(|| {
             format!(
-                "create a directory in {}; set TMPDIR to use another directory",
+                "cannot create a directory in {} (set TMPDIR to use another directory)",
                 parent.display()
             )
         })?;
         let mut guard = Command::new(OWN);
         guard.arg0(GUARD).current_dir(&dir).process_group(0);
         guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
-        Ok(Self { guard: guard.spawn().context("start the guard of the server")?, dir })
+        Ok(Self {
+            guard: guard
+                .spawn()
+                .context("cannot start the process that cleans up after the server")?,
+            dir,
+        })
     }
 
     pub fn path(&self) -> &Path {

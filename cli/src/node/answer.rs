@@ -131,7 +131,7 @@ impl Run<'_> {
             text += &wrapped(
                 "",
                 &format!(
-                    "the cluster no longer knows these nodes, so run `systemctl restart kubelet` on each: {nodes}"
+                    "these nodes are no longer registered in the cluster, so run `systemctl restart kubelet` on each: {nodes}"
                 ),
             );
         }

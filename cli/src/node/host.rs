@@ -143,7 +143,7 @@ fn lock() -> Result<File> {
     let file = File::options().append(true).create(true).mode(0o600).open(LOCK).context(LOCK)?;
     let locked = flock(&file, FlockOperation::NonBlockingLockExclusive);
     locked.map_err(|_| {
-        anyhow!("another etcdsnap is changing this node: wait until it has finished")
+        anyhow!("another etcdsnap process is changing this node: wait until it has finished")
     })?;
     Ok(file)
 }

@@ -112,7 +112,7 @@ impl Host<'_> {
         let urls = Vec::from_iter(voters.flat_map(|it| &it.peer_urls).map(String::as_str));
         self.until(|waited| match urls.iter().any(|url| self.dialer.is_listening(url)) {
             false if waited > PATIENCE => bail!(
-                "the learner gets no data, because this node cannot connect to {}: check the network and the firewalls",
+                "the learner is not receiving data, because this node cannot connect to {}: check the network and the firewalls",
                 urls.join(" or ")
             ),
             is_reached => Ok(is_reached.then_some(())),

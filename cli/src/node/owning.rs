@@ -83,7 +83,7 @@ fn unless_planted(file: File, directory: &File, name: &OsStr, user: u32) -> Resu
     let is_foreign_link = user != 0 && !found.is_dir() && found.nlink() > 1 && found.uid() != user;
     ensure!(
         !is_foreign_link || !may_write(&directory.metadata()?, user),
-        "{} is a hard link to a file of another user. If it is etcd's data, make etcd's user its owner with `chown`. Otherwise, remove it",
+        "{} is a hard link to a file that belongs to another user. If it is etcd's data, make etcd's user its owner with `chown`. Otherwise, remove it",
         name.display()
     );
     Ok(file)

@@ -187,7 +187,7 @@ impl<'h> Pods<'h> {
         let request = OfContainer { id: container.id.clone(), timeout_seconds: 0 };
         let StatusAnswer { status } =
             self.runtime.ask("/runtime.v1.RuntimeService/ContainerStatus", request)?;
-        status.context("the runtime gave no status")
+        status.context("the container runtime did not return a status")
     }
 
     /// The end of a container's log, and why the runtime could not start it.

@@ -125,7 +125,7 @@ impl<'h> Run<'h> {
         listed(
             "remove",
             all.iter().map(String::as_str),
-            "remove no member (the cluster has none for this node)",
+            "skip member removal (the cluster has no member for this node)",
         )
     }
 
@@ -373,7 +373,9 @@ impl<'h> Run<'h> {
         let keys = kubelet.api_server.iter().flat_map(|server| &server.leases);
         match keys.map(|key| own.release_lease(key).map(u64::from)).sum::<Result<u64>>() {
             Ok(count) => format!("released {}", counted(count, "leader Lease", "leader Leases")),
-            Err(error) => format!("a leader Lease must expire by itself: {error}"),
+            Err(error) => {
+                format!("a leader Lease could not be released, and will be left to expire: {error}")
+            }
         }
     }
 
@@ -387,14 +389,14 @@ impl<'h> Run<'h> {
             Some(_) if self.host.await_api_server(pod, server, &self.old_containers)? => {
                 "the API server is ready"
             }
-            Some(_) => "the API server answers, but refuses to say whether it is ready",
+            Some(_) => "the API server responds, but refuses to report its readiness",
         })
     }
 
     /// Ends an exchange that has changed nothing, and starts what it has stopped.
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
         let (ended, node) = (
-            self.plan.journal.take().map(|it| it.ended("it failed before any change")),
+            self.plan.journal.take().map(|it| it.ended("it failed before making any changes")),
             &self.host.node,
         );
         let actions = if self.done == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };

@@ -157,7 +157,7 @@ impl Host<'_> {
                 }
                 if waited > CREATION || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) {
                     let why = reason(of_pod.next_back().unwrap_or(&log));
-                    bail!("the kubelet does not start {name}: {why}");
+                    bail!("the kubelet is not starting {name}: {why}");
                 }
                 Ok(())
             }

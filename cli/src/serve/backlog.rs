@@ -61,7 +61,7 @@ impl Backlog {
         loop {
             if timeout(PATIENCE, unread.wait_for(has_room)).await.is_err() {
                 return Err(Status::resource_exhausted(
-                    "clients have not read their earlier answers",
+                    "clients have not yet read earlier responses",
                 ));
             }
             let worker = self.workers.acquire().await.ok();

@@ -302,7 +302,7 @@ pub async fn blocking<T: Send + 'static>(
     // As a trait object, the work needs only one compiled copy of tokio's task.
     let work: Box<dyn FnOnce() + Send> = Box::new(move || drop(result.send(work())));
     tokio::task::spawn_blocking(work);
-    received.await.map_err(|_| Status::internal("a bug in etcdsnap ended this request"))
+    received.await.map_err(|_| Status::internal("this request failed because of a bug in etcdsnap"))
 }
 
 /// A function of the engine that answers a request.

@@ -45,7 +45,7 @@ pub fn builder() -> io::Result<MicrosoftAzureBuilder> {
         builder.get_config_value(&Setting::UseEmulator).is_some_and(|value| value != "false");
     if builder.get_config_value(&Setting::AccountName).is_none() && !is_emulator {
         return Err(io::Error::other(format!(
-            "there is no storage account: set AZURE_STORAGE_ACCOUNT or {CONNECTION}"
+            "no storage account is configured: set AZURE_STORAGE_ACCOUNT or {CONNECTION}"
         )));
     }
     Ok(builder)

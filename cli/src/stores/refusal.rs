@@ -104,12 +104,12 @@ impl fmt::Display for Refusal {
             }
             (_, "RequestTimeTooSkewed") => f.write_str("; set this machine's clock"),
             (_, code) if STRANGER.contains(&code) => f.write_str("; check the credentials"),
-            (_, code) if ARCHIVED.contains(&code) => {
-                f.write_str("; the object is archived: restore it in the store to read it")
-            }
-            _ if *status == StatusCode::FORBIDDEN => {
-                f.write_str("; stores.md in the manual lists the permissions of each command")
-            }
+            (_, code) if ARCHIVED.contains(&code) => f.write_str(
+                "; the object is archived: restore it in the object store before reading it",
+            ),
+            _ if *status == StatusCode::FORBIDDEN => f.write_str(
+                "; stores.md in the manual lists the permissions that each command needs",
+            ),
             _ => Ok(()),
         }
     }

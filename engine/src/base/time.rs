@@ -178,7 +178,7 @@ impl Serialize for Time {
 impl<'de> Deserialize<'de> for Time {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let text = String::deserialize(deserializer)?;
-        Self::parse(&text).ok_or_else(|| de::Error::custom("expected a time in RFC 3339"))
+        Self::parse(&text).ok_or_else(|| de::Error::custom("expected a time in RFC 3339 format"))
     }
 }
 

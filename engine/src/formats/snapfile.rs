@@ -17,7 +17,7 @@ use crate::{
 #[non_exhaustive]
 pub enum Error {
     /// The file is empty.
-    #[error("the raft snapshot file has no bytes")]
+    #[error("the raft snapshot file is empty (0 bytes)")]
     NoBytes,
     /// There is no data, or the checksum is 0, which etcd treats as missing.
     #[error("the raft snapshot is empty: {data_bytes} bytes of data with checksum {stored:08x}")]

@@ -75,7 +75,7 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
         } else if !has_run && (keeps_starts || stored.watched.contains(&one.id)) {
             "it was added, but no input shows that it ever started"
         } else if one.peer_urls.iter().any(|url| taken.contains(url)) {
-            "its address is listed twice, as after a restore by etcd 3.4"
+            "its address is listed twice, which can happen after a restore by etcd 3.4"
         } else {
             taken.extend(&one.peer_urls);
             decided.members.push(Member { is_learner: false, ..one.clone() });
@@ -154,8 +154,7 @@ impl Decided {
                 let name = &address.name;
                 if stays && *is_from_joining {
                     return Err(format!(
-                        "the data has {name} at {old}, but the manifest has it at {new}, which may date from when this node joined: pass \
-                         the manifests of all nodes, or all members of the new cluster"
+                        "the address of {name} is {old} in the data, but {new} in the manifest, which may date from when this node joined: pass the manifests of all nodes, or all members of the new cluster"
                     ));
                 }
                 self.moved.push(format!(

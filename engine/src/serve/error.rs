@@ -75,7 +75,7 @@ pub enum Error {
     #[error("etcdserver: authentication is not enabled")]
     AuthNotEnabled,
     /// Users and roles should decide which requests are answered, but the store has authentication disabled.
-    #[error("authentication is disabled in this store, so its users and roles protect nothing")]
+    #[error("authentication is disabled in this store, so its users and roles are not enforced")]
     NoUsers,
     /// The request would write.
     #[error("the store is served from a file and cannot be changed")]

@@ -64,15 +64,18 @@ fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
     let file = open(&path).with_context(|| format!("{shown}: open"))?;
     ensure!(
         try_lock(&file)? && !Openers::for_file(&file).exist(&file)?,
-        "an interrupted run has left {shown}, and another process has it open, such as etcd. Stop that process, and run this command again before you start etcd"
+        "an interrupted run left {shown} behind, and another process (such as etcd) has it open. Stop that process, and run this command again before you start etcd"
     );
-    let unknown =
-        || format!("an interrupted run has left {shown}, which could not be compared with the db");
+    let unknown = || {
+        format!(
+            "an interrupted run left {shown} behind, and that file could not be compared with the db"
+        )
+    };
     let old_index = consistent_index(context, &path).with_context(unknown)?;
     let db_index = consistent_index(context, db.path()).with_context(unknown)?;
     ensure!(
         old_index <= db_index,
-        "etcd has written to {shown} after an interrupted run: its consistent index is {old_index}, and that of the db is {db_index}. Move that file back while etcd is stopped: mv {} {}",
+        "etcd has written to {shown} after an interrupted run: its consistent index is {old_index}, while the db's is {db_index}. Move that file back while etcd is stopped: mv {} {}",
         quote(path.as_os_str()),
         quote(db.path().as_os_str())
     );

@@ -39,7 +39,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     let openers = Openers::for_file(db.file());
     if openers == Openers::Proc {
         context.warn(
-            "note: no file lease is available on the db, so only the processes that are visible in /proc are checked for having it open",
+            "note: no file lease is available on the db, so etcdsnap can only check whether a process that is visible in /proc has the db open",
         );
     }
     context.ui.go_on().map_err(etcdsnap_engine::Error::from).context(UNCHANGED)?;
@@ -69,7 +69,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
 /// The error for a db that another process has opened.
 pub fn in_use(db: &LockedDb) -> Error {
     anyhow!(
-        "{UNCHANGED}: another process has {} open, such as an etcd that has started meanwhile. Stop that process, keep it from restarting, and run this command again",
+        "{UNCHANGED}: another process has {} open, such as an etcd that has started in the meantime. Stop that process, keep it from restarting, and run this command again",
         db.path().display()
     )
 }
@@ -95,9 +95,9 @@ fn prepare_copy(db: &LockedDb) -> Result<File> {
 }
 
 fn require_unused(db: &LockedDb, openers: Openers) -> Result<()> {
-    let is_open = openers
-        .exist(db.file())
-        .with_context(|| format!("{UNCHANGED}: check whether another process has it open"))?;
+    let is_open = openers.exist(db.file()).with_context(|| {
+        format!("{UNCHANGED}: cannot check whether another process has it open")
+    })?;
     if is_open { Err(in_use(db)) } else { Ok(()) }
 }
 
@@ -106,11 +106,11 @@ fn rename_copy(db: &LockedDb) -> Result<()> {
     let (path, old_path) = (db.path(), db.old_path());
     ensure!(
         db.is_at(path).with_context(|| path.display().to_string())?,
-        "another process has replaced {} meanwhile. Stop that process, and run this command again",
+        "another process has replaced {} in the meantime. Stop that process, and run this command again",
         path.display()
     );
     fs::hard_link(path, &old_path)
-        .with_context(|| format!("{}: create a hard link to the db", old_path.display()))?;
+        .with_context(|| format!("{}: cannot create a hard link to the db", old_path.display()))?;
     if let Err(error) = fs::rename(db.copy_path(), path) {
         // If this fails too, the next run removes the link.
         let _ = fs::remove_file(&old_path);

@@ -35,8 +35,8 @@ const NEAR_LINES: u64 = 100;
 
 const UNKNOWN: &str = "the text is not a finding code, and it contains no message that etcdsnap knows. This does not mean that \
                        the member is healthy, so check its files with `etcdsnap doctor`. To check a backup, use `etcdsnap verify`.";
-const CUT: &str = "the input cannot be read to its end. If it is compressed, decompress what is left of it, for example with `zcat`";
-const NO_CAUSE: &str = "A running member can log all of these messages too. If etcd has exited, check its files with `etcdsnap doctor`.";
+const CUT: &str = "the input cannot be read to its end. If it is compressed, decompress the readable part, for example with `zcat`";
+const NO_CAUSE: &str = "All of these messages can also appear while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
 
 /// A message that the log has.
 #[derive(Serialize)]

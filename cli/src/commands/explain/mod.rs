@@ -71,7 +71,7 @@ fn exit_on_signal(context: &Context) -> Result<()> {
     let always = Arc::new(AtomicBool::new(true));
     for signal in [SIGINT, SIGTERM] {
         register_conditional_shutdown(signal, Exit::CouldNot as i32, Arc::clone(&always))
-            .context("install the handlers of SIGINT and SIGTERM")?;
+            .context("cannot install the signal handlers for SIGINT and SIGTERM")?;
     }
     // An earlier signal has only set the flag.
     ensure!(!context.ui.interrupted(), "interrupted");

@@ -84,7 +84,7 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
         && !kind.is_empty()
         && SUBRESOURCES.contains(&name)
     {
-        context.warn(&format!("warning: this asks about an object called {name}; for the subresource, use --subresource {name}"));
+        context.warn(&format!("warning: {name} is treated as the name of an object. To check the subresource, use --subresource {name}"));
     }
     let mut access = Access::default();
     (access.verb, access.resource) = (verb.to_owned(), resource.to_owned());

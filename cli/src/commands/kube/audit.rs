@@ -32,19 +32,19 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
         let reason = for_terminal(reason.as_bytes());
-        context.warn(&format!("warning: {events} without client and uid: {reason}"));
+        context.warn(&format!("warning: the client and uid are unknown for {events}: {reason}"));
     }
     objects::offer_key(context, &args.survey.input, found.unreadable.len());
     objects::say_compared(context, found.events.head.compared_with_wal);
-    context.warn("note: times are estimates: the annotations of each event have its earliest and latest time");
+    context.warn("note: times are estimates. Each event's annotations give the earliest and latest possible time");
     if found.expired > 0 {
         let objects = counted(found.expired, "object", "objects");
-        context.warn(&format!("note: {objects} expired, and an expiry has no audit event"));
+        context.warn(&format!("note: {objects} expired, which does not produce an audit event"));
     }
     if found.removed > 0 {
         let objects = counted(found.removed, "object was", "objects were");
         context.warn(&format!(
-            "left out: {objects} deleted or expired, and the files do not show which; `etcdsnap kube history PATH events -A` lists the Events among them"
+            "left out: {objects} deleted or expired, and the files do not show which of the two happened. To list the Events among them, run `etcdsnap kube history PATH events -A`"
         ));
     }
     if found.timeless > 0 {

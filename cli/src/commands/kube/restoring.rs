@@ -20,7 +20,7 @@ const NAMES: usize = 10;
 /// Reports what is left out of a namespace, and what its objects need from the cluster.
 pub fn say(context: &Context, restoring: &Restoring) {
     if let Some(began) = restoring.terminating_since {
-        context.warn(&format!("warning: the namespace has been terminating since {began}, so objects may already be missing; `kube deleted -n` prints the point in time before that"));
+        context.warn(&format!("warning: the namespace has been terminating since {began}, so objects may already be missing. Use `kube deleted -n` to find the point in time before termination began"));
     }
     say_caveats(context, restoring.remade_left_out, &restoring.caveats);
     if restoring.events_left_out > 0 {
@@ -30,7 +30,7 @@ pub fn say(context: &Context, restoring: &Restoring) {
     if !restoring.definitions.is_empty() {
         let definitions = objects::some(&restoring.definitions, NAMES);
         context.warn(&format!(
-            "note: the cluster needs the definitions of {definitions}; `kube get PATH crd/NAME --clean` prints one"
+            "note: the cluster needs the definitions of {definitions}. To print a definition, run `kube get PATH crd/NAME --clean`"
         ));
     }
     say_claims(context, &restoring.claims);
@@ -43,7 +43,7 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
         let objects = counted(remade, "object is", "objects are");
         let kinds = Vec::from_iter(caveats.remade_kinds.iter().map(String::as_str)).join(", ");
         note(format!(
-            "{objects} left out because the cluster creates them again ({kinds}); pass their TYPE to print them"
+            "{objects} left out because the cluster recreates them ({kinds}). Pass their TYPE to print them"
         ));
     }
     if !caveats.without_owner.is_empty() {
@@ -59,7 +59,7 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
     }
     for release in &caveats.helm_releases {
         note(format!(
-            "kubectl becomes the manager of the fields of the Helm release {release}. With Helm 4, use `helm upgrade --force-conflicts` and `helm rollback --force-conflicts` from then on"
+            "kubectl becomes the field manager for the Helm release {release}. With Helm 4, use `helm upgrade --force-conflicts` and `helm rollback --force-conflicts` from then on"
         ));
     }
     for (service, address) in &caveats.chosen_addresses {
@@ -86,16 +86,16 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
     context.warn(&format!("note: namespace {namespace} began to terminate at {began}{place}"));
     if !one.earlier_left_out.is_empty() {
         let names = objects::some(&one.earlier_left_out, NAMES);
-        context.warn(&format!("note: these objects are left out, because they were deleted before that: {names}; pass their TYPE to print them"));
+        context.warn(&format!("note: these objects are left out, because they were deleted before termination began: {names}. Pass their TYPE to print them"));
     }
     if !one.maybe_earlier.is_empty() {
         let names = objects::some(&one.maybe_earlier, NAMES);
         context.warn(&format!(
-            "warning: these objects may have been deleted on purpose before that, so check them: {names}"
+            "warning: these objects may have been deleted on purpose before termination began, so check them: {names}"
         ));
     }
     if one.revision.is_none() && one.raft_index.is_none() {
-        context.warn(&format!("warning: the input does not show that point in time, so objects of namespace {namespace} may be missing; an earlier backup has them"));
+        context.warn(&format!("warning: the input does not show the data from when termination began, so objects of namespace {namespace} may be missing. Look for them in an earlier backup"));
     }
     if one.partial {
         context.warn(&format!(
@@ -119,7 +119,7 @@ pub fn say_claims(context: &Context, claims: &[Claim]) {
         };
         context.warn(&match claim.reclaim_policy.as_deref() {
             Some("Delete") => format!(
-                "note: claim {name} needs volume {volume}, which a cluster deletes with its claim. If it is gone, remove spec.volumeName from the claim to get a new, empty volume"
+                "note: claim {name} needs volume {volume}, which Kubernetes deletes together with the claim. If the volume is gone, remove spec.volumeName from the claim to get a new, empty volume"
             ),
             Some(_) => format!(
                 "note: claim {name} needs volume {volume}. If the volume does not exist, `kube get PATH pv/{volume} --clean` prints it. If it is Released, {release}"

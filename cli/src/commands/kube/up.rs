@@ -117,8 +117,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
     server.is_ready = true;
     context.warn("the API server is ready; press Ctrl-C to stop it");
     let mut unconverted = Some(
-        "note: a conversion webhook was not called, so its custom resources can only be listed in the version in which they are stored; \
-         ask for TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
+        "note: a conversion webhook was not called, so its custom resources can only be listed in the version in which they are stored. Request TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
     );
     while !context.ui.interrupted() {
         server.require_running()?;
@@ -138,7 +137,7 @@ fn say_calls(context: &Context, args: &Up) {
     }
     context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod in the file; pass --allow-calls to allow that");
     if args.clients.scratch {
-        context.warn("note: writes succeed without the admission webhooks, which could refuse or change them in the cluster");
+        context.warn("note: writes succeed without the admission webhooks, although the real cluster's webhooks might reject or modify them");
     }
 }
 
@@ -161,7 +160,7 @@ fn prefix(args: &Up, etcd: &Running) -> Result<Option<String>> {
     let Some(chosen) = &args.input.objects.etcd_prefix else {
         ensure!(
             found.len() < 2,
-            "the file has clusters below {shown}: choose one with --etcd-prefix"
+            "the file contains clusters under the prefixes {shown}: choose one with --etcd-prefix"
         );
         // The API server would take an empty prefix for a missing one.
         return Ok(found
@@ -171,7 +170,7 @@ fn prefix(args: &Up, etcd: &Running) -> Result<Option<String>> {
     let is_chosen = |prefix: &String| prefix.trim_matches('/') == chosen.trim_matches('/');
     ensure!(
         found.is_empty() || found.iter().any(is_chosen),
-        "the file has no cluster below {chosen}, only below {shown}: correct --etcd-prefix"
+        "the file has no cluster under {chosen}, only under {shown}: correct --etcd-prefix"
     );
     Ok(Some(chosen.clone()))
 }
@@ -244,7 +243,7 @@ impl ApiServer {
             (None, _) => Ok(()),
             (Some(_), Some((_, line))) if !self.is_ready => Err(must_write(line)),
             (Some(_), _) if self.log.last_words().contains("egress") => bail!(
-                "this API server cannot be kept from connecting to the addresses in the file: use release 1.20 or later, or add --allow-calls. Its log says: {}",
+                "this API server cannot be prevented from connecting to the addresses in the file: use release 1.20 or later, or add --allow-calls. Its log says: {}",
                 self.log.last_words()
             ),
             (Some(status), _) => {

@@ -62,7 +62,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     if let Some((given, needed)) = owner.zip(host.node.owner.filter(|it| it.uid != 0)) {
         ensure!(
             given.uid == needed.uid,
-            "etcd runs as user {}, who must own the data: omit --owner",
+            "etcd runs as user {}, and that user must own the data: omit --owner",
             needed.uid
         );
     }

@@ -83,7 +83,7 @@ pub(super) fn show(
     } else {
         say_some(
             console,
-            "afterwards, restart the kubelet of each node that is not one of these: ",
+            "afterwards, restart the kubelet on every node except these: ",
             &next.landmarks.nodes,
             4 * NAMED,
         );

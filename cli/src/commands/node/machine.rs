@@ -25,7 +25,7 @@ pub(super) fn read(
     let (files, digest) = NodeFiles::beside(&args.path, required, &unpacking, &context.ui)?;
     console.say("certificates and configuration: ", &format!("SHA-256 checksum {digest}"));
     if required.is_none() {
-        console.say("warning: ", "anyone who can write to the backup's location can forge the certificates and configuration, and their manifests run as root. Compare this checksum with the one that `save` printed");
+        console.say("warning: ", "anyone who can write to the backup's location can forge the certificates and configuration, including manifests that run as root. Compare this checksum with the one that `save` printed");
     }
     Ok(files.into())
 }

@@ -85,8 +85,7 @@ pub fn left_to_do(nodes: &Nodes, warning: &str) -> String {
     let notes = nodes.nodes.iter().map(notes).collect::<String>();
     let copy = output::finding_line(
         "",
-        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your \
-         configuration management writes the old path again, or a drop-in overrides it. etcd then serves the old data",
+        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management restores the old path, or a drop-in overrides it. etcd then serves the old data",
     );
     let back = if nodes.back.is_empty() { "" } else { "Only if you need to undo the restore:\n" };
     format!(
@@ -172,7 +171,7 @@ fn notes(node: &Node) -> String {
     if node.leaves_mount {
         let old = escape(&node.old_data_dir.display().to_string());
         let line = format!(
-            "{old} is on a separate disk, but the new data dir is not. The steps copy the new data dir to that disk, which needs free space beside the old data"
+            "{old} is on a separate disk, but the new data dir is not. The steps copy the new data dir to that disk, which needs free space for both the old and the new data"
         );
         text += &output::finding_line("", &format!("warning: {line}"));
     }

@@ -76,7 +76,7 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
             found.revision = Some(cached);
             // In this order, a busy cluster never looks as if etcd were behind.
             let stored = host.local_member().ok().filter(|it| it.status.has_leader).context("etcd does not answer")?.status.revision;
-            let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, as after a restore without a bump, so no new Pod starts");
+            let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, so no new Pod starts. This is typical after a restore without a revision bump");
             Ok((cached > stored).then(|| trouble(TroubleKind::Ahead, cause)))
         });
         note("the revision of the API server", ahead);
@@ -130,7 +130,7 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
         } else if is_expected && !is_running(program) {
             let name = format!("{program}.yaml");
             let cause = format!(
-                "{} has no manifest of the {title}: put {name} back",
+                "{} has no manifest for the {title}: put {name} back",
                 kubelet.manifests.display()
             );
             // A kubelet that has seen no API server ignores a new manifest.
@@ -181,7 +181,7 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
         (None, _) => "is not running".to_owned(),
         (Some(_), Some(server)) => match readiness(host, server) {
             Ok((200, _)) => return Ok(None),
-            Ok((401 | 403, _)) => anyhow::bail!("it refuses to say whether it is ready"),
+            Ok((401 | 403, _)) => anyhow::bail!("it refuses to report its readiness"),
             Ok((_, page)) => format!(
                 "is not ready ({})",
                 page.lines().find_map(|line| line.strip_prefix("[-]")).unwrap_or_default()
@@ -211,7 +211,7 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
     Ok(Some(match flag.filter(has_flag) {
         Some(flag) => trouble(
             TroubleKind::Manifest,
-            format!("{} does not know {flag}: correct it in {}", pod.name, pod.file.display()),
+            format!("{} does not recognise {flag}: correct it in {}", pod.name, pod.file.display()),
         ),
         None => trouble(TroubleKind::Down, format!("{} {what}: {said}", pod.name)),
     }))

@@ -40,7 +40,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     if request.verb == Verb::Doctor && Host::is_busy() {
         add(
             FaultKind::Busy,
-            "another etcdsnap is changing this node. Run doctor again when it has finished"
+            "another etcdsnap process is changing this node. Run doctor again when it has finished"
                 .to_owned(),
             Some(request.sibling("doctor").to_string()),
         );
@@ -134,7 +134,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         add(
             FaultKind::Unstartable,
             format!(
-                "{file} tells etcd to listen on {address}, which this machine no longer has: add that address again, or replace it in that file and in the certificates, as docs/lost-machine.md shows"
+                "{file} tells etcd to listen on {address}, which this machine no longer has: add that address again, or replace it in that file and in the certificates, as described in docs/lost-machine.md"
             ),
             None,
         );
@@ -164,7 +164,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
             add(
                 FaultKind::Manifest,
                 format!(
-                    "the kubelet may run {one} or {other}, which differ: move all but one out of that directory"
+                    "the kubelet may run {one} or {other}, and these manifests differ: move all but one manifest out of that directory"
                 ),
                 None,
             );

@@ -241,7 +241,9 @@ impl Adviser<'_> {
             .filter(|_| !self.clusters().any(|(peer, it)| is_with(it) && !is_rival(peer)))?;
         let (state, what) = match seen.data.has_log {
             false => (State::NoData, "this node has lost its data"),
-            true if seen.is_alone() => (State::LeftBehind, "this node has a cluster of its own"),
+            true if seen.is_alone() => {
+                (State::LeftBehind, "this node is running a separate cluster")
+            }
             true => {
                 (State::LeftBehind, "this node's member was removed, or belongs to another cluster")
             }
@@ -311,7 +313,7 @@ impl Adviser<'_> {
     }
 
     pub(super) fn of_vanished_files(&self) -> Advice {
-        let (seen, cause) = (self.seen, "etcd still serves, but its files are gone");
+        let (seen, cause) = (self.seen, "etcd is still serving requests, but its files are gone");
         if !seen.is_alone() {
             self.rejoin(State::NoData, cause)
         } else if let Some(dir) = seen.old_dirs.iter().find(|it| it.is_running) {
@@ -347,7 +349,7 @@ impl Adviser<'_> {
         if seen.lacks_kubelet() {
             let stopped = Advice::new(
                 State::Down,
-                "etcd serves, but the kubelet is not running",
+                "etcd is serving requests, but the kubelet is not running",
                 Step::Shell("systemctl start kubelet".to_owned()),
             );
             return Some(
@@ -369,7 +371,7 @@ impl Adviser<'_> {
             }
             TroubleKind::Ahead => self.start(
                 State::ApiServer,
-                &format!("{cause}. Restart the kubelets of the workers too"),
+                &format!("{cause}. Restart the kubelets on the worker nodes too"),
             ),
             TroubleKind::Down => self.start(State::ApiServer, &cause),
         })
@@ -379,7 +381,7 @@ impl Adviser<'_> {
         let seen = self.seen;
         let is_empty =
             seen.local.status().is_some_and(|local| local.keys == Some(0) || local.revision <= 1);
-        let mut cause = "etcd serves, and has a leader".to_owned();
+        let mut cause = "etcd is serving requests and has a leader".to_owned();
         if is_empty && seen.is_alone() {
             cause = "etcd is the only member, and it is empty. If it had keys before, it has lost its data".to_owned();
         }
@@ -455,7 +457,7 @@ impl Adviser<'_> {
                 self.of_others(State::Down, "one member has bootstrapped an empty cluster")
             }
             None if seen.is_held => {
-                self.start(State::Stopped, "`node stop` keeps this node stopped")
+                self.start(State::Stopped, "this node is being kept stopped by `node stop`")
             }
             None if !seen.data.is_running && !seen.old_dirs.iter().any(|dir| dir.is_running) => {
                 self.start(State::Down, "etcd is not running")
@@ -466,7 +468,7 @@ impl Adviser<'_> {
             }
             None => {
                 let task = format!(
-                    "wait if the db is large, because loading it takes minutes. Otherwise, check the network between {} and the other members, and their peer certificates",
+                    "if the db is large, wait, because loading it takes minutes. Otherwise, check the network between {} and the other members, and their peer certificates",
                     names(&seen.settings.peer_urls)
                 );
                 Advice::new(
@@ -524,7 +526,7 @@ impl Adviser<'_> {
             );
         }
         if self.clusters().next().is_some() {
-            let task = "the other members serve that empty cluster too: run `etcdsnap node stop` on all, and recover from their old data dirs and your newest backup";
+            let task = "the other members serve that empty cluster too: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
             return Advice::new(State::TwoClusters, cause, Step::Person(task.to_owned()));
         }
         if seen.peers.iter().any(|it| it.source == Source::Voter) {

@@ -70,7 +70,7 @@ impl Adviser<'_> {
             return Outcome::Failed(Advice::new(
                 State::Alarm,
                 format!(
-                    "this member's list of members differs from that of {nodes}, so they are not one cluster"
+                    "this member has a different member list than {nodes}, so they do not form a single cluster"
                 ),
                 Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
             ));
@@ -86,7 +86,7 @@ impl Adviser<'_> {
         Outcome::Failed(match right {
             Right::Quorum => self.replace(
                 State::Alarm,
-                &format!("this member's data differs from that of a quorum ({nodes}), and lag is not the cause"),
+                &format!("this member's data differs from that of a quorum ({nodes}), and replication lag is not the cause"),
             ),
             Right::ThisMember => Advice::new(
                 State::Alarm,
@@ -95,7 +95,7 @@ impl Adviser<'_> {
             ),
             Right::Unknown => Advice::new(
                 State::Alarm,
-                format!("this member's data differs from that of {nodes}, and no quorum shows which is right"),
+                format!("this member's data differs from that of {nodes}, and there is no quorum to decide which is correct"),
                 Step::Person(SAVE_EACH.to_owned()),
             ),
         })
@@ -173,7 +173,10 @@ impl Adviser<'_> {
         });
         let unread = Vec::from_iter(running.map(|peer| &peer.name).filter(|it| !has_answered(it)));
         if !last.is_empty() && !has_answered(&seen.settings.name) {
-            Outcome::NotChecked("this user is not allowed to see that. Add --user root".to_owned())
+            Outcome::NotChecked(
+                "this etcd user does not have permission to run the check. Add --user root"
+                    .to_owned(),
+            )
         } else if !unread.is_empty() {
             Outcome::NotChecked(format!("there is no answer from {}", names(unread)))
         } else if last.len() < 2 {

@@ -69,7 +69,7 @@ impl Adviser<'_> {
         }
         let task = match others.iter().find(|(_, it)| hash(it) != hash(local)).filter(|_| 2 * sharing(local) > voters) {
             Some((odd, _)) => format!("run `etcdsnap doctor` on {}, whose data differs", odd.name),
-            None => "not every member answers, or no quorum has the same data: run `etcdsnap doctor` on the others, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
+            None => "some members do not respond, or no quorum agrees on the data: run `etcdsnap doctor` on the other nodes, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
         };
         Advice::new(State::Alarm, cause, Step::Person(task))
     }

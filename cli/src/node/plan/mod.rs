@@ -131,7 +131,7 @@ pub fn plan(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> 
     plan.ended = match standing {
         Standing::Ended(last, why) => Some(last.ended(why)),
         Standing::Open(last) if !plan.is_resumed && !plan.is_stop => {
-            Some(last.ended("another command took its place"))
+            Some(last.ended("it was superseded by another command"))
         }
         Standing::Open(_) | Standing::None => None,
     };

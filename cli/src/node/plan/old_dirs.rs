@@ -99,7 +99,7 @@ impl Observation {
         let describe = |dir: &OldDir| {
             let what = match dir.relation {
                 _ if dir.is_unused => return None,
-                _ if self.has_lost_data() => "may have writes that no backup has",
+                _ if self.has_lost_data() => "may have writes that are not in any backup",
                 Relation::Behind => return None,
                 Relation::Ahead => "has later writes than the current data",
                 Relation::Forked => {
@@ -236,7 +236,7 @@ impl Adviser<'_> {
         }
         let why = match dir.relation {
             Relation::Ahead => "the cluster is running without those writes",
-            _ => "each data dir has writes of its own",
+            _ => "each data dir has writes that the other does not",
         };
         let task = format!(
             "{why}. Save a snapshot, compare it with {} using `etcdsnap diff`, and write the missing keys again. Then run `{}`",

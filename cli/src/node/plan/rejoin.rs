@@ -62,7 +62,7 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
     require_release(seen, cluster)?;
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
-            "etcd does not add a member while another one is unreachable or is a learner, and that applies to {}: run `etcdsnap doctor` there first. If that machine is permanently gone, run `{}` here",
+            "etcd cannot add a member while another member is unreachable or is a learner, which is the case for {}: run `etcdsnap doctor` there first. If that machine is permanently gone, run `{}` here",
             names(&Vec::from_iter(absent.iter().map(|it| it.describe()))),
             request.retyped().with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
         )
@@ -149,7 +149,7 @@ fn listed_members<'c>(
             cluster
                 .denial
                 .as_deref()
-                .unwrap_or("the cluster lists its members only for a user with the role root"),
+                .unwrap_or("only a user with the root role can list the members of this cluster"),
         );
         if seen.client.has_user {
             refusal
@@ -213,7 +213,7 @@ fn require_release(seen: &Observation, cluster: &MemberStatus) -> Result<(), Ref
         return Err(Refusal::new(
             Guard::Release,
             format!(
-                "the other members run etcd {oldest}, which has no learners: use etcdctl's `member remove` and `member add`"
+                "the other members run etcd {oldest}, which does not support learners: use etcdctl's `member remove` and `member add`"
             ),
         ));
     }
@@ -246,7 +246,7 @@ fn present_losses(
     if (has_content || seen.data.has_log)
         && peer.comparison.known().is_some_and(|it| it.lacks_history)
     {
-        plan.warnings.push("this node's files show no readable write, so rejoin cannot tell whether the cluster is missing any of its writes".to_owned());
+        plan.warnings.push("this node's files contain no readable writes, so rejoin cannot tell whether the cluster is missing any of its writes".to_owned());
     }
     if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
         return Ok(Vec::new());
@@ -266,7 +266,7 @@ fn present_losses(
             found.keys.join(" ")
         );
         if found.origin == Origin::Restored {
-            plan.warnings.push(text + ". A restore has dropped these writes on purpose");
+            plan.warnings.push(text + ". A restore discarded these writes on purpose");
         } else {
             losses.push(text);
         }

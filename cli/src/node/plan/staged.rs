@@ -99,7 +99,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::V2,
             format!(
-                "the new cluster does not get {content} of the v2 API: `etcdsnap export-v2` saves them"
+                "the new cluster will not contain {content} of the v2 API: save them with `etcdsnap export-v2`"
             ),
         );
     }
@@ -126,7 +126,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::Founded,
             format!(
-                "clients have written to the cluster that etcd bootstrapped by itself, which will be moved away: {}",
+                "clients have written to the cluster that etcd bootstrapped by itself, and that cluster's data will be moved away: {}",
                 founding.keys.join(" ")
             ),
         );
@@ -134,7 +134,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
     add_old_dirs(seen, request, next, &mut verdict);
     let own = seen.settings.release.as_deref().and_then(Server::of_version);
     if !next.voters.is_empty() && next.release.is_some() && next.release < own {
-        verdict.warnings.push("the old cluster ran an earlier release of etcd than this node: upgrade each other member, or it cannot rejoin".to_owned());
+        verdict.warnings.push("the old cluster ran an earlier release of etcd than this node: upgrade the other members, or they cannot rejoin".to_owned());
     }
     if request.accepts_loss {
         require_word(&next.voters, "an input", seen, request)?;
@@ -186,8 +186,7 @@ impl Verdict {
             let mut with_dirs = request.retyped();
             with_dirs.operands.extend(dirs);
             if with_dirs.operands.len() > request.inputs.len() {
-                let message = "an old data dir may have writes that are missing from the new data, so nothing was changed: pass it to \
-             `recover` too. If it belongs to another cluster, add --accept-loss to give up its writes";
+                let message = "an old data dir may have writes that are missing from the new data, so nothing was changed: pass it to `recover` too. If it belongs to another cluster, add --accept-loss to discard its writes";
                 return Err(Refusal::new(Guard::Loss, message).then(with_dirs));
             }
             let message = if has(LossKind::NoKubernetes) {

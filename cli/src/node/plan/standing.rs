@@ -109,7 +109,7 @@ pub(super) fn lacks_only_answer(seen: &Observation, last: &Journal) -> bool {
 fn why_ended(seen: &Observation, last: &Journal) -> Option<&'static str> {
     let data = &seen.data;
     if last.phase == Phase::Planned {
-        return (!seen.is_held).then_some("the node was started without it");
+        return (!seen.is_held).then_some("the node was started before the command finished");
     }
     if last.is_half_moved() {
         // On what a move has left, etcd may have founded an empty cluster.
@@ -136,8 +136,9 @@ fn why_ended(seen: &Observation, last: &Journal) -> Option<&'static str> {
     } else if last.goal == Goal::Rejoin && has_leader && !is_listed {
         Some("its member was removed")
     } else if seen.damage().is_some() && (last.goal != Goal::Rejoin || votes) {
-        Some("its data has been damaged since")
+        Some("its data has since been damaged")
     } else {
-        (is_old && lacks_only_answer(seen, last)).then_some("the node has served since")
+        (is_old && lacks_only_answer(seen, last))
+            .then_some("the node has served requests since then")
     }
 }

@@ -78,7 +78,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     }
     if let Some(dir) = seen.dir_ahead().filter(|_| !runs && !request.accepts_loss) {
         let message = format!(
-            "{} was in use after {}, and has later writes. etcd would start without them. Add --accept-loss to give them up",
+            "{} was in use after {}, and has later writes. etcd would start without them. Add --accept-loss to discard them",
             data_dir_of(dir).display(),
             seen.settings.data_dir.display()
         );
@@ -121,7 +121,10 @@ pub(super) fn start_from(seen: &Observation, request: &NodeRequest) -> Result<Pl
         Probed::Skipped => {
             return Err(Refusal::new(
                 Guard::NoData,
-                format!("run `{}` again, or `node start` for the old data", request.line),
+                format!(
+                    "run `{}` again, or run `node start` to start etcd on the old data",
+                    request.line
+                ),
             ));
         }
     };

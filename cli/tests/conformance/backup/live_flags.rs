@@ -256,7 +256,7 @@ fn explained(line: Line, dir: &Path) -> Result<()> {
     let as_client = |name: &str| CLIENT.replace("good", name);
     save(&server, CLIENT, 0, &[])?;
     save(&server, "", 2, &["TLS", "next: etcdsnap save --endpoints https://"])?;
-    save(&server, "--cacert ca.crt", 2, &["demands a client certificate"])?;
+    save(&server, "--cacert ca.crt", 2, &["requires a client certificate"])?;
     save(&server, "--cacert ca.crt --cert good.crt --key root.key", 2, &["does not match"])?;
     save(&server, &as_client("expired"), 2, &["client certificate, which expired"])?;
     save(&server, &as_client("stranger"), 2, &["wrong CA"])?;

@@ -69,7 +69,7 @@ fn named(dir: &Path) -> Result<()> {
     let ledger = "/registry/deployments/billing/ledger";
     for (file, asked, key, code, why) in [
         ("wiretype", "deployments", ledger, 1, "workingDir"),
-        ("kind", "deployments", ledger, 1, "not this resource"),
+        ("kind", "deployments", ledger, 1, "not match this resource"),
         ("version", "deployments", ledger, 0, "newer release"),
         ("fields", "deployments", ledger, 1, "fieldsV1"),
         ("quantity", "pvc", "/registry/persistentvolumeclaims/billing/data", 1, "not a quantity"),

@@ -68,7 +68,7 @@ fn chosen(dir: &Path) -> Result<()> {
     let names = desk.expect(&format!("{get} /openshift.io"), 0, &["56 objects are below /kub"])?;
     ensure!(names.lines().count() == 2, "{names}");
     let found =
-        [r#"below "/registry", but there are some below "/kubernetes.io" and "/openshift.io""#];
+        [r#"under "/registry", but there are some under "/kubernetes.io" and "/openshift.io""#];
     for command in ["get", "top", "certs", "deleted", "diff --from 70"] {
         let command = format!("etcdsnap kube {command} snapshot.db --etcd-prefix /registry");
         desk.expect(&command, 2, &found)?;

@@ -117,7 +117,7 @@ fn five(dir: &Path, line: Line) -> Result<()> {
 
 fn two(dir: &Path, line: Line) -> Result<()> {
     let mut ward = diverged(dir, line, 2, Fault::Skips)?;
-    ensure!(save(&ward, 0)?.contains("no quorum that shows"));
+    ensure!(save(&ward, 0)?.contains("no quorum to confirm"));
     save(&ward, 1)?;
     chooses_none(&ward.json("etcdsnap doctor m0.db m1.db")?)?;
     ward.follow(ALL_DIRS)?;

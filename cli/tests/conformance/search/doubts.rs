@@ -84,7 +84,7 @@ fn namespace(dir: &Path) -> Result<()> {
         ("b -n shopp", 1, true),
     ] {
         let said = desk.expect(&format!("etcdsnap find {words} absent -q 2>&1"), code, &[])?;
-        ensure!(said.contains("no namespace is called") == is_named, "{words}: {said}");
+        ensure!(said.contains("there is no namespace") == is_named, "{words}: {said}");
     }
     Ok(())
 }

@@ -85,7 +85,7 @@ fn week(dir: &Path) -> Result<()> {
     )?;
     events(&desk, "find b lived", 1, "")?;
     desk.expect("etcdsnap find b lived --past", 0, &["(revision 5): value: lived"])?;
-    desk.expect("etcdsnap history b stays --rev 2", 2, &["belongs to one backup"])?;
+    desk.expect("etcdsnap history b stays --rev 2", 2, &["for a single backup"])?;
     let json = desk.json("history b 'a key'")?;
     let last = &json["traces"][0]["versions"][1];
     ensure!(last["valueBase64"] == "c2Vjb25k" && last["last"] == 3 && last["gone"] == 4, "{json}");

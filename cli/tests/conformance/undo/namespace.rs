@@ -101,8 +101,12 @@ fn night(dir: &Path) -> Result<()> {
     member.sigterm()?;
     // Only the WAL of the member still shows when the termination began.
     let alone = "etcdsnap kube deleted data -n shop --clean --encryption-config encryption.json";
-    desk.expect(alone, 0, &["deleted before that: rolebindings.rbac.authorization.k8s.io/dev;"])
-        .map(drop)
+    desk.expect(
+        alone,
+        0,
+        &["deleted before termination began: rolebindings.rbac.authorization.k8s.io/dev."],
+    )
+    .map(drop)
 }
 
 /// Upgrades the release and rolls it back, with the commands of the `notes`.

@@ -111,7 +111,7 @@ fn replaced(dir: &Path) -> Result<()> {
     eventually(|| desk.ok("mkdir -p later; grep -x 'etcdsnap_archive_writer 1' later/m.prom"))?;
 
     desk.ok("rm mount/a/writer")?;
-    archiver.says("the lock is lost")?;
+    archiver.says("lost its lock")?;
     write("cleaned")?;
     desk.expect(&format!("timeout 60 \"$PROGRAM\" archive {words}"), 2, &["another archiver"])?;
 

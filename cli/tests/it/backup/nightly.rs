@@ -197,9 +197,9 @@ fn a_job_that_is_set_up_wrongly_says_so_and_removes_nothing() {
     shown(dir, "save n1 plain.db", 0);
     for (words, code, told) in [
         ("n1 out.zst --keep-last 1", 2, "end the output path with a slash"),
-        ("n1 shelf/ --keep-last 0", 2, "no retention rule keeps"),
+        ("n1 shelf/ --keep-last 0", 2, "no retention rule would keep"),
         ("n1 unmounted/", 2, "create or mount it"),
-        ("plain.db shelf/", 2, "does not show its cluster"),
+        ("plain.db shelf/", 2, "does not contain its cluster"),
         ("n1 shelf/ --keep-last 1 --dry-run", 0, &format!("would remove: {old}")),
         ("n1 out.zst --metrics none/m.prom -q", 0, "no metrics are written"),
     ] {

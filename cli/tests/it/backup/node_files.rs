@@ -140,7 +140,7 @@ impl Site {
     }
 
     /// Replaces the tar with one of the whole node and these entries, as anybody can who knows the public key.
-    #[expect(deprecated, reason = "X25519 is what `age-keygen` creates by default")]
+    #[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
     fn forge(&self, entries: &[(&str, EntryType, u32, &str)]) {
         let mut tar = tar::Builder::new(Vec::new());
         tar.follow_symlinks(false);
@@ -265,7 +265,11 @@ fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
             Some(keys.replace("key1", "key2")),
             "\"key1\", which the encryption configuration does not have",
         ),
-        (ENCRYPTION, Some(keys.replace("BwgJ", "AAAA")), "is not the key that encrypted it"),
+        (
+            ENCRYPTION,
+            Some(keys.replace("BwgJ", "AAAA")),
+            "is not the key that encrypted the object",
+        ),
         (ENCRYPTION, Some(keys.replace("secrets", "pods")), "cannot decrypt 8 objects"),
         (ENCRYPTION, None, "keys.json"),
     ];
@@ -377,7 +381,7 @@ fn without_node_files_one_line_names_the_key() {
         );
     }
     has(&shown(site.dir(), "save data shelf/ --node-files=node", 2), "add --encrypt");
-    has(&site.save("data -", 2), "next to a stream");
+    has(&site.save("data -", 2), "written to a stream");
     has(&site.save("data shelf/ --dry-run", 0), CA);
     assert_eq!(site.count("shelf"), 0);
 }

@@ -115,7 +115,7 @@ fn the_line_ends_of_a_terminal_are_named_and_undone() {
     fs::write(dir.join("snapshot.db"), bytes).unwrap();
     let told = shown(dir, "convert snapshot.db wrong.db", 1);
     assert!(
-        told.contains("no SHA-256 checksum confirms") && !dir.join("wrong.db").exists(),
+        told.contains("could not verify the result") && !dir.join("wrong.db").exists(),
         "{told}"
     );
 }

@@ -115,7 +115,7 @@ fn other_file_types_are_identified() {
         (
             b"SQLite format 3\0\x10\0\x01\x01",
             "an SQLite database",
-            "k3s keeps its data there (kine)",
+            "k3s keeps its data in SQLite (kine)",
         ),
         (b"", "empty (0 bytes)", "NAME.part"),
         (

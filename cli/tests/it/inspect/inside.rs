@@ -415,7 +415,7 @@ fn errors_about_missing_revisions_contain_the_available_range() {
         let output = etcdsnap(args);
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!((output.status.code(), output.stdout.len()), (Some(2), 0), "{args:?}: {said}");
-        assert!(said.contains("available are 1144 to 2579"), "{args:?}: {said}");
+        assert!(said.contains("available range 1144 to 2579"), "{args:?}: {said}");
     }
     assert_eq!(etcdsnap(&["diff", path]).status.code(), Some(2), "nothing to compare with");
     assert_eq!(etcdsnap(&["diff", path, path]).status.code(), Some(0));
@@ -494,7 +494,7 @@ fn the_readable_part_of_a_damaged_page_is_shown_with_the_damage() {
     for (at, byte, named, shown) in [
         (0, 0xee, "self identifies as", elements),
         (8, 0x40, "unexpected type/flags", 0),
-        (16 + 2 * 16 + 6, 0x77, "lie outside the page's data", elements - 1),
+        (16 + 2 * 16 + 6, 0x77, "are outside the page's data", elements - 1),
     ] {
         let mut bytes = sound.clone();
         bytes[leaf * PAGE + at] = byte;

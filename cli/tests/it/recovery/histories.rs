@@ -179,7 +179,7 @@ fn the_log_of_an_upgraded_member_replaces_its_db() {
     assert_eq!(code(&["save", text(&data), text(&kept)]), Some(0));
     let output = etcdsnap(&["verify", text(&data), "--against-wal"]);
     let shown = String::from_utf8(output.stdout).unwrap();
-    assert!(shown.contains("the db matches the data that the WAL produces"), "{shown}");
+    assert!(shown.contains("the db matches the data rebuilt from the WAL"), "{shown}");
     fs::remove_file(data.join("member/snap/db")).unwrap();
     let (exit, verdict, codes) = doctor(&data);
     assert_eq!((exit, verdict.as_str()), (Some(1), "recoverable"), "{codes:?}");

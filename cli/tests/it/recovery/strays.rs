@@ -137,7 +137,7 @@ fn a_newer_db_that_no_log_names_is_not_removed() {
     let data = data_dir(dir.path());
     let output = etcdsnap(&["doctor", text(&data), "-w", "json"]);
     let said = String::from_utf8(output.stdout).unwrap();
-    assert!(said.contains("Do not remove it before a running member has its data"), "{said}");
+    assert!(said.contains("Do not remove it until a running member has its data"), "{said}");
     let received = data.join("member/snap/0000000000000156.snap.db");
     let both = [text(&data), text(&received)];
     assert_eq!(next(&data)[0].1, format!("etcdsnap doctor {}", both.join(" ")));

@@ -96,7 +96,7 @@ fn settings_that_cannot_be_followed_are_refused() {
         ("ExecStart=/bin/sh -c 'etcd --data-dir @/a'", "not etcd itself"),
         ("EnvironmentFile=@/gone\nExecStart=/usr/bin/etcd", "gone, which cannot be read"),
         ("ExecStart=/usr/bin/etcd --name a", "--data-dir is not set"),
-        ("ExecStart=/usr/bin/etcd --data-dir @/%i", "only systemd can fill in %i"),
+        ("ExecStart=/usr/bin/etcd --data-dir @/%i", "only systemd can expand %i"),
         (
             "Environment=ETCD_FORCE_NEW_CLUSTER=true\nExecStart=/usr/bin/etcd --data-dir @/a",
             "--force-new-cluster",

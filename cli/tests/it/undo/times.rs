@@ -154,8 +154,12 @@ fn before_refuses_where_nothing_is_certain() {
     let (data, plain) = (dir.path().join("data"), plain.path().join("backup.db"));
     let time = "2026-11-23T21:24:55Z";
     for (path, more, reason) in [
-        (&data, &[][..], "certainly written before 2026-11-23T21:24:55Z: revisions 1 to 2 may"),
-        (&plain, &[], "contains no evidence"),
+        (
+            &data,
+            &[][..],
+            "known to have been written before 2026-11-23T21:24:55Z: revisions 1 to 2 may",
+        ),
+        (&plain, &[], "not contain enough timing information"),
         (&data, &["--at", time], "cannot be used with"),
         (&data, &["--rev", "5"], "cannot be used with"),
     ] {

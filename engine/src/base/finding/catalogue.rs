@@ -78,7 +78,7 @@ catalogue! {
         "Do not start etcd on this file. Salvage it instead, which writes a new file that has every key and no freelist.", [Check, Salvage]),
     /// A compressed file is truncated, or cannot be fully decompressed.
     ArchiveCut("archive-cut", Snapshot, [Damage],
-        "A copy or an upload was interrupted, or the compressed data was changed. All data after the damaged place is lost.",
+        "A copy or an upload was interrupted, or the compressed data was changed. All data after the point of damage is lost.",
         "Copy the file from its source again, or use another backup. If you can do neither, salvage the part that is left.", [Salvage]),
     /// Authentication is enabled in the restored data.
     AuthEnabled("auth-enabled", Restore, [Warning],
@@ -87,7 +87,7 @@ catalogue! {
     /// The WAL of this member is behind that of another member.
     Behind("behind", Cluster, [Note],
         "Another member that you passed has raft entries that this member does not have. This is normal if the member was slow, or stopped earlier than the others. No data is lost as long as you keep the files of the other members.",
-        "Recover from the most up-to-date member. Start the member that is behind only if these are its newest files and the running members have quorum. It then catches up with them.", [DiagnoseAll]),
+        "Recover from the most up-to-date member. Only start the lagging member if these are its newest files and the running members have quorum. It will then catch up.", [DiagnoseAll]),
     /// The snapshot has extra bytes after its SHA-256 checksum.
     BehindDigest("behind-digest", Snapshot, [Note],
         "The snapshot is complete, but bytes were appended to it, for example when it was copied to a block device or a tape. No data is lost, but etcdutl refuses the file as it is.",
@@ -102,12 +102,12 @@ catalogue! {
         "Keep the file until you know that the member is healthy. Then remove it.", []),
     /// A bucket cannot be read.
     Bucket("bucket", Pages, [Damage],
-        "The db should have a bucket at this place, but the bytes are incomplete or are not a bucket. The records in that bucket cannot be read.",
+        "The db should have a bucket at this location, but the bytes are incomplete or are not a bucket. The records in that bucket cannot be read.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Verify, Salvage]),
     /// A bucket that etcd needs is missing.
     BucketMissing("bucket-missing", Records, [Damage, Note],
         "If this is reported as damage, the db contains records, but the bucket for the keys or the bucket for etcd's metadata is missing. Either the file is not an etcd db, or parts of it are lost. If this is reported as a note, etcd creates the missing bucket when it starts, and no data is lost.",
-        "A note needs no action. For damage, run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose.", [Diagnose, Verify]),
+        "If this is reported as a note, no action is needed. Otherwise, run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose.", [Diagnose, Verify]),
     /// An earlier restore bumped the revision.
     BumpedRevision("bumped-revision", History, [Note],
         "This record is empty on purpose. An earlier restore wrote it to raise the revision, so that clients would notice the restore. No data is lost.",
@@ -130,7 +130,7 @@ catalogue! {
         "No action is needed.", []),
     /// The two records of the compacted revision contradict each other.
     CompactionMarks("compaction-marks", Records, [Damage],
-        "The db has two records that say up to which revision the history is compacted. They contradict each other, or one of them has a value that etcd never writes. The keys may be intact, but something has changed this file.",
+        "The db has two records that store the compaction revision. They contradict each other, or one of them has a value that etcd never writes. The keys may be intact, but something has changed this file.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage it, and check that the result contains the data that you expect.", [Diagnose, Verify, Salvage]),
     /// A compaction was started but not finished.
     CompactionPending("compaction-pending", Records, [Note],
@@ -138,7 +138,7 @@ catalogue! {
         "No action is needed.", []),
     /// The member list in the db differs from raft's conf state in the db.
     ConfState("conf-state", Records, [Note],
-        "The db stores the members twice, in its member list and in raft's conf state, and the two differ. This is normal after a restore, and etcd follows its WAL. No data is lost.",
+        "The db stores the members twice, in its member list and in raft's conf state, and the two differ. This is normal after a restore, and etcd uses the membership in its WAL. No data is lost.",
         "After a restore, no action is needed. Otherwise, check that the members are the ones that you expect.", [ShowMembers]),
     /// The db says that no raft entry was ever applied to it.
     ConsistentIndex("consistent-index", Records, [Warning],
@@ -158,7 +158,7 @@ catalogue! {
         "Compare the data dirs of all members, and recover from the ones that are correct. Do not disarm the alarm before you have done that.", [DiagnoseAll, DisarmAlarms]),
     /// The page tree contains a cycle, or is impossibly deep.
     Cycle("cycle", Pages, [Damage],
-        "A page refers back to a page above it in the tree, or the tree has too many references to follow them all. Below this page, real records cannot be distinguished from repeated ones.",
+        "A page refers back to a page above it in the tree, or the tree has too many references to follow them all. Below this page, real records cannot be distinguished from duplicates.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Check, Salvage]),
     /// The WAL contains entries that are not in the db yet.
     DbBehind("db-behind", Member, [Note],
@@ -198,7 +198,7 @@ catalogue! {
         "If you want the downgrade, let it continue. Otherwise, cancel it.", [CancelDowngrade, RestoreWithoutDowngrade]),
     /// An element of a page lies outside the page.
     ElementBounds("element-bounds", Pages, [Damage],
-        "A page lists a key or a value that lies beyond the end of the page, or it lists more elements than fit on it. Some or all of the records on that page cannot be read.",
+        "A page points to a key or a value beyond the end of the page, or it lists more elements than fit on it. Some or all of the records on that page cannot be read.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Check, Salvage]),
     /// An element of a page has unknown flags.
     ElementFlags("element-flags", Pages, [Damage],
@@ -242,7 +242,7 @@ catalogue! {
         "Do not start etcd on this file. Salvage it instead, which writes a new file that has every key and no freelist.", [Check, Salvage]),
     /// Two consecutive records of a key are inconsistent.
     Generation("generation", History, [Damage],
-        "The version of a key increases by one with each change, but here it jumps. A record of this key is therefore missing or was changed. The record at this place can be read, but older values of the key may be lost.",
+        "The version of a key increases by one with each change, but here it jumps. A record of this key is therefore missing or was changed. This record can be read, but older values of the key may be lost.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage it. Salvaging lists every key that may be wrong.", [Diagnose, History, Salvage]),
     /// An input contains writes that are not in the data chosen for recovery.
     HeldAlone("held-alone", Cluster, [Warning, Note],
@@ -254,7 +254,7 @@ catalogue! {
         "Take a snapshot from the running etcd instead, or stop etcd and copy the files again.", [SnapshotFromServer]),
     /// A prefix that you passed does not match any key.
     IdlePrefix("idle-prefix", Restore, [Warning],
-        "A prefix that you asked to keep or to drop did not match any key, so it may contain a typing mistake. The restore used the prefix as you typed it.",
+        "A prefix that you asked to keep or to drop did not match any key, so it may contain a typo. The restore used the prefix as you typed it.",
         "Compare the prefix with the keys in the backup. If you mistyped it, run the restore again.", [Keys]),
     /// A defragmentation was interrupted.
     InterruptedDefrag("interrupted-defrag", Member, [Note],
@@ -274,7 +274,7 @@ catalogue! {
         "Recover from a voting member if there is one.", [DiagnoseAll]),
     /// The db and the WAL disagree on whether a member is a learner.
     LearnerFlag("learner-flag", Member, [Warning],
-        "A member is listed as a learner in one of the two, and as a voting member in the other. The cause is that etcd 3.5.0 to 3.5.19 did not store the promotion of a learner in the db. No key is lost, but etcd 3.6 and later do not start on these files.",
+        "The db and the WAL disagree about whether a member is a learner or a voting member. This happens because etcd 3.5.0 to 3.5.19 did not store the promotion of a learner in the db. No key is lost, but etcd 3.6 and later do not start on these files.",
         "Before you upgrade, repair the member list. You can also repair it with a restore, or by starting the newest etcd 3.5 release.", [RepairMembership, Restore]),
     /// A key is attached to a lease that does not exist.
     LeaseMissing("lease-missing", History, [Warning],
@@ -286,7 +286,7 @@ catalogue! {
         "Usually no action is needed. If locks or registrations must expire earlier, revoke their leases.", [ShowLeases]),
     /// The db differs from the result of replaying the WAL.
     LogDiffers("log-differs", Member, [Damage, Note],
-        "The WAL contains every entry from the first one on, but replaying it produces keys that differ from those in the db. If this is reported as damage, something other than etcd changed the db, or the WAL belongs to another db. Entries that etcd does not always apply in the same way could also be the cause, but no replay has confirmed that. If this is reported as a note, a replay has confirmed that such an entry explains the difference, and etcd uses the db.",
+        "The WAL is complete back to entry 1, but replaying it produces keys that differ from those in the db. If this is reported as damage, something other than etcd changed the db, or the WAL belongs to another db. The cause could also be an entry that etcd can apply in more than one way, but replaying the WAL did not confirm this. If this is reported as a note, a replay has confirmed that such an entry explains the difference, and etcd uses the db.",
         "Compare the db with the replayed WAL key by key before you choose one of them.", [CompareWithLog, SaveLogAlone]),
     /// There is a WAL, but no db that belongs to it.
     LogOnly("log-only", Member, [Note],
@@ -294,11 +294,11 @@ catalogue! {
         "Look for the db that belongs to this WAL. If the db is gone, save a snapshot of the data that can be rebuilt from the WAL alone.", [ShowLog, SaveLogAlone]),
     /// The metadata or the key index does not match the compressed snapshot.
     ManifestDiffers("manifest-differs", Snapshot, [Damage],
-        "The checksums are correct, so a program wrote the file this way. Quick answers about this file come from its metadata and its key index, and those answers are wrong.",
+        "The checksums are correct, so the file was already like this when it was written. Commands that read only its metadata and its key index give wrong results.",
         "Find out what wrote the file. Save the snapshot to a new file, which writes new metadata and a new key index.", [Save]),
     /// The record at the revision of an unfinished compaction is missing.
     MarkRecord("mark-record", Records, [Damage, Warning],
-        "While a compaction is unfinished, the record at its revision should still exist. If this is reported as damage, etcd never leaves a db in this condition, so records are lost. If it is reported as a warning, there are two possible causes: some older etcd releases leave the db in this condition, and so does copying the db while it is in use.",
+        "While a compaction is unfinished, the record at the compaction revision should still exist. If this is reported as damage, etcd never leaves a db in this condition, so records are lost. If it is reported as a warning, there are two possible causes: some older etcd releases leave the db in this condition, and so does copying the db while it is in use.",
         "Compare the number of keys with that of another member or a backup. If the numbers differ, use that member or backup instead.", [Info, DiagnoseAll]),
     /// The db and the WAL disagree on the name or the URLs of a member.
     MemberAttributes("member-attributes", Member, [Warning, Note],
@@ -322,7 +322,7 @@ catalogue! {
         "Recover the data into a new cluster, which gets a new member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
     /// The end of the file is missing.
     MissingTail("missing-tail", Pages, [Damage],
-        "The file is shorter than the db in it should be. A copy was interrupted, the disk was full, or the file was truncated. The records on the missing pages are lost from this copy.",
+        "The file is shorter than the db size that its meta page records. A copy was interrupted, the disk was full, or the file was truncated. The records on the missing pages are lost from this copy.",
         "Copy the file from its source again, and compare the file sizes. If the source is gone, run doctor on the data dirs and your backups, or salvage what is left.", [Diagnose, Check, Salvage]),
     /// The data dir contains files that do not belong together.
     MixedHistories("mixed-histories", Member, [Damage],
@@ -355,10 +355,10 @@ catalogue! {
     /// The NOSPACE alarm is active, because the db reached its quota.
     Nospace("nospace", Member, [Warning],
         "The db reached its size limit, and the cluster refuses writes. No data is lost.",
-        "Find out which keys fill the db. Compact and defragment the db, and raise the quota if necessary. Then disarm the alarm.", [ShowSpace, DisarmAlarms]),
+        "Find out which keys take up the most space. Compact and defragment the db, and raise the quota if necessary. Then disarm the alarm.", [ShowSpace, DisarmAlarms]),
     /// The file is not a bbolt database.
     NotBbolt("not-bbolt", Pages, [Damage],
-        "The file does not begin like a bbolt database. Either it is another kind of file, or its beginning was overwritten.",
+        "The file does not begin with a bbolt header. Either it is another kind of file, or its beginning was overwritten.",
         "Check that you passed the right file. If you did, run doctor on the data dirs and your backups, or try to salvage the file.", [Diagnose, Salvage]),
     /// The size of the file is not valid for a db or a snapshot.
     OddLength("odd-length", Snapshot, [Damage, Warning],
@@ -370,11 +370,11 @@ catalogue! {
         "Leave out the older copy, and recover from the newer one. Never start etcd on both.", [DiagnoseAll]),
     /// A page refers to a page that does not exist in the db.
     OutOfBounds("out-of-bounds", Pages, [Damage],
-        "A page refers to a page number beyond the end of the db, or to one of the first two pages. The records that should be at that place can no longer be reached.",
+        "A page refers to a page number beyond the end of the db, or to one of the first two pages. The records that should be on that page can no longer be reached.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Check, Salvage]),
     /// A page extends beyond the end of the db.
     Overflow("overflow", Pages, [Damage],
-        "The header of a page says that the page continues on further pages, but the db does not have those pages. The records on the page cannot be read.",
+        "The header of a page says that the page continues on overflow pages, but the db does not have those pages. The records on the page cannot be read.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Check, Salvage]),
     /// A later leader discarded the last entries of this member.
     Overruled("overruled", Cluster, [Note],
@@ -394,7 +394,7 @@ catalogue! {
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage it. Salvaging works out the page size by itself.", [Diagnose, Salvage]),
     /// A page has the wrong type.
     PageType("page-type", Pages, [Damage],
-        "The tree should have a branch page or a leaf page at this place, but the page has another type. This can happen when the db is copied while it is in use. The records on this page and on all pages below it can no longer be reached.",
+        "The tree should have a branch page or a leaf page at this position, but the page has another type. This can happen when the db is copied while it is in use. The records on this page and on all pages below it can no longer be reached.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Check, Salvage]),
     /// An interrupted operation left an unfinished file behind.
     PartialFile("partial-file", Member, [Note],
@@ -415,7 +415,7 @@ catalogue! {
     /// When etcd starts, it applies a transaction that it had refused.
     RefusedTxn("refused-transaction", Member, [Warning],
         "A client sent a transaction that contained a read which was not allowed. In etcd 3.6 and earlier, only the member that received the transaction refuses it. The other members apply its writes, and so does every member that replays its WAL.",
-        "Save the values of the affected keys before you start etcd. If the start changes them, write them again. etcd 3.7 does not apply such a transaction.", [ShowLog]),
+        "Save the values of the affected keys before you start etcd. If they have changed after etcd starts, write them again. etcd 3.7 does not apply such a transaction.", [ShowLog]),
     /// Some etcd releases do not start on the restored data.
     RefusingServers("refusing-servers", Restore, [Note],
         "The data contains something that prevents the listed etcd releases from starting. No data is lost.",
@@ -478,7 +478,7 @@ catalogue! {
         "Run doctor separately for the members of each cluster.", [DiagnoseAll]),
     /// Entries are missing between the db and the WAL.
     SnapDbMissing("snap-db-missing", Member, [Damage],
-        "The leader sent this member a complete db, but that file is missing, or the db was replaced by an older one. The entries between the end of the db and the start of the WAL are therefore in neither of them.",
+        "The leader sent this member a complete db, but that file is missing, or the db was replaced by an older one. The entries between the end of the db and the start of the WAL are therefore missing from both.",
         "Use another member. If there is none, save a snapshot of the db alone, which contains older data, and look for later writes in the WAL.", [DiagnoseAll, SaveDbAlone, ShowLog]),
     /// A raft snapshot cannot be read.
     SnapfileDamaged("snapfile-damaged", Member, [Warning],
@@ -502,7 +502,7 @@ catalogue! {
         "Recover from the member.", [DiagnoseAll]),
     /// It is unknown whether the snapshot and the member have diverged.
     SnapshotUnrelated("snapshot-unrelated", Cluster, [Damage, Warning],
-        "The snapshot and the data dir have no member in common, or there was a restore between them. The revisions that they could have shared are compacted, so these cannot be compared. The revision numbers therefore do not show which of the two is newer, and each may contain keys that the other does not.",
+        "The snapshot and the data dir have no member in common, or there was a restore between them. Any revisions that they had in common have been compacted and cannot be compared. The revision numbers therefore do not show which of the two is newer, and each may contain keys that the other does not.",
         "Find out where each of them came from. Compare them key by key before you use either of them.", [Diff]),
     /// A db without a WAL belongs to another cluster.
     Stranger("stranger", Cluster, [Damage],
@@ -534,7 +534,7 @@ catalogue! {
         "If the files are a copy, compare their sizes with those of the originals. Otherwise, no action is needed, because etcd removes the incomplete record when it starts.", []),
     /// Members of one cluster have diverged.
     TwoHistories("two-histories", Cluster, [Damage, Warning],
-        "From a certain point on, these members have different writes. This happens after a new cluster was forced, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side has no writes of its own, so you lose nothing by choosing the other side.",
+        "The histories of these members have diverged. This happens after a new cluster was forced, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side has no writes of its own, so you lose nothing by choosing the other side.",
         "Keep copies of all data dirs. Decide which side you want to continue with, and run doctor on only the members of that side. Copy any keys that you need from the other side by hand.", [Diff, DiagnoseAll]),
     /// The WAL contains possibly uncommitted entries.
     Uncommitted("uncommitted", Member, [Note],
@@ -550,7 +550,7 @@ catalogue! {
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage it. Salvaging looks for older copies of the record.", [Diagnose, Verify, Salvage]),
     /// The db contains an unknown bucket.
     UnknownBucket("unknown-bucket", Records, [Note],
-        "The db contains a bucket that etcd is not known to use. Either another program wrote it, or an etcd release that is newer than this version of etcdsnap. etcd ignores buckets that it does not know.",
+        "The db contains a bucket that etcd is not known to use. It was written either by another program or by an etcd release that is newer than this version of etcdsnap. etcd ignores unknown buckets.",
         "Find out what wrote the bucket. No other action is needed.", [Buckets]),
     /// The data dir contains an unknown file.
     UnknownFile("unknown-file", Member, [Note],
@@ -558,7 +558,7 @@ catalogue! {
         "Find out who put it there. If nobody needs it, move it out of the data dir.", []),
     /// Elements of a page overlap.
     Unpacked("unpacked", Pages, [Damage],
-        "Every key and value should have its own bytes on the page, but here some of them overlap or are in the wrong place. At least one record shows bytes that belong to another record.",
+        "Every key and value should occupy a separate part of the page, but here some of them overlap or are in the wrong place. At least one record shows bytes that belong to another record.",
         "Run doctor on the data dirs and your backups, because a recovery can keep recent writes that a restore would lose. If this file is all you have, salvage what can still be read from it.", [Diagnose, Check, Salvage]),
     /// A page is neither in use nor free.
     UnreachableUnfreed("unreachable-unfreed", Pages, [Damage],
@@ -582,7 +582,7 @@ catalogue! {
         "Save a snapshot of the v3 keys, and restore from it. If you need the v2 keys, look for them in older raft snapshots.", [Save, Restore]),
     /// A record in the db differs from the write in the WAL.
     ValueChanged("value-changed", Member, [Damage],
-        "The WAL contains every entry from the first one on, but the db has a different key or value than the WAL. The disk, or something other than etcd, changed the db. The WAL contains the correct data.",
+        "The WAL is complete back to entry 1, but the db has a different key or value than the WAL. The disk, or something other than etcd, changed the db. The WAL contains the correct data.",
         "Recover this member. The recovery takes the values from the WAL. Also check the disk.", [Recover, SaveLogAlone]),
     /// The WAL ends before the db does.
     WalBehind("wal-behind", Member, [Damage],
@@ -591,7 +591,7 @@ catalogue! {
     /// The WAL is damaged before its end.
     WalDamaged("wal-damaged", Member, [Damage],
         "A record in the WAL is damaged, and the records after it cannot be trusted. Writes that are only in that part of the WAL are lost from this member.",
-        "Use another member that has these writes. If there is none, save a snapshot of the intact part, up to the entry that the finding gives.", [DiagnoseAll, SaveUpTo, ShowLog]),
+        "Use another member that has these writes. If there is none, save a snapshot of the intact part, up to the entry shown in the finding.", [DiagnoseAll, SaveUpTo, ShowLog]),
     /// The WAL is missing.
     WalMissing("wal-missing", Member, [Damage, Warning, Note],
         "The db was found, but its WAL was not. The WAL may be in a separate directory. The newest writes may exist only in the WAL.",
@@ -610,7 +610,7 @@ catalogue! {
         "Use this as a hint when you decide which timeline to continue with.", []),
     /// The db lists a member that the cluster does not have.
     ZombieMember("zombie-member", Records, [Warning],
-        "The db lists a member that was removed, or that raft does not know. Restores with etcd 3.4 and some 3.5 releases leave such members behind. No key is lost.",
+        "The db lists a member that was removed, or that is not in the raft configuration. Restores with etcd 3.4 and some 3.5 releases leave such members behind. No key is lost.",
         "Recover the data into a new cluster, which gets a new member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
     /// The disk of a member is full, or was full when etcd exited.
     DiskFull("disk-full", Member, [Warning],
@@ -630,7 +630,7 @@ catalogue! {
         "Start the members with a larger quota, or leave out the keys that you do not need.", [ShowSpace]),
     /// The WAL of a restored cluster does not say how it was restored.
     RestoreUnknown("restore-unknown", Cluster, [Damage, Warning],
-        "This WAL continues the backup that the cluster was restored from, but it does not record which backup that was, or by how much the revision was bumped. The only evidence is the revisions that its transactions and compactions refer to. If this is reported as damage, that evidence allows more than one answer. With a wrong answer, a transaction that originally succeeded may fail when it is replayed. If this is reported as a warning, the WAL was applied.",
+        "This WAL continues the backup that the cluster was restored from, but it does not record which backup that was, or by how much the revision was bumped. The only evidence is the revisions that its transactions and compactions refer to. If this is reported as damage, that evidence is ambiguous. With the wrong backup or bump, a transaction that originally succeeded may fail when it is replayed. If this is reported as a warning, the WAL was applied.",
         "Pass the backup that the cluster was restored from, and no other backup. Also pass the revision bump of that restore, or 0 if the revision was not bumped.", [RecoverWithBump]),
     /// The backup was read from a tar or zip file.
     ArchiveEntry("archive-entry", Snapshot, [Note],
@@ -638,8 +638,8 @@ catalogue! {
         "No action is needed. If you need certificates or configuration from the file, extract them with tar or unzip.", []),
     /// A delta snapshot of etcd-backup-restore is missing or damaged.
     DeltaLost("delta-lost", Snapshot, [Damage],
-        "There is a gap in the revisions of the delta snapshots, or one of them does not match its SHA-256 checksum. The data ends before that place, because the later deltas cannot be applied without the missing one.",
-        "Copy the delta snapshot from its bucket again. If it is lost, restore the data up to the revision that the finding gives.", [Verify]),
+        "There is a gap in the revisions of the delta snapshots, or one of them does not match its SHA-256 checksum. The data ends before that point, because the later deltas cannot be applied without the missing one.",
+        "Copy the delta snapshot from its bucket again. If it is lost, restore the data up to the revision shown in the finding.", [Verify]),
     /// Delta snapshots of etcd-backup-restore were applied to a full snapshot.
     DeltasApplied("deltas-applied", Snapshot, [Warning, Note],
         "Delta snapshots contain keys and values, but no leases, users or roles. If a lease is not in the full snapshot, its time to live is unknown, so it does not expire.",
@@ -671,11 +671,11 @@ catalogue! {
     /// A continuous archive also contains an earlier, diverged timeline.
     ArchiveHistory("archive-history", Snapshot, [Warning, Note],
         "The cluster was restored, or it lost its data and started empty, so the continuous archive contains a timeline before the one that was read. If this is reported as a warning, the earlier timeline was not compared, or it ends with keys that are missing or older in the data that was read.",
-        "If the cluster was not rolled back on purpose, pass the directory that the finding gives, or a time before the new timeline began.", [Info, Diff]),
+        "If the cluster was not rolled back on purpose, pass the directory shown in the finding, or a time before the new timeline began.", [Info, Diff]),
     /// A part of the input may contain data, but was not applied.
     PartLeftOut("part-left-out", Snapshot, [Warning],
-        "The directory, tar file or zip file contains more than the backup that was read. The writes in that other part may be missing from the data.",
-        "Read that part on its own and compare it with the backup, or recover from both together.", [Diff, Recover]),
+        "The directory, tar file or zip file contains other data besides the backup that was read. Writes in that other data may be missing from the result.",
+        "Read the other data separately and compare it with the backup, or recover from both together.", [Diff, Recover]),
     /// The input does not reach the point in time that you asked for.
     MomentNotReached("moment-not-reached", Snapshot, [Warning],
         "etcdsnap used the nearest point in time that the input contains. It is unknown whether the data was the same at the point in time that you asked for.",
@@ -694,7 +694,7 @@ catalogue! {
         "Keep the input, and compare it with the recovered data. If the input is damaged, salvage it first. If you know that it is older than the recovered data, leave it out.", [Diff, Salvage]),
     /// An old member is not in the new cluster, or has a different address.
     MembersChanged("members-changed", Restore, [Warning],
-        "The new cluster gets only the voting members that have run before, and each of them only once. If the configuration of a node differs from the stored addresses, the configuration is used. No data is lost.",
+        "The new cluster includes only the voting members that have run before, without duplicates. If the configuration of a node differs from the stored addresses, the configuration is used. No data is lost.",
         "If you still want a member that was left out, add it once the cluster is running. Or pass the list of all members of the new cluster.", [Recover]),
     /// The old member kept its WAL outside its data dir.
     OldWalDir("old-wal-dir", Restore, [Warning],
@@ -706,7 +706,7 @@ catalogue! {
         "Before clients connect, set a new password for root and enable authentication again.", [ShowUsers]),
     /// The times in a continuous archive may be wrong.
     ArchiveClock("archive-clock", Snapshot, [Warning],
-        "The clock of an archiver jumped, two archivers had different clocks, or an archiver restarted the numbering of its runs. No entry is lost, but a time in the range that the finding gives may select earlier or later data than you expect.",
+        "The clock of an archiver jumped, two archivers had different clocks, or an archiver restarted the numbering of its runs. No entry is lost, but a time in the range shown in the finding may select earlier or later data than you expect.",
         "Select the data by its revision. Synchronise the clocks before the archivers start.", [History, Info]),
     /// A process other than etcd has locked the db.
     DbLocked("db-locked", Member, [Warning],
@@ -715,14 +715,14 @@ catalogue! {
     /// The etcd release that you want to run does not start on this data dir.
     RefusingRelease("refusing-release", Member, [Warning],
         "The versions or the members in the db, or a request in the WAL, prevent this etcd release from starting. Unless you pass a release, etcdsnap checks the release that last wrote to the data dir. No data is lost.",
-        "Start one of the releases that the finding lists as able to start. Or recover the data into a new cluster for the release that you need.", [Info, Recover]),
+        "Use one of the compatible releases listed in the finding. Alternatively, recover the data into a new cluster for the release that you need.", [Info, Recover]),
     /// No input has an intact copy of some records or entries.
     NoIntactCopy("no-intact-copy", Cluster, [Damage, Warning],
         "etcdsnap combined the damaged copies, but the same part is missing from all of them. In the newest data, keys may be missing, values may be outdated, and deleted keys may still be present.",
         "Pass more members, backups or continuous archives, because even an old or damaged one can fill the gap. Otherwise, choose between older data that is consistent and the newest data with its gaps.", [DiagnoseAll, Recover]),
     /// The copies do not show which version of a record is correct.
     NotSettled("not-settled", Cluster, [Damage, Warning],
-        "This has one of three causes. Intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Or the only copy of a value appears to be overwritten. Or the value of a key is only in a WAL, and no WAL shows the version and the create revision of that key.",
+        "There are three possible causes. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to be overwritten. Third, the value of a key is only in a WAL, and no WAL shows the version and the create revision of that key.",
         "Pass the data dirs of more members. If there are none, check the listed keys after the recovery. Kubernetes does not use the version or the create revision of a key.", [DiagnoseAll]),
     /// The Kubernetes cluster was bootstrapped within a day of its last write.
     NewlyFounded("newly-founded", Member, [Warning],
@@ -747,7 +747,7 @@ catalogue! {
     /// The encryption keys of the node may not decrypt every object.
     NodeKey("node-key", Snapshot, [Damage, Warning],
         "An API server cannot list a resource if it cannot decrypt one of its objects. If this is reported as a warning, the encryption key is in a KMS, so no backup contains it.",
-        "Put the key that the finding gives back into the encryption configuration, or delete the objects that need it. If you use a KMS, make sure that it survives the loss of the cluster.", []),
+        "Put the key shown in the finding back into the encryption configuration, or delete the objects that need it. If you use a KMS, make sure that it survives the loss of the cluster.", []),
     /// A certificate in the certificate and configuration bundle has expired.
     NodeCertificate("node-certificate", Snapshot, [Warning],
         "The control plane does not work with these files until the certificate is renewed. You can also renew it after a restore, using the key of the CA.",
@@ -770,6 +770,6 @@ catalogue! {
         "Keep your older backups. Take a snapshot of each member, and use the name of the member as the file name. Then run doctor on all the snapshots together.", [DiagnoseAll]),
     /// etcd lost its WAL, and started a new one next to its db.
     NewWal("new-wal", Member, [Warning],
-        "etcd 3.4 does this by itself if it is the only member. It serves the data in the db, which may be missing the last writes before the WAL was lost. The new WAL cannot replace that db, and cannot be compared with it.",
+        "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. It serves the data in the db, which may be missing the last writes before the WAL was lost. The new WAL cannot replace that db, and cannot be compared with it.",
         "Take a new backup. Find out who or what removed the WAL.", [Save]),
 }

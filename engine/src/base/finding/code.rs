@@ -8,7 +8,7 @@ use super::catalogue::Code;
 
 /// The text is not the code of any finding.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no finding has the code {0:?}")]
+#[error("unknown finding code {0:?}")]
 pub struct UnknownCode(pub String);
 
 /// What a database is needed for.

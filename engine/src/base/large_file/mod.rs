@@ -465,7 +465,7 @@ mod tests {
             // Simulates a disk that changed data, in the metas and in the tail.
             for offset in [4000, LARGE + 500] {
                 let error = read_back(dir.path(), all, Some(offset)).unwrap_err();
-                let place = format!("from offset {offset} on");
+                let place = format!("starting at offset {offset},");
                 assert!(error.to_string().contains(&place), "{error}");
             }
         }

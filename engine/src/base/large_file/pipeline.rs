@@ -71,7 +71,7 @@ pub(super) fn compare(offset: u64, written: &[u8], found: &[u8]) -> io::Result<(
     }
     let at = written.iter().zip(found).take_while(|(written, found)| written == found).count();
     let message = format!(
-        "the written data reads back differently from offset {} on; the disk cannot be trusted",
+        "the data read back differs from what was written, starting at offset {}, so the disk cannot be trusted",
         offset.saturating_add(at as u64)
     );
     Err(io::Error::new(io::ErrorKind::InvalidData, message))

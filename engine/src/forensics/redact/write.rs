@@ -53,7 +53,7 @@ pub enum Error {
     #[error(transparent)]
     Source(#[from] source::Error),
     /// The original is sound but its copy is not, which is a bug.
-    #[error("the copy of an intact file is damaged, which is a bug; it was removed: {}", finding.message)]
+    #[error("the original is intact, but the copy was damaged and has been removed. This is a bug in etcdsnap: {}", finding.message)]
     NotSound {
         /// The first finding in the copy.
         finding: Box<Finding>,

@@ -204,7 +204,7 @@ impl fmt::Display for Tree {
             }
             Tree::Recognised { root } => write!(
                 f,
-                "the tree below page {root}, whose root was recognised by its content; it may not be the newest"
+                "the tree below page {root}, which was identified as a root page by its content and may not be the newest"
             ),
             Tree::None => f.write_str("no tree: every page was recognised by its content"),
         }
@@ -402,9 +402,9 @@ impl fmt::Display for Doubt {
                 "later-lost: newer records are lost, so the key may have been changed or deleted"
             }
             Doubt::Unattached => {
-                "unattached: its page may not belong to the tree; it may be compacted or uncommitted"
+                "unattached: its page may not belong to the tree, so the record may be compacted or uncommitted"
             }
-            Doubt::Freed => "freed: from a free page; it was superseded or deleted",
+            Doubt::Freed => "freed: found on a free page, so the record was superseded or deleted",
             Doubt::Conflict => "conflict: two copies of the record differ",
             Doubt::Zeros => {
                 "zeros: its value contains a block of zeros, which may be a hole in the file"

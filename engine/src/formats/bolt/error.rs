@@ -16,7 +16,7 @@ use crate::{
 #[non_exhaustive]
 pub enum Error {
     /// The file cannot hold the two meta pages.
-    #[error("file size too small {len}: a bbolt file holds two meta pages")]
+    #[error("file size too small {len}: a bbolt file needs at least two meta pages")]
     TooSmall {
         /// Length of the file in bytes.
         len: u64,
@@ -39,7 +39,7 @@ pub enum Error {
     },
     /// The file was written on a big-endian machine.
     #[error(
-        "big-endian bbolt file: magic 0xeddaced reads byte-swapped at offset {offset:#x}; written on s390x or ppc64, it can only be read there"
+        "big-endian bbolt file: magic 0xeddaced is byte-swapped at offset {offset:#x}. The file was written on s390x or ppc64, and can only be read on such a machine"
     )]
     BigEndian {
         /// Offset of the byte-swapped magic number.
@@ -101,7 +101,7 @@ pub enum Error {
     },
     /// The page extends beyond the high water mark.
     #[error(
-        "page {page}: overflow {overflow} reaches beyond the high water mark {high_water_mark}"
+        "page {page}: overflow {overflow} extends beyond the high water mark {high_water_mark}"
     )]
     Overflow {
         /// The page.
@@ -123,7 +123,7 @@ pub enum Error {
     },
     /// The key or value of an element lies outside its page.
     #[error(
-        "page {page} element {index}: key and value at byte {start} of {size} bytes lie outside the page's data [{data}, {len})"
+        "page {page} element {index}: the key and value ({size} bytes, starting at byte {start}) are outside the page's data [{data}, {len})"
     )]
     ElementBounds {
         /// The page.
@@ -155,7 +155,7 @@ pub enum Error {
     },
     /// A traversal visited more pages than the file has, so some pages are referenced several times.
     #[error(
-        "page {page}: the walk visited more than the {pages} pages that exist: some are referenced several times"
+        "page {page}: the tree refers to more than the {pages} pages that exist, so some are referenced several times"
     )]
     TooManyPages {
         /// The page at which reading stopped.
@@ -165,7 +165,7 @@ pub enum Error {
     },
     /// The elements of a leaf are together longer than the page, so some of them overlap.
     #[error(
-        "page {page} element {index}: the elements up to here claim more bytes than the page has: they overlap"
+        "page {page} element {index}: the elements up to here need more bytes than the page has, so they overlap"
     )]
     SharedBytes {
         /// The page.
@@ -197,7 +197,7 @@ pub enum Error {
     },
     /// There is a key-value pair among the top-level buckets, which bbolt does not allow.
     #[error(
-        "page {page} element {index}: a key-value pair among the top-level buckets: the page belongs to another bucket"
+        "page {page} element {index}: found a key-value pair among the top-level buckets, so the page belongs to another bucket"
     )]
     PairAmongBuckets {
         /// The page.

@@ -264,7 +264,7 @@ impl fmt::Display for Unpacked {
         let Self { page, index, expected, start } = self;
         write!(
             f,
-            "page {page} element {index}: begins at byte {start} of its page, expected {expected}, where the previous one ends: elements may overlap"
+            "page {page} element {index}: begins at byte {start} of its page, but the previous element ends at byte {expected}, so elements may overlap"
         )
     }
 }

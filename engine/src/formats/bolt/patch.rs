@@ -36,7 +36,7 @@ pub enum PatchError {
     #[error(transparent)]
     Write(#[from] WriteError),
     /// The file ends before its high water mark, so new pages cannot be appended.
-    #[error("the file has {} bytes of the database's {}", missing.found, missing.expected)]
+    #[error("the file has only {} bytes, but the database needs {}", missing.found, missing.expected)]
     MissingTail {
         /// The actual and the expected length.
         missing: MissingTail,

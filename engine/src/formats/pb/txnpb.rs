@@ -266,7 +266,7 @@ fn refused(why: impl Into<std::borrow::Cow<'static, str>>) -> DecodeError {
 fn inner<'b>(bytes: &'b [u8], span: &super::wire::Span) -> Result<&'b [u8], DecodeError> {
     match (span.kind, bytes.get(span.value.clone())) {
         (SpanKind::Bytes, Some(body)) => Ok(body),
-        _ => Err(refused("a field of a transaction has another wire type")),
+        _ => Err(refused("a transaction field has an unexpected wire type")),
     }
 }
 

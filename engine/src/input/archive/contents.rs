@@ -253,14 +253,16 @@ impl Search<'_> {
             is_undecodable && file.contains('.') && names::inner_extension(file).is_none();
         let unknown = |why: &str| Some(Unapplied::unknown(name, why));
         let part = if is_delta(head) {
-            unknown("a delta whose file name does not show its place in a chain")
+            unknown(
+                "a delta snapshot whose position in the chain cannot be determined from its file name",
+            )
         } else if foreign(head).is_some_and(|it| it.is_segment()) {
             let member = name.rsplit_once("/wal/").map(|(member, _)| member.to_owned());
             self.renamed_log = self.renamed_log.take().or(member);
             unknown("a WAL segment that was renamed")
         } else if file.ends_with(".piece") {
             unknown(
-                "a WAL chunk outside the directory of its archiver run, whose name is needed to read it",
+                "a WAL chunk that cannot be read, because it is outside the directory of its archiver run",
             )
         } else if is_ruined && (names::promises_backup(file) || may_be_anything) {
             Some(Unapplied::ruined(name))
@@ -391,7 +393,7 @@ impl Search<'_> {
             (Some((_, why)), _) => return Error::Undecodable(why.clone()),
             (None, Some(closed)) => return closed,
             _ if !self.walk.has_entries.get() => format!("it unpacks to {}", named.concat()),
-            _ if *count == 0 => "the tar or zip file contains no file".to_owned(),
+            _ if *count == 0 => "the tar or zip file contains no files".to_owned(),
             _ => format!(
                 "the tar or zip file contains {}: {}{more}",
                 counted(*count, "other file", "other files"),
@@ -446,7 +448,7 @@ impl Search<'_> {
                 remarks.push(undone(&transit, is_proven));
             } else {
                 let message = format!(
-                    "{}; no SHA-256 checksum confirms that this was undone correctly",
+                    "{}. etcdsnap corrected for this while reading, but could not verify the result with a SHA-256 checksum",
                     causes(&transit)
                 );
                 checked = Checked {
@@ -487,10 +489,10 @@ impl Search<'_> {
                 format!("decompression fails after {done} of the snapshot: {why}")
             }
             Kept::Series(_) => format!(
-                "files of the backup directory are truncated, changed or missing, so it may have contained later data: {why}"
+                "files in the backup directory are truncated, changed or missing, so it may have contained later data: {why}"
             ),
             Kept::Member(..) => {
-                format!("files of the data dir are truncated, changed or missing: {why}")
+                format!("files in the data dir are truncated, changed or missing: {why}")
             }
         };
         Ok(Checked {
@@ -533,7 +535,7 @@ fn causes(transit: &[Transit]) -> String {
 
 fn undone(transit: &[Transit], is_proven: bool) -> Finding {
     let proof = if is_proven {
-        "this was undone, and the SHA-256 checksum confirms every byte"
+        "etcdsnap corrected for this while reading, and the SHA-256 checksum confirms every byte"
     } else {
         "the text was skipped"
     };

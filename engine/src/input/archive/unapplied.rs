@@ -33,7 +33,7 @@ impl Unapplied {
 
     /// An entry of an archive that should be a backup, but is none.
     pub fn ruined(path: impl Into<PathBuf>) -> Self {
-        let why = "an entry with the name of a backup, but without a meta page";
+        let why = "an entry that is named like a backup, but has no meta page";
         Self { kind: UnappliedKind::Ruined, ..Self::unknown(path, why) }
     }
 

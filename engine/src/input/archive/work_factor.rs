@@ -28,6 +28,9 @@ pub(super) fn require_memory(factor: u8) -> Result<(), Error> {
     {
         return Ok(());
     }
-    let need = format!("the passphrase needs {} MiB (scrypt work factor {factor})", bytes >> 20);
+    let need = format!(
+        "decrypting with the passphrase needs {} MiB (scrypt work factor {factor})",
+        bytes >> 20
+    );
     Err(Error::out_of_memory(need))
 }

@@ -133,7 +133,7 @@ impl fmt::Display for Nearby {
             [] => {}
             [only] => parts.push(format!("it contains the snapshot or db file {}", only.display())),
             [newest, ..] => parts.push(format!(
-                "it contains {} snapshots or db files, the newest is {}",
+                "it contains {} snapshots or db files, of which the newest is {}",
                 databases.len(),
                 newest.display()
             )),
@@ -158,12 +158,14 @@ impl fmt::Display for Nearby {
         }
         match self.denied.as_slice() {
             [] => {}
-            [only] => {
-                parts.push(format!("permission denied: this user may not list {}", only.display()))
-            }
-            several => {
-                parts.push(format!("permission denied: this user may not list {}", list(several)))
-            }
+            [only] => parts.push(format!(
+                "permission denied: this user is not allowed to list {}",
+                only.display()
+            )),
+            several => parts.push(format!(
+                "permission denied: this user is not allowed to list {}",
+                list(several)
+            )),
         }
         if self.cut_short {
             parts.push("it has too many files to search all of them".to_owned());
@@ -365,7 +367,9 @@ mod tests {
         let nearby = Nearby::of(dir.path());
         assert_eq!(nearby.meant(), Some(dir.path().join("a").as_path()));
         assert!(
-            nearby.to_string().starts_with("it contains 2 snapshots or db files, the newest is"),
+            nearby
+                .to_string()
+                .starts_with("it contains 2 snapshots or db files, of which the newest is"),
             "{nearby}"
         );
         assert_eq!(nearby.found.len(), 3, "a text is nothing that somebody meant: {nearby:?}");

@@ -162,7 +162,9 @@ pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking
     );
     opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
     opened.unapplied.extend(
-        later.into_iter().map(|delta| part(delta, "a delta after the file that was passed")),
+        later.into_iter().map(|delta| {
+            part(delta, "a delta snapshot that is newer than the file that you passed")
+        }),
     );
     Some(())
 }
@@ -194,9 +196,9 @@ pub(super) fn open(
     if revision < Some(to) {
         // The damage that has stopped them has its own finding.
         let later = chain.deltas.iter().filter(|delta| Some(last(delta)) > revision);
-        opened
-            .unapplied
-            .extend(later.map(|delta| part(delta, "a delta that damage or a gap has cut off")));
+        opened.unapplied.extend(later.map(|delta| {
+            part(delta, "a delta snapshot that cannot be applied because of damage or a gap")
+        }));
     }
     if let Some(revision) = revision.filter(|revision| options.to.is_some() && *revision != to) {
         let message = format!("the chain of deltas reaches revision {revision}, not {to}");
@@ -207,7 +209,8 @@ pub(super) fn open(
         links.is_some_and(|(one, next)| one != next && next.first <= one.last.min(to))
     };
     let rivals = chain.deltas.iter().zip(chain.deltas.iter().skip(1)).filter(is_rival);
-    let why = "the revisions that the previous delta also contains, which were not compared";
+    let why =
+        "revisions that overlap with the previous delta snapshot, and were not compared with it";
     opened.leave_out(rivals.map(|(_, next)| Unapplied::unknown(&next.path, why)).collect());
     Ok(opened)
 }
@@ -276,7 +279,7 @@ fn apply(
     if leases > 0 {
         let leases = counted(leases, "lease was", "leases were");
         let message = format!(
-            "{leases} granted after the full snapshot: without a known time to live, their keys do not expire"
+            "{leases} granted after the full snapshot. The TTL is unknown, so the attached keys do not expire"
         );
         remarks.push(Finding::warning(Code::DeltasApplied, Place::File, message));
     }

@@ -113,7 +113,7 @@ pub enum BootError {
     },
     /// The log was created by a restore, and no entry contains the restored data.
     #[error(
-        "a restore created this WAL, so no entry contains the restored data, and the db that contained it is missing, damaged or older"
+        "a restore created this WAL, so the WAL does not contain the restored data. The db that contained that data is missing, damaged or older"
     )]
     RestoredLog {
         /// Index of the last entry that the restore wrote.
@@ -131,7 +131,7 @@ pub enum BootError {
     },
     /// The log did not write the newest values in the db.
     #[error(
-        "the WAL did not write {values} of the newest values in the db: the db and the WAL have diverged"
+        "the WAL has no matching write for {values} of the newest values in the db: the db and the WAL have diverged"
     )]
     OtherValues {
         /// How many of the newest values it did not write.
@@ -151,7 +151,7 @@ pub enum BootError {
     },
     /// The db lacks values that the log wrote before the last entry in the db.
     #[error(
-        "the WAL wrote {keys} keys up to entry {index}, the last entry in the db, but the db has the WAL's value for {found} of them: the db and the WAL have diverged"
+        "the WAL wrote {keys} keys up to entry {index}, the last entry in the db, but the db has a matching value for only {found} of them: the db and the WAL have diverged"
     )]
     NotKin {
         /// Consistent index of the db.
@@ -191,7 +191,7 @@ pub enum BootError {
     },
     /// There is no usable db, and the log was begun beside a db that already had data.
     #[error(
-        "etcd began this WAL next to an older db, so the WAL does not contain the earlier data"
+        "etcd created this WAL next to an older db, so the WAL does not contain the earlier data"
     )]
     NewLog,
     /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.

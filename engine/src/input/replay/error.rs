@@ -25,7 +25,7 @@ pub enum Error {
     #[error(transparent)]
     Schema(#[from] schema::Error),
     /// Records of a bucket are damaged.
-    #[error("{} of the db cannot be decoded, the first: {}: {}", counted(findings.len() as u64, "record", "records"), findings.first().map(|first| first.place.to_string()).unwrap_or_default(), findings.first().map(|first| first.message.as_str()).unwrap_or_default())]
+    #[error("{} in the db cannot be decoded. The first is at {}: {}", counted(findings.len() as u64, "record", "records"), findings.first().map(|first| first.place.to_string()).unwrap_or_default(), findings.first().map(|first| first.message.as_str()).unwrap_or_default())]
     Records {
         /// One finding for each damaged record.
         findings: Vec<Finding>,
@@ -41,7 +41,9 @@ pub enum Error {
         what: &'static str,
     },
     /// Puts that keep the old value copy it, and together these copies exceed the memory limit.
-    #[error("puts that keep the old value add up to {bytes} bytes, more than the limit of {limit}")]
+    #[error(
+        "put requests that reuse the existing value add up to {bytes} bytes, more than the limit of {limit}"
+    )]
     Copies {
         /// Total length of the copied values in bytes.
         bytes: u64,

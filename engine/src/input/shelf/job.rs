@@ -143,7 +143,7 @@ impl FromStr for Shard {
             Some(Self { index: index.parse().ok()?, count: count.parse().ok()? })
         };
         let shard = text.split_once('/').and_then(parse).filter(|it| it.index < it.count);
-        shard.ok_or("expected I/N with I below N, such as 0/8 to 7/8")
+        shard.ok_or("expected I/N with I less than N, such as 0/8 to 7/8")
     }
 }
 

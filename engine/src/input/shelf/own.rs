@@ -27,7 +27,7 @@ impl Suspect {
     pub fn as_str(self) -> &'static str {
         match self {
             Self::NoLeader => "from a member without a leader",
-            Self::Corrupt => "from a member with the alarm CORRUPT",
+            Self::Corrupt => "from a member with a CORRUPT alarm",
         }
     }
 

@@ -36,8 +36,7 @@ impl Summary {
     pub fn finding(&self) -> Option<Finding> {
         let message = match self.content() {
             Some(content) => format!(
-                "{content} of the v2 API are in the raft snapshot and the WAL, not in the db: save and restore leave them out, \
-                 export-v2 lists them, and etcd 3.6.16 does not start on these files"
+                "{content} of the v2 API are in the raft snapshot and the WAL, not in the db. They are not included in a save or a restore, and etcd 3.6.16 does not start on these files. Use export-v2 to list them"
             ),
             None if self.requests > 0 => format!(
                 "the v2 store is empty, but the WAL has {} of the v2 API: etcd 3.6.16 does not start on these files",
@@ -56,7 +55,7 @@ mod tests {
     fn said(keys: u64, directories: u64, auth: u64, requests: u64) -> String {
         let summary = Summary { keys, directories, auth, requests };
         let message = summary.finding().map(|finding| finding.message).unwrap_or_default();
-        message.split(':').next().unwrap_or_default().to_owned()
+        message.split('.').next().unwrap_or_default().to_owned()
     }
 
     #[test]

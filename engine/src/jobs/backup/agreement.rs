@@ -132,7 +132,7 @@ impl Disagreement {
                 format!("another member has diverged, while a quorum agrees with member {id}")
             }
             Right::Unknown => format!(
-                "member {id} has diverged from another member, and there is no quorum that shows whether its snapshot is correct"
+                "member {id} has diverged from another member, and there is no quorum to confirm whether its snapshot is correct"
             ),
         };
         Finding::warning(

@@ -68,7 +68,7 @@ impl Metrics {
             Some(crate::base::staging::parent(file).canonicalize().ok()?.join(file.file_name()?))
         };
         if Target::find(out).is_ok_and(|out| place(&out) == place(&target)) {
-            let message = "the metrics would replace the snapshot: choose another file for them";
+            let message = "the metrics would replace the snapshot: choose a different metrics file";
             return Err(Error::new(Cause::Option(message.into())).at(file));
         }
         Ok(Self {
@@ -135,7 +135,7 @@ impl Metrics {
             (
                 (
                     "uncounted_backups",
-                    "Backups that are kept, but do not count for any retention rule.",
+                    "Backups that are kept, but do not count towards any retention rule.",
                 ),
                 self.uncounted,
             ),
@@ -226,7 +226,9 @@ impl Labels {
                 "has an invalid name: use only letters, digits and underscores, and do not start with a digit or two underscores"
             }
             () if self.0.iter().any(|(other, _)| other == name) => "was passed twice",
-            () if value.is_empty() => "needs a value: Prometheus ignores an empty one",
+            () if value.is_empty() => {
+                "needs a value: Prometheus ignores labels with an empty value"
+            }
             () => {
                 let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");
                 self.0.push((name.to_owned(), value));

@@ -56,7 +56,7 @@ impl Options {
     fn require_rule(&self) -> Result<(), Error> {
         match self.policy.is_empty() {
             true => Err(Cause::Option(
-                "no retention rule keeps a backup, so nothing was removed".into(),
+                "no retention rule would keep any backup, so nothing was removed".into(),
             )
             .into()),
             false => Ok(()),

@@ -106,7 +106,7 @@ impl Sender {
             }),
         };
         let learner =
-            self.is_learner.then(|| "is a learner: the cluster does not wait for it".to_owned());
+            self.is_learner.then(|| "is a learner, so the cluster does not wait for it".to_owned());
         let warning = |what| {
             Finding::warning(
                 Code::SenderBehind,
@@ -162,10 +162,7 @@ impl<'r> Receiver<'r> {
         progress: &'r dyn Progress,
     ) -> Result<Self, Error> {
         if options.reading.no_wal || options.reading.asks_for_log() {
-            return Err(Cause::Option(
-                "options about the WAL do not apply to a running member".into(),
-            )
-            .into());
+            return Err(Cause::Option("WAL options do not apply to a running member".into()).into());
         }
         Order::for_file_or_shelf(&[], out, options, progress).map(Self)
     }

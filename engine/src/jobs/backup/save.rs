@@ -129,7 +129,7 @@ pub fn save(
         let (cluster, member) =
             input.raft_identity(&options.reading).map(|raft| (raft.cluster, raft.member)).unzip();
         let cluster = stated.and_then(|facts| facts.cluster_id).or(cluster).ok_or_else(|| {
-   let message = "the input does not show its cluster id, so the snapshot cannot be named automatically: pass a file name, not a directory";
+   let message = "the input does not contain its cluster id, so the snapshot cannot be named automatically: pass a file name, not a directory";
    Error::new(Cause::Option(message.into())).at(out)
  })?;
         let member = stated.and_then(|facts| facts.member_id).or(member);

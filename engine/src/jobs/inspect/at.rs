@@ -135,8 +135,9 @@ pub(crate) fn choose(
     let certain =
         clock.known_by(time).max(measured).max(stored).map(|certain| certain.min(possible));
     if clock.written(possible).not_before.is_none() && certain.is_none() {
-        let message =
-            format!("the revision at {time} is unknown: the file contains no evidence of it");
+        let message = format!(
+            "the revision at {time} is unknown, because the file does not contain enough timing information"
+        );
         let error = refused(Cause::Option(message.into()));
         return Err(if input.is_wal_only() { error.hint(Hint::PastVersions) } else { error });
     }
@@ -145,7 +146,7 @@ pub(crate) fn choose(
 Wanted::Earliest => certain.unwrap_or(oldest).max(oldest),
         Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
             let message = format!(
-                "no revision in the file was certainly written before {time}: revisions {oldest} to {possible} may be earlier or later. Look at their changes, and choose one by its number"
+                "no revision in the file is known to have been written before {time}: revisions {oldest} to {possible} may be earlier or later. Look at their changes, and choose one by its number"
             );
             refused(Cause::Option(message.into()))
         })?,
@@ -162,7 +163,7 @@ fn too_early(space: &KeySpace<'_>, clock: &Clock, time: Time) -> Cause {
     let since = since.map_or("later".to_owned(), |bound| format!("at {} or later", bound.time));
     let message = if compacted > 0 {
         format!(
-            "no revision from {time} is left: the history is compacted to revision {compacted}, written {since}"
+            "no revision from {time} is still available: the history is compacted to revision {compacted}, written {since}"
         )
     } else {
         format!("there was no revision at {time}: the first one was written {since}")

@@ -72,7 +72,7 @@ impl Options {
         let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
         let [one, other] = [before, after].map(|path| LogClaim::of(path, &self.reading));
         if self.reading.wal_dir.is_some() && one == other && one != LogClaim::File {
-            let message = "a separate WAL dir belongs to one data dir, but two are compared";
+            let message = "a separate WAL dir cannot be used when comparing these two data dirs, because it could belong to either";
             return Err(Cause::Option(message.into()).into());
         }
         Ok([one < other, other < one]
@@ -218,7 +218,8 @@ pub(crate) fn ask_both<T>(
         && !matches!(InputKind::of(before, &first), Ok(InputKind::Continuous))
     {
         if options.from.is_none() && options.to.is_none() {
-            let message = "both sides are the same: pass a revision or a second input";
+            let message =
+                "both sides of the comparison are the same: pass a revision or a second input";
             return Err(Cause::Option(message.into()).into());
         }
         let both = member::Options {

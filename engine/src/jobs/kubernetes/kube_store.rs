@@ -150,7 +150,7 @@ pub(crate) fn none(chosen: Option<&str>, others: &[&str]) -> Error {
         Some(chosen) if others.is_empty() => format!("no Kubernetes objects below {chosen:?}"),
         Some(chosen) => {
             format!(
-                "no Kubernetes objects below {chosen:?}, but there are some below {}",
+                "no Kubernetes objects under {chosen:?}, but there are some under {}",
                 others.join(" and ")
             )
         }

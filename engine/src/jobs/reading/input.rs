@@ -420,7 +420,7 @@ impl Input {
                     error.while_doing("the start of the database is damaged").hint(Hint::Salvage)
                 }
                 _ if pages.may_be_image() => error
-                    .while_doing("no database begins at the start of the file")
+                    .while_doing("there is no database header at the start of the file")
                     .hint(Hint::DiskImage),
                 _ => error.while_doing("not an etcd database"),
             }
@@ -490,7 +490,7 @@ pub(crate) fn of_archive<E: Into<archive::Error>>(path: &Path) -> impl Fn(E) -> 
 }
 
 pub(crate) fn moved(path: &Path, cause: impl Into<Cause>) -> Error {
-    let error = Error::new(cause).at(path).while_doing("what was read cannot be trusted");
+    let error = Error::new(cause).at(path).while_doing("the data that was read cannot be trusted");
     match error.cause() {
         // An unreadable page is no sign of a running server.
         Cause::Source(crate::base::source::Error::Fault { .. }) => error,

@@ -128,7 +128,7 @@ pub(crate) fn compare(
     let space = KeySpace::open(&Store::new(db))?;
     progress.begin("status", 2 * db.bytes_in_file());
     let Some(container) = unpacked.archive.container().map_err(of_archive(path))? else {
-        return Ok(vec![Finding::unreadable("the file changed while it was verified")]);
+        return Ok(vec![Finding::unreadable("the file changed while it was being verified")]);
     };
     let of_record = |key: &[u8], record: &[u8]| entry(&db, key, record).as_ref().map_or(0, hash);
     let (listed, live) = parallel::join(

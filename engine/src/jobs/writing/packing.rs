@@ -65,7 +65,7 @@ impl Packing {
         let refuse = |message: &'static str| Err(Error::new(Cause::Option(message.into())).at(out));
         if ends_in("age") && self.recipients.is_none() {
             return refuse(
-                "the name says that the file is encrypted, but there is no recipient and no passphrase",
+                "the file name implies encryption, but no recipient or passphrase was given",
             );
         }
         if ["gz", "zip", "xz", "bz2"].into_iter().any(ends_in) {
@@ -117,6 +117,6 @@ pub(crate) fn require_plain_name(out: &Path) -> Result<(), Error> {
     if matches!(Packing::default().level_for(out), Ok(None)) {
         return Ok(());
     }
-    let message = "the name says that the file is compressed or encrypted, but it would be neither: choose another name, and convert the file afterwards";
+    let message = "the name implies that the file is compressed or encrypted, but the output would be neither: choose another name, and convert the file afterwards";
     Err(Error::new(Cause::Option(message.into())).at(out))
 }

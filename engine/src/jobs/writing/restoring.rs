@@ -80,7 +80,7 @@ fn half_done(directories: &[PathBuf]) -> String {
         return "nothing was written".to_owned();
     }
     format!(
-        "nothing was written, but a killed restore may have left {} (check, then remove it)",
+        "nothing was written, but a killed restore may have left {} behind (check the contents before you remove anything)",
         standing.join(" and ")
     )
 }

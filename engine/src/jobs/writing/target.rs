@@ -28,8 +28,7 @@ pub fn target(sources: &[&Path], out: &Path, progress: &dyn Progress) -> Result<
     if let Some(file) = target.file() {
         apart(sources, file)?;
         if target.replaces() && is_of_member(file) {
-            let message =
-                "this file belongs to a member, and is never replaced: choose another name";
+            let message = "this file belongs to a member, so etcdsnap will not overwrite it: choose another name";
             return Err(Error::new(Cause::Option(message.into())).at(out));
         }
         report_remains(file, progress);

@@ -29,7 +29,7 @@ pub(crate) fn new_object<'u>(
     let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? else { return Ok(None) };
     if out.as_os_str().as_encoded_bytes().ends_with(b"/") {
         return Err(Error::new(Cause::Option(
-            "this is a prefix: add the name of the object".into(),
+            "this URL is only a prefix: add the name of the object".into(),
         ))
         .at(out));
     }

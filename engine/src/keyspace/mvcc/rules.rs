@@ -95,7 +95,7 @@ fn first_of_key(record: &Record<'_>, compact: i64) -> Option<Finding> {
     }
     if record.kv.version != 1 || record.kv.create_revision != main {
         let message = format!(
-            "key {key} begins at {main}/{sub} with version {} created at {}, expected version 1 created there: records are missing",
+            "key {key} first appears at {main}/{sub} with version {} and create revision {}, instead of as a newly created key: records are missing",
             record.kv.version, record.kv.create_revision
         );
         return Some(Finding::damage(Code::Generation, place, message));
@@ -274,7 +274,9 @@ impl Rules {
             self.damage(
                 Code::Revision,
                 revision,
-                format!("revision {revision}: a store's first write is revision 2"),
+                format!(
+                    "revision {revision} is invalid, because a store's first write is revision 2"
+                ),
             );
         }
         if record.key.tombstone {
@@ -287,7 +289,7 @@ impl Rules {
                 self.damage(
                     Code::Tombstone,
                     revision,
-                    format!("the deletion at {revision} contains more than its key"),
+                    format!("the deletion record at {revision} contains more than its key"),
                 );
             }
             return;
@@ -308,13 +310,15 @@ impl Rules {
             self.damage(Code::Record, revision, format!("record at {revision} has no key"));
         }
         if kv.mod_revision != revision.main {
-            let message =
-                format!("record at {revision} says it was modified at {}", kv.mod_revision);
+            let message = format!(
+                "the record at {revision} has a different mod revision, {}",
+                kv.mod_revision
+            );
             self.damage(Code::ModRevision, revision, message);
         }
         if kv.create_revision < 1 || kv.create_revision > revision.main || kv.version < 1 {
             let message = format!(
-                "record at {revision} has version {} and was created at {}",
+                "the record at {revision} has an invalid combination of version {} and create revision {}",
                 kv.version, kv.create_revision
             );
             self.damage(Code::Record, revision, message);
@@ -371,7 +375,7 @@ impl<'a> Watch<'a> for Rules {
             (_, true) => None,
             (true, false) => (!regenerated && (next.kv.version != 1 || next.kv.create_revision != at.main)).then(|| {
                 format!(
-                    "key {key} at {at} has version {} created at {}, but it was deleted at {}: expected a new generation",
+                    "key {key} at {at} has version {} and create revision {}, but it was deleted at {}, so it should start again as a new key",
                     next.kv.version, next.kv.create_revision, previous.key.revision
                 )
             }),
@@ -384,7 +388,7 @@ impl<'a> Watch<'a> for Rules {
                 };
                 (!(regenerated || created && counts)).then(|| {
                     format!(
-                        "key {key} at {at} has version {} created at {}, but the record before it has version {} created at {}, at {}",
+                        "key {key} at {at} has version {} and create revision {}, but its previous record has version {} and create revision {} (at {})",
                         next.kv.version,
                         next.kv.create_revision,
                         previous.kv.version,

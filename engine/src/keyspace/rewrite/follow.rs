@@ -25,7 +25,7 @@ pub enum FollowError {
     #[error(transparent)]
     Bolt(#[from] bolt::Error),
     /// The data does not continue where the previous data ended.
-    #[error("bytes from offset {found} on, expected {expected}")]
+    #[error("received data at offset {found}, expected offset {expected}")]
     Offset {
         /// The expected offset.
         expected: u64,

@@ -75,11 +75,13 @@ pub enum Error {
     #[error("the source changed between two reads")]
     Changed,
     /// The new file is damaged when it is read back.
-    #[error("the written data reads back damaged; the disk cannot be trusted")]
+    #[error(
+        "the data was damaged when it was read back after writing, so the disk cannot be trusted"
+    )]
     Damaged(#[from] FollowError),
     /// The new file has different content when it is read back.
     #[error(
-        "the written data reads back differently: hash {found:08x}, expected {expected:08x}; the disk cannot be trusted"
+        "the data read back differs from what was written (hash {found:08x}, expected {expected:08x}), so the disk cannot be trusted"
     )]
     Differs {
         /// Status hash of the data that was written.

@@ -8,7 +8,7 @@ use crate::{base::finding::Place, formats::bolt};
 #[non_exhaustive]
 pub enum RecordError {
     /// There is a bucket in place of a plain value.
-    #[error("a bucket where a record is expected")]
+    #[error("found a bucket where a record is expected")]
     Bucket,
     /// A key in bucket `key` is not a revision.
     #[error("cannot parse revision key: {0}")]
@@ -30,7 +30,7 @@ pub enum RecordError {
         expected: usize,
     },
     /// The value is not valid JSON of the expected type.
-    #[error("not the JSON of a {what}: {reason}")]
+    #[error("not valid JSON for a {what}: {reason}")]
     Json {
         /// The expected type.
         what: &'static str,
@@ -44,7 +44,7 @@ pub enum RecordError {
     #[error("not a member id in hex: {0:?}")]
     MemberId(String),
     /// The key and the value of a record contradict each other.
-    #[error("the key says {key}, the value {value}")]
+    #[error("the record's key contains {key}, but its value contains {value}")]
     KeyDiffers {
         /// The value in the record's key.
         key: String,

@@ -150,7 +150,7 @@ pub enum Obstacle {
     #[error("the v2 store contains user data")]
     V2Content,
     /// The entry with this raft index is only known to later releases.
-    #[error("entry {0} of the WAL is a request of a later version")]
+    #[error("entry {0} of the WAL is a request from a later etcd version")]
     LaterRequest(u64),
     /// It takes the members from the db, which lacks the one with this id.
     #[error("the db does not list member {0:x}")]
@@ -159,10 +159,10 @@ pub enum Obstacle {
     #[error("the db lists voter {0:x} as a learner")]
     LostPromotion(u64),
     /// It takes the voters from the db, and the real ones are no majority of these.
-    #[error("the db lists so many former voters that no leader is elected")]
+    #[error("the db lists so many former voters that no leader can be elected")]
     FormerVoters,
     /// It finds the segment for the raft snapshot with this index by its name, and no name fits.
-    #[error("no WAL segment has a file name that starts at entry {0} or earlier")]
+    #[error("according to the file names, no WAL segment starts at entry {0} or earlier")]
     NoSegment(u64),
 }
 

@@ -82,7 +82,7 @@ pub(super) fn record_at_mark(
     );
     let beyond = match newest_on_any_page(store.db(), progress)? {
         Some(newest) if newest > space.last_record() => format!(
-            "; pages outside the tree have records up to revision {newest}, the tree only up to {}",
+            ". Pages outside the tree have records up to revision {newest}, but the tree ends at revision {}",
             space.last_record()
         ),
         _ => String::new(),
@@ -95,7 +95,7 @@ pub(super) fn record_at_mark(
         let alive = KeyIndex::build(space.bucket(), mark, progress)?.live_keys();
         if judged.records_below == alive {
             let message = format!(
-                "{missing}: etcd before 3.4.34 and 3.5.16 leaves this when it stops between the last batch and the end of a compaction (etcd#17780), and so does a copy that is made while a server writes{beyond}; compare the number of keys with another member or backup"
+                "{missing}. This happens when etcd before 3.4.34 and 3.5.16 stops between the last batch and the end of a compaction (etcd#17780), or when the db is copied while a server is writing to it{beyond}. Compare the number of keys with another member or backup"
             );
             return Ok(Some(Finding::warning(Code::MarkRecord, place(SCHEDULED_COMPACT), message)));
         }

@@ -66,10 +66,12 @@ impl Error {
 impl From<Fault> for Error {
     fn from(fault: Fault) -> Self {
         let (offset, found) = match fault {
-            Fault::Integer(offset) | Fault::Overlong(offset) => (offset, "a number without an end"),
-            Fault::Fixed(offset) => (offset, "a number beyond the end of its message"),
+            Fault::Integer(offset) | Fault::Overlong(offset) => {
+                (offset, "an unterminated or overlong number")
+            }
+            Fault::Fixed(offset) => (offset, "a number that extends beyond the end of its message"),
             Fault::Bytes(_, key) => (key.offset, "a field longer than its message"),
-            Fault::Number(offset, _) => (offset, "a field number that no message has"),
+            Fault::Number(offset, _) => (offset, "an invalid field number"),
             Fault::WireType(key) => (key.offset, "a wire type that Kubernetes does not use"),
         };
         Self::protobuf(offset, found)

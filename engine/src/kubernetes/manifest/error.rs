@@ -44,7 +44,7 @@ pub enum Error {
     )]
     ForceNewCluster,
     /// The value contains a variable that the kubelet replaces, or comes from another object.
-    #[error("{flag} is {value:?}, which only the kubelet can fill in")]
+    #[error("{flag} is {value:?}, which only the kubelet can resolve")]
     FilledIn {
         /// The flag.
         flag: &'static str,
@@ -83,7 +83,7 @@ pub enum Error {
     },
     /// A file that the settings name cannot be read.
     #[error("it refers to {}, which cannot be read: {}", path.display(),
-        if problem.is_empty() { "put a copy of that file beside this one" } else { problem })]
+        if problem.is_empty() { "put a copy of the referenced file in the same directory as this file" } else { problem })]
     Named {
         /// The file.
         path: std::path::PathBuf,

@@ -50,7 +50,7 @@ pub(super) fn gunzip(packed: &[u8], most: usize) -> (Vec<u8>, Option<&'static st
                 plain.len().saturating_sub(STEP_BYTES) / RATIO > packed.len() - rest.len();
             match read {
                 Err(error) if error.kind() == std::io::ErrorKind::OutOfMemory => {
-                    return (plain, Some("gzip that does not fit into memory"));
+                    return (plain, Some("gzip data that does not fit into memory"));
                 }
                 Err(_) => return (plain, Some("damaged gzip")),
                 Ok(0) => break,

@@ -14,7 +14,7 @@ const MOST_BYTES: usize = 64 << 10;
 const MOST_CLASSES: usize = 256;
 /// Loosening can make a pattern sixty times as long.
 const LOOSENED_BYTES: usize = 8 << 10;
-const DIVIDE: &str = "divide it into several searches";
+const DIVIDE: &str = "split it into several searches";
 
 /// Regular expressions, one on each line. As in grep, `^` and `$` match at each line.
 #[derive(Clone, Debug)]

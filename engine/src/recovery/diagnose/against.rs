@@ -92,7 +92,7 @@ fn before_damage(
     let first =
         Vec::from_iter(changed.iter().take(NAMED).map(|it| name(&it.key, it.at.revision.main)));
     let message = format!(
-        "{} from what the intact beginning of the WAL wrote: {}",
+        "{} from the intact beginning of the WAL: {}",
         counted(count, "record in the db differs", "records in the db differ"),
         first_of(count, &first)
     );
@@ -224,8 +224,7 @@ fn confirm_notes(
     if against.findings.iter().any(is_note)
         && !is_result_of(&applied_entries(opened, report), opened, report, progress)?
     {
-        let message = "the db differs from the data that its WAL produces. etcd can apply some of these entries in more than one way, \
-            but replaying the WAL does not confirm that this is the cause";
+        let message = "the db differs from the data rebuilt from its WAL. etcd can apply some of these entries in more than one way, but replaying the WAL does not confirm that this is the cause";
         against.findings.retain(|it| !is_note(it));
         against.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
         against.ways = Some(vec![Way::Plain, Way::FromWal]);
@@ -319,8 +318,7 @@ impl Found {
         let before = |one: &&Divergent| self.from.is_none_or(|from| one.revision < from);
         let first = divergent.iter().find(before)?;
         let message = format!(
-            "the db differs from the data that its WAL produces, because entry {} is a transaction that members of etcd up to \
-             3.6 can apply in different ways. etcd uses the db",
+            "the db differs from the data rebuilt from its WAL, because entry {} is a transaction that members running etcd 3.6 or earlier can apply in different ways. etcd uses the db",
             first.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
@@ -331,8 +329,7 @@ impl Found {
 fn undecided(replayed: &Report, from: Option<i64>) -> Option<Finding> {
     let first = replayed.undecided.filter(|it| from.is_none_or(|from| it.revision < from))?;
     let message = format!(
-        "the db differs from the data that its WAL produces, because etcd applies entry {} differently before and after a restart of \
-         this member. etcd uses the db",
+        "the db differs from the data rebuilt from its WAL, because etcd applies entry {} differently before and after a restart of this member. etcd uses the db",
         first.index
     );
     Some(Finding::note(Code::LogDiffers, Place::File, message))
@@ -383,7 +380,7 @@ fn keys(
         Some(_) => Changed { count: difference.count, first: named }.finding(),
         None => {
             let message = format!(
-                "the db differs from the data that its WAL produces, from revision {} on, in {}: {}",
+                "the db differs from the data rebuilt from its WAL, starting at revision {}, in {}: {}",
                 difference.first_revision.unwrap_or(to),
                 counted(difference.count, "key", "keys"),
                 first_of(difference.count, &named)
@@ -434,14 +431,13 @@ fn newest(db: i64, log: i64) -> Option<Found> {
         Ordering::Equal => return None,
         Ordering::Less => {
             let message = format!(
-                "the db is missing the last {revisions} that its WAL wrote ({first} to {last}). The WAL contains every entry since \
-                 the first"
+                "the db is missing the last {revisions} recorded in its WAL ({first} to {last}). The WAL is complete back to entry 1"
             );
             Finding::damage(Code::RevisionsLost, Place::File, message)
         }
         Ordering::Greater => {
             let message =
-                format!("the db has {revisions} that its WAL did not write ({first} to {last})");
+                format!("the db has {revisions} not recorded in its WAL ({first} to {last})");
             Finding::damage(Code::LogDiffers, Place::File, message)
         }
     };
@@ -462,7 +458,7 @@ struct Changed {
 impl Changed {
     fn finding(self) -> Finding {
         let message = format!(
-            "{} from what the WAL wrote: {}. The WAL contains every entry since the first",
+            "{} from the WAL: {}. The WAL is complete back to entry 1",
             counted(self.count, "record in the db differs", "records in the db differ"),
             first_of(self.count, &self.first)
         );

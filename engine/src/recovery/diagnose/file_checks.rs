@@ -154,7 +154,7 @@ fn check_replaced_db(
     } else if is_sound {
         checks.add_findings(rest);
     } else {
-        checks.add("rebuilt-db", "the db that the WAL produces".to_owned(), rest);
+        checks.add("rebuilt-db", "the db rebuilt from the WAL".to_owned(), rest);
     }
     Ok(checks)
 }
@@ -281,13 +281,13 @@ fn against_detail(opened: &Opened, against: &Against) -> &'static str {
     if against.findings.iter().any(|it| it.code == Code::StrayData) {
         "a part of the WAL was moved away, and the data does not contain its entries"
     } else if opened.report().is_some_and(|it| it.broken.is_some()) {
-        "the WAL is damaged, and the db differs from what its intact part wrote"
+        "the WAL is damaged, and the db differs from the intact part of the WAL"
     } else if against.is_whole && against.findings.is_empty() {
-        "the db matches the data that the WAL produces"
+        "the db matches the data rebuilt from the WAL"
     } else if against.is_whole {
-        "the db differs from the data that the WAL produces"
+        "the db differs from the data rebuilt from the WAL"
     } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
-        "the db differs from what the remaining entries of the WAL wrote"
+        "the db differs from the writes in the remaining WAL entries"
     } else {
         "the WAL does not reach back to the first entry, so only the newest records were compared"
     }

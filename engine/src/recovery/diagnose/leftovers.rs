@@ -43,13 +43,11 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         let base = evidence.opened.report().map(|report| report.base);
         let used = base == Some(Base::Received(received.index));
         let then = if used && evidence.opened.db_state() == Some(DbState::Sound) {
-            "etcd uses it when it starts, and so does etcdsnap"
+            "etcd uses this db when it starts, and so does etcdsnap"
         } else if used {
-            "etcdsnap uses it. etcd does not start on these files, because the member's own db cannot be opened. If you try to start \
-             it, etcd may delete the received db"
+            "etcdsnap uses this db. etcd does not start on these files, because the member's own db cannot be opened. If you try to start etcd, it may delete the received db"
         } else if received.is_newer {
-            "It is newer than the rest of the member's data, but etcd does not read it. Do not remove it before a running member \
-             has its data"
+            "It is newer than the rest of the member's data, but etcd does not read it. Do not remove it until a running member has its data"
         } else {
             "etcd does not read it"
         };
@@ -118,7 +116,9 @@ pub(super) fn unjudged(
             return Some(Finding::warning(Code::StrayData, Place::File, message));
         }
         let more = match &entry.kind {
-            EntryKind::SetAside => ". etcdsnap moved it here on request. To use it, pass its path",
+            EntryKind::SetAside => {
+                ". etcdsnap moved it here at a user's request. To use it, pass its path"
+            }
             _ if entry.may_hold_data() => ". It may contain data, so keep it",
             _ if is_among_own(opened, path) => "",
             _ => return None,

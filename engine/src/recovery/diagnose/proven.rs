@@ -60,7 +60,7 @@ impl Proven {
 
 fn repair(key: &[u8], RecordKey { revision, .. }: RecordKey, part: &str) -> Finding {
     let message = format!(
-        "{} at revision {} gets the value that {part} of the WAL wrote",
+        "{} at revision {} is repaired with the value from {part} of the WAL",
         key.escape_ascii(),
         revision.main
     );

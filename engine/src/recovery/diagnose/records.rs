@@ -58,7 +58,7 @@ pub(super) fn against_log(
         let place = Place::Record { bucket: name, key: Vec::new() };
         if changed.count > 0 {
             let message = format!(
-                "{} in the db that the WAL did not write: {}. The WAL contains every entry since the first",
+                "{} in the db without a matching write in the WAL: {}. The WAL is complete back to entry 1",
                 counted(changed.count, "record has a value", "records have values"),
                 first_of(changed.count, &changed.keys)
             );
@@ -73,7 +73,7 @@ pub(super) fn against_log(
             findings.push(Finding::damage(Code::ValueChanged, place, message));
         } else if unmatched.count > 0 {
             let message = format!(
-                "{} only in the db or only in the data that its WAL produces: {}",
+                "{} only in the db or only in the data rebuilt from its WAL: {}",
                 counted(unmatched.count, "record is", "records are"),
                 first_of(unmatched.count, &unmatched.keys)
             );

@@ -107,7 +107,7 @@ impl ServerStart {
 fn unopenable_db(opened: &Opened, server: Server) -> Option<Hindrance> {
     let db = &opened.files()?.db;
     match opened.db_state()? {
-        DbState::Missing if db.is_symlink() => fails("the db is a symlink without a target"),
+        DbState::Missing if db.is_symlink() => fails("the db is a broken symlink"),
         DbState::Blank if opened.size_of(db) != Some(0) => fails("the db is all zeros"),
         DbState::Unreadable => match opened.db_error() {
             Some(bolt::Error::BigEndian { .. }) => unknown("the db is from a big-endian machine"),
@@ -146,7 +146,7 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
         return unknown("there is no WAL, so etcd would start as a new member");
     }
     if is_renamed(opened) {
-        return unknown("etcd does not look for its files under these names");
+        return unknown("the files do not have the names that etcd expects");
     }
     if let Some(LogEnd::Damaged(_, damage)) = &wal.end {
         let why = "the WAL is damaged";
@@ -189,7 +189,7 @@ fn damage(findings: &[Finding]) -> Option<Hindrance> {
             && matches!(finding.code, Code::ValueChanged | Code::WriteNotInDb | Code::RevisionsLost)
     };
     if serious().any(is_wrong_value) {
-        let why = "the db differs from what the WAL wrote".to_owned();
+        let why = "the db differs from the writes recorded in the WAL".to_owned();
         return Some(Hindrance { outcome: StartOutcome::WrongData, why });
     }
     serious().find_map(|finding| match finding.code {
@@ -199,7 +199,7 @@ fn damage(findings: &[Finding]) -> Option<Hindrance> {
             unknown("the end of the WAL may be missing")
         }
         Code::WalDamaged => unknown("the WAL is damaged"),
-        Code::LogDiffers => unknown("the db differs from what the WAL produces"),
+        Code::LogDiffers => unknown("the db differs from the data rebuilt from the WAL"),
         Code::StrayData => unknown("other files in the data dir may have later writes"),
         Code::RefusedTxn => unknown("etcd would apply a transaction that it had refused"),
         Code::Removed => unknown("the member was removed from its cluster"),

@@ -18,7 +18,7 @@ pub fn shown_findings(opened: &Opened, db: &Db<'_>) -> Result<Vec<Finding>, bolt
     match opened.not_replayed() {
         Some(why) => {
             let severity = if why.damage { Severity::Damage } else { Severity::Warning };
-            let message = format!("the WAL was not applied, so this is the db alone: {why}");
+            let message = format!("the WAL was not applied, so only the db is shown: {why}");
             findings.push(Finding::new(severity, not_replayed_code(why), Place::File, message));
         }
         None => {

@@ -166,7 +166,7 @@ impl Mending {
             format!("no input has all records of {it}: keys that were written there may be missing")
         });
         let entries = ranges("entry", "entries", &plan.lost_entries)
-            .map(|it| format!("no WAL contains {it}: what was written there may be missing, and later transactions may take the wrong branch"));
+            .map(|it| format!("no WAL contains {it}: those writes may be missing, and later transactions may take the wrong branch"));
         let start = plan.start.is_guess.then(|| {
             format!("it is unknown which WAL entry follows revision {}: later writes may be missing or repeated", plan.start.revision)
         });
@@ -214,7 +214,7 @@ impl Mending {
     fn name(&mut self, doubt: Doubt, keys: &BTreeSet<&[u8]>) {
         let why = match doubt {
             Doubt::Version => {
-                "the WAL proves the value, but not the version and the create revision"
+                "the WAL confirms the value, but not the version and the create revision"
             }
             Doubt::Disputed => {
                 "intact copies differ, and neither a WAL nor a quorum of members shows which is correct"
@@ -224,7 +224,7 @@ impl Mending {
             Doubt::Contradicted => {
                 "replaying the WAL does not produce the record that a db contains"
             }
-            Doubt::Guessed => "the last change is likely, but not proven",
+            Doubt::Guessed => "the last change was inferred, and could not be confirmed",
             Doubt::Outdated => "a later change or deletion may be lost",
         };
         let count = keys.len() as u64;

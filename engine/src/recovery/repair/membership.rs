@@ -80,14 +80,14 @@ pub enum Error {
     #[error(transparent)]
     Io(#[from] IoError),
     /// The log does not contain raft's configuration.
-    #[error("{}: the raft log does not contain raft's configuration", path.display())]
+    #[error("{}: the raft log does not contain the cluster's membership", path.display())]
     NoProof {
         /// The data dir.
         path: PathBuf,
     },
     /// Raft has a member that the db does not list.
     #[error(
-        "raft has member {member}, but the db does not list it, so no file contains its name and addresses"
+        "member {member} is in the raft configuration, but the db does not list it, so no file contains its name and addresses"
     )]
     Unlisted {
         /// Its id.

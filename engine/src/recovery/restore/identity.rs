@@ -64,7 +64,7 @@ pub enum IdentityError {
     #[error("initial cluster has no members")]
     Empty,
     /// The URLs of two members give the same text when joined, and therefore the same id.
-    #[error("members {first:?} and {second:?} both get id {id}")]
+    #[error("members {first:?} and {second:?} would both get id {id}")]
     SameId {
         /// The id.
         id: MemberId,
@@ -74,9 +74,7 @@ pub enum IdentityError {
         second: String,
     },
     /// The member's id is 0, which raft uses for "no member". The chance of this is one in 2^64.
-    #[error(
-        "member {name:?} gets id 0, which raft reserves for no member: use another cluster token"
-    )]
+    #[error("member {name:?} would get id 0, which is reserved in raft: use another cluster token")]
     ZeroId {
         /// The member.
         name: String,

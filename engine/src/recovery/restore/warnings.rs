@@ -57,8 +57,7 @@ pub(crate) fn warnings_with_highest(
     found.extend(cut(plan, outcome));
     if same_cluster(store, &meta, plan, origin)? {
         let message = format!(
-            "the new cluster would have the id of the old one, {}, and members of the old cluster that still run would join \
-             it: use a new cluster token",
+            "the new cluster would have the same id as the old one, {}, and any old members that are still running would join it: use a new cluster token",
             plan.cluster.id
         );
         found.push(Finding::warning(Code::SameClusterId, Place::File, message));
@@ -107,8 +106,7 @@ pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, St
     }
     let names: Vec<String> = voters.iter().take(NAMED).copied().cloned().collect();
     let message = format!(
-        "the snapshot has {} members ({}), and the new cluster has {}. If other nodes restore it like this, each gets a cluster of \
-         its own. If only one member is lost, do not restore: replace it with `etcdctl member remove` and `member add`",
+        "the snapshot has {} members ({}), and the new cluster has {}. If other nodes restore it like this, each becomes a separate cluster. If only one member is lost, do not restore: replace it with `etcdctl member remove` and `member add`",
         voters.len(),
         first_of(voters.len() as u64, &names),
         plan.cluster.members.len()
@@ -123,8 +121,7 @@ fn lower_revision(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Findin
     let highest = highest.max(source_revision);
     (revision < highest).then(|| {
         let message = format!(
-            "the revision goes backwards from {bound}{highest} to {revision}: restart all clients that saw a newer one (API servers, \
-             controllers, watches), or raise the revision by {} and mark it as compacted",
+            "the revision goes backwards from {bound}{highest} to {revision}: restart all clients that saw a higher revision (API servers, controllers, watches), or raise the revision by {} and mark it as compacted",
             highest.abs_diff(revision).saturating_add(plan.bump_revision).saturating_add(1)
         );
         Finding::warning(Code::RevisionLower, Place::File, message)
@@ -206,8 +203,7 @@ fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(),
         return Ok(());
     }
     if plan.contents.disable_auth {
-        let message = "authentication is off, so every client may do everything; users and roles are kept. Before clients connect, \
-                       run `etcdctl user passwd root` and `etcdctl auth enable`";
+        let message = "authentication is off, so every client has full access. Users and roles are kept. Before clients connect, run `etcdctl user passwd root` and `etcdctl auth enable`";
         found.push(Finding::warning(Code::AuthDisabled, Place::File, message));
         return Ok(());
     }
@@ -242,7 +238,7 @@ fn downgrade(meta: &MetaRecords) -> Option<Finding> {
 fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> {
     if let Some(Err(why)) = own.map(|server| server.starts_on_restored(meta)) {
         let message = format!(
-            "the etcd in the manifest's image does not start on the restored data, because {why}: change the image, or restore for its release"
+            "the etcd in the manifest's image does not start on the restored data, because {why}: change the image, or restore for the etcd release in that image"
         );
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }

@@ -92,7 +92,7 @@ pub const USAGE: &[Message] = &[
             "etcdutl\": executable file not found",
             "no lessor to attach lease",
         ],
-        cause: "The tool is not installed, or this release of it does not support the command. Since etcd 3.6, only etcdutl has `snapshot restore` and `snapshot status`. Old releases do not have all flags, and etcdctl 3.0 fails on keys that have leases.",
+        cause: "The tool is not installed, or this release of it does not support the command. Since etcd 3.6, only etcdutl has `snapshot restore` and `snapshot status`. Old releases do not support some flags, and etcdctl 3.0 fails on keys that have leases.",
         advice: "Restore with etcdsnap, which accepts the same flags. If you only want to check the backup, use `etcdsnap verify`.",
         commands: &[RESTORE, VERIFY],
     },

@@ -78,7 +78,7 @@ pub const MACHINE: &[Message] = &[
         text: "cannot allocate memory",
         variants: &["runtime: out of memory"],
         cause: "The process could not get more memory or address space. When etcd opens the db, it maps as much address space as its whole quota. It also keeps an index of all revisions in memory.",
-        advice: "Raise the memory limit of the systemd unit or the container, and remove any limit on virtual memory. `etcdsnap top` shows which keys fill the db.",
+        advice: "Raise the memory limit of the systemd unit or the container, and remove any limit on virtual memory. `etcdsnap top` shows which keys take up the most space.",
         commands: &["etcdsnap top DATA-DIR"],
     },
     Message {
@@ -99,7 +99,7 @@ pub const MACHINE: &[Message] = &[
             "cannot open database…(timeout)",
         ],
         cause: "Another process has the files open, such as a second etcd or a tool like bbolt. etcd also logs this message if a large db takes more than ten seconds to open.",
-        advice: "Find the process that has the lock. `etcdsnap doctor` shows it if it is a tool, and lslocks lists every process with a lock. Let that process finish, or stop it, and etcd then continues. If this etcd is the only process with the lock, wait.",
+        advice: "Find the process that has the lock. `etcdsnap doctor` identifies the process if it is a tool rather than etcd, and lslocks lists every process with a lock. Let that process finish, or stop it, and etcd then continues. If this etcd is the only process with the lock, wait.",
         commands: &[DOCTOR, "lslocks --notruncate"],
     },
     Message {

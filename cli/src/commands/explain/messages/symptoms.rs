@@ -129,7 +129,7 @@ pub const SYMPTOMS: &[Message] = &[
             "etcdserver: too many requests",
         ],
         cause: "The disk or the CPU is too slow for the load, or a request reads a very large number of keys. This is not a sign of damage.",
-        advice: "A few of these messages are harmless. If they are frequent, move etcd to a fast, dedicated disk. `etcdsnap top` shows which keys fill the db.",
+        advice: "These messages are harmless if they are rare. If they are frequent, move etcd to a fast, dedicated disk. `etcdsnap top` shows which keys take up the most space.",
         commands: &["etcdsnap top DATA-DIR"],
     },
     Message {

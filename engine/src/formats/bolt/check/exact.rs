@@ -123,7 +123,7 @@ impl<'a> Exact<'a, '_> {
         for id in &freelist.ids {
             if id.0 < 2 || *id >= high_water_mark {
                 let message = format!(
-                    "page {}: freelist names page {id}, which is not in [2, {high_water_mark})",
+                    "page {}: the freelist contains page {id}, which is not in [2, {high_water_mark})",
                     freelist.page
                 );
                 self.report(Code::FreelistEntry, Place::Page(freelist.page.0), message);

@@ -124,7 +124,7 @@ fn tail_finding(db: &Db<'_>) -> Option<Finding> {
             Code::MissingTail,
             Place::Offset(tail.found),
             format!(
-                "the file ends at {} bytes, the database has {} bytes (high water mark {} × page size {}): its tail is missing",
+                "the file ends at {} bytes, but the database needs {} bytes (high water mark {} × page size {}): its tail is missing",
                 tail.found,
                 tail.expected,
                 db.meta().high_water_mark,

@@ -32,7 +32,7 @@ pub enum WriteError {
         found: u32,
     },
     /// bbolt does not allow this fill percentage.
-    #[error("fill of {percent} percent, expected 10 to 100")]
+    #[error("invalid fill percentage {percent}, expected 10 to 100")]
     Fill {
         /// The requested percentage.
         percent: u8,
@@ -92,7 +92,7 @@ pub enum WriteError {
         txid: u64,
     },
     /// The file would have more pages than it can address.
-    #[error("page {page}: beyond what a file can hold")]
+    #[error("page {page}: exceeds the maximum file size")]
     TooLarge {
         /// The page.
         page: PageId,
@@ -106,6 +106,6 @@ pub enum WriteError {
         source: io::Error,
     },
     /// An earlier write failed, so the file is incomplete.
-    #[error("an earlier write was refused, the file is incomplete")]
+    #[error("the file is incomplete, because an earlier write was refused")]
     Broken,
 }

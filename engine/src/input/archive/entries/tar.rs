@@ -36,7 +36,10 @@ pub(in crate::input::archive) fn tar(
         // The rest of the entry must not count as the next header.
         io::copy(&mut walk.reader(&mut entry, &place.name, false), &mut io::sink())?;
         if has_ended.get() {
-            walk.failed(&place.name, io::Error::other("the tar file ends within an entry"));
+            walk.failed(
+                &place.name,
+                io::Error::other("the tar file ends in the middle of an entry"),
+            );
             return Ok(has_kept);
         }
         allowed.set(HEADERS);

@@ -45,7 +45,7 @@ pub(in crate::input::member) fn open(
     };
     if options.from_wal {
         return Err(chooser.refused(
-            "the WAL chunks of a continuous archive always continue a base snapshot, and cannot be read alone".to_owned(),
+            "the WAL chunks of a continuous archive cannot be read alone, because they must be applied to a base snapshot".to_owned(),
         ));
     }
     let mut remarks = Vec::from_iter(doubts.into_iter().map(|it| warning(Code::ArchiveClock, it)));
@@ -154,7 +154,7 @@ impl Chooser<'_> {
                     later.filter(|next| next.base.made == Made::Mismatch && reached.applied > 0)
                 {
                     let message = format!(
-                        "by {}, the keys in the continuous archive differed from those of the member, so this data may be wrong",
+                        "the keys in the continuous archive had diverged from the member's keys by {}, so this data may be wrong",
                         next.base.time
                     );
                     remarks.push(warning(Code::ArchiveMismatch, message));
@@ -270,7 +270,7 @@ impl Chooser<'_> {
                         between(next)
                     ),
                     None => format!(
-                        "the continuous archive is missing whatever was written {}",
+                        "the continuous archive is missing any changes that were written {}",
                         between((current, time))
                     ),
                 })

@@ -91,7 +91,7 @@ fn apply(
     let mut opened = opened.continued(dir, options, progress)?;
     if opened.archived.as_ref().is_some_and(|archived| archived.time_is_in_wal) {
         let message =
-            "the entries of the WAL have no times, so some may be later than the requested time";
+            "WAL entries have no timestamps, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
     }
     if lost_to.is_none() || !replaces_pieces(&opened, options)? {

@@ -169,7 +169,7 @@ impl Joiner<'_> {
                     .cloned(),
             );
             let message = format!(
-                "the continuous archive is missing changes between the revisions {} and {compacted}; a deletion in that gap is shown at its end",
+                "the continuous archive is missing changes between the revisions {} and {compacted}. Deletions during that gap are shown at the end of the gap",
                 self.revision
             );
             self.remarks.push(warning(Code::ArchiveGap, message));

@@ -54,7 +54,7 @@ pub fn against_rest(
     let differing = writes.damaged(&records, &pins, &entries);
     let changed = writes.named(&differing, &entries).map(|(count, named)| {
         format!(
-            "{} from what the WAL wrote: {named}",
+            "{} from the WAL: {named}",
             counted(count, "record in the db differs", "records in the db differ")
         )
     });
@@ -377,7 +377,7 @@ impl Writes {
         let (_, (_, to)) = found.last()?;
         let count = found.iter().map(|(missing, _)| missing).sum();
         Some(format!(
-            "the db is missing {} that the WAL wrote with entries {from} to {to}",
+            "the db is missing {} recorded in WAL entries {from} to {to}",
             counted(count, "revision", "revisions")
         ))
     }
@@ -438,7 +438,7 @@ impl Writes {
         });
         let keys = set_of(needed.flatten().map(|it| &it.key));
         let message = format!(
-            "the db is missing keys that its WAL wrote, and that no entry deletes: {}",
+            "the db is missing keys that, according to its WAL, were written and never deleted: {}",
             listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
         );
         (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
@@ -472,7 +472,7 @@ impl Writes {
         });
         let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
         let message = format!(
-            "the db is missing a revision that the WAL wrote: entry {index} repeats a put, and the db has too few records of it"
+            "the db is missing a revision that is recorded in the WAL: entry {index} repeats a put, and the db has too few records of it"
         );
         Some(Finding::damage(Code::WriteNotInDb, Place::File, message))
     }

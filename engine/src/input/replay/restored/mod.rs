@@ -49,10 +49,10 @@ pub(crate) struct Origin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unsure {
     #[error(
-        "its transactions depend on the revision bump of that restore, and their revisions fit more than one bump"
+        "its transactions depend on the revision bump of that restore, and their revisions are consistent with more than one bump"
     )]
     Bump,
-    #[error("it fits more than one of the backups")]
+    #[error("it matches more than one of the backups")]
     Backup,
     #[error("{} that neither the WAL nor the backup contains: clients were out of date, or this is the wrong backup",
         counted(*.0 as u64, "transaction condition refers to a revision", "transaction conditions refer to revisions"))]

@@ -165,7 +165,7 @@ impl Collector<'_> {
             return Err(refused(
                 path,
                 format!(
-                    "the node has more than {MOST_ENTRIES} configuration files: move away those that it does not need"
+                    "the node has more than {MOST_ENTRIES} configuration files: move the unneeded files elsewhere"
                 ),
             ));
         }

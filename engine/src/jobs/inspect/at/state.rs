@@ -60,7 +60,7 @@ impl Input {
 
 fn later_leases(revision: i64, newest: i64, orphans: usize) -> Finding {
     let mut message = format!(
-        "the keys are those of revision {revision}, but leases, users, alarms and the raft index are those of revision {newest}, so no WAL can be applied to this data"
+        "the keys are from revision {revision}, but leases, users, alarms and the raft index are from revision {newest}, so no WAL can be applied to this data"
     );
     if orphans > 0 {
         let keys = counted(orphans as u64, "key has", "keys have");
@@ -107,7 +107,7 @@ pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(
     if has_it || opened.archived.is_none() {
         return Ok(());
     }
-    let why = "together with other inputs, only the newest data of a continuous archive is used: to go back in time, pass the continuous archive alone, and add the WAL dir of its member if it ends too early";
+    let why = "when a continuous archive is combined with other inputs, only its newest data is used. To go back in time, pass the continuous archive alone. If it ends too early, add the WAL dir of its member";
     Err(Error::new(Cause::Option(why.into()))
         .at(&opened.located().path)
         .while_doing("nothing was written"))

@@ -61,7 +61,7 @@ impl<'a> Past<'a> {
         }
         if logged.is_value_unknown || logged.is_lease_unknown {
             return Err(format!(
-                "WAL entry {} keeps a value or lease that is unknown",
+                "WAL entry {} reuses the key's previous value or lease, which is unknown",
                 logged.index
             ));
         }

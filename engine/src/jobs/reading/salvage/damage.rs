@@ -60,7 +60,7 @@ impl Damage {
             return Ok(Some(damage));
         }
         if input.not_replayed().is_some_and(|why| why.damage) {
-            return Ok(Some(Self::of("the WAL does not continue the db")));
+            return Ok(Some(Self::of("the WAL does not continue from where the db ends")));
         }
         let findings = against_log(input, reading, progress)?.map(|against| against.findings);
         let differing = findings.into_iter().flatten().find(|it| it.severity == Severity::Damage);

@@ -72,7 +72,7 @@ impl Account {
         let warned = self.warnings.len();
         if keys.missing_below_mark {
             self.warn(
-                "records from before the last compaction may be lost, and with them whole keys",
+                "records from before the last compaction may be lost, so entire keys may be missing",
             );
         }
         // `finish` names the revisions that have no record at all.
@@ -92,7 +92,7 @@ impl Account {
             let ranges = runs.map(|run| (run.first.revision.main, run.last.revision.main));
             let revisions = named("revision", &joined(ranges, |main| main.saturating_add(1)));
             self.warn(match doubt {
-                Doubt::Zeros => format!("values of {revisions} have zeros that may be damage"),
+                Doubt::Zeros => format!("values of {revisions} contain zeros, which may indicate damage"),
                 Doubt::Conflict => format!("two copies of {revisions} differ"),
                 _ => format!(
                     "the records of {revisions} were found outside the page tree, and may be compacted or uncommitted"
@@ -207,7 +207,7 @@ impl Account {
                 ));
             }
             self.warn(
-                "a key, object or change that is absent from this answer may still have existed",
+                "a key, object or change that is absent from this output may still have existed",
             );
         }
         let findings = std::iter::once(self.headline()).chain(self.warnings).collect();

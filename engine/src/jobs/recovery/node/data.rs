@@ -212,7 +212,7 @@ impl Node {
             own.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);
             if let Some(other) = self.others(own, None).first() {
                 let why = format!(
-                    "this is the data of {:?}, but this node is {:?}",
+                    "this data belongs to {:?}, but this node is {:?}",
                     other.name, self.name
                 );
                 return Err(refused(why).at(data_dir));

@@ -182,7 +182,8 @@ fn in_unit(
     kind: Kind,
     unit: Option<&str>,
 ) -> Result<Node, Error> {
-    let unknown = || refused("the files do not show which unit starts this etcd").hint(Hint::Unit);
+    let unknown =
+        || refused("cannot determine which systemd unit starts this etcd").hint(Hint::Unit);
     let unit = unit.or(launcher.unit()).ok_or_else(|| unknown().at(path))?;
     let (file, given) = (unit_file(unit)?, Node::read(path, launcher));
     let node = match (Launcher::read(&file), given) {

@@ -331,13 +331,13 @@ impl Node {
             let version = self.release.map_or("", |release| release.version());
             let (line, _patch) = version.rsplit_once('.').unwrap_or_default();
             return Err(refused(format!(
-                "this node's etcd {line} does not start on the data of the etcd release that wrote the input"
+                "this node's etcd {line} does not start on this data, which was written by a different etcd release"
             ))
             .hint(Hint::ForRelease));
         }
         if !fits_quota(restored.db_bytes, self.quota_bytes) {
             return Err(refused(format!(
-                "the restored db has {} even without its history, and etcd's quota is {}: raise --quota-backend-bytes in {}",
+                "the restored db takes up {} even without its history, but etcd's quota is {}: raise --quota-backend-bytes in {}",
                 size(restored.db_bytes),
                 size(self.quota_bytes),
                 self.manifest.display()

@@ -132,7 +132,8 @@ pub(super) fn find_beside(
     let mut running = recovered.answer.members.iter().filter(|member| member.running);
     if let Some(running) = running.find(|member| served != Some(member.path.as_ref())) {
         let cause = Cause::Option(
-            "nothing was written, because the server that uses it may still accept writes".into(),
+            "nothing was written, because the server that uses these files may still accept writes"
+                .into(),
         );
         return Err(Error::new(cause).at(running.path.as_ref()).hint(Hint::StopServer));
     }
@@ -228,7 +229,7 @@ impl Found {
             && !warnings.iter().any(|it| it.code == Code::NoMajority)
         {
             let message = format!(
-                "there is no WAL that continues {}: the members may have had later writes",
+                "no WAL continues from {}, so the members may have had later writes",
                 recovery.base
             );
             warnings.push(Finding::warning(Code::NoMajority, Place::File, message));
@@ -319,7 +320,7 @@ impl Found {
         let (state, recovery) = self.state()?;
         if state.outline().is_some() {
             return Err(Cause::Option(
-                "the recovered data was read only for writing data dirs: run the recovery again to write a snapshot".into(),
+                "the recovered data was only prepared for writing data dirs: run the recovery again to write a snapshot".into(),
             )
             .into());
         }

@@ -179,7 +179,7 @@ impl InputChecks {
                 "A value that changed before the file was compressed would go unnoticed"
             }
             Source::UncheckedFile => {
-                "The check of the SHA-256 checksum was skipped, so a changed value can go unnoticed"
+                "The SHA-256 checksum was not verified, so a changed value can go unnoticed"
             }
             _ => "The db has no SHA-256 checksum, so a changed value can go unnoticed",
         })

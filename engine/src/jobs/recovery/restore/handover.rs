@@ -142,7 +142,7 @@ fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
         let owners = owners.collect_set().len();
         if owners > 1 {
             let message = format!(
-                "{:?} has the URLs {} in the initial cluster, but they belonged to {owners} members: use a separate name for each member",
+                "{:?} has the URLs {} in the initial cluster, but these URLs belonged to {owners} members: use a separate name for each member",
                 member.name,
                 member.peer_urls.join(" and "),
             );

@@ -46,7 +46,7 @@ use crate::{
 /// The directory from which kubeadm's kubelet reads its static pods.
 pub(super) const ACTIVE: &str = "/etc/kubernetes/manifests";
 const NO_WAL_DIR: &str =
-    "no --wal-dir in the manifest: its etcd would not find a WAL outside the data dir";
+    "there is no --wal-dir in the manifest, so etcd would not find a WAL outside the data dir";
 
 /// Selects the nodes, and the data to restore.
 #[derive(Clone, Debug, Default)]
@@ -391,7 +391,9 @@ pub(crate) fn restore_with(
 fn target(nodes: &[Node], options: &Options) -> Result<Target, Error> {
     let Some(root) = &options.root else {
         let [one] = nodes else {
-            return Err(refused("the data dirs of several nodes need an output directory"));
+            return Err(refused(
+                "restoring the data dirs of several nodes requires an output directory",
+            ));
         };
         return Ok(Target::One {
             name: one.name.clone(),

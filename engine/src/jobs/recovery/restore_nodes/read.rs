@@ -125,7 +125,7 @@ impl Read {
             Launcher::Service(..) => {}
             Launcher::Pod(_, Ok(release)) => node.release = Some(*release),
             Launcher::Pod(_, Err(why)) => node.warnings.push(format!(
-                "cannot tell whether this node's etcd starts on the restored data: {why}. Compare what `etcd --version` prints with the release of the data"
+                "cannot tell whether this node's etcd starts on the restored data: {why}. Compare the output of `etcd --version` with the release that wrote the data"
             )),
         }
         // With `existing`, a node without its data dir joins the others instead of starting an empty cluster.
@@ -146,7 +146,7 @@ impl Read {
             && !node.old_data_dir.join("member").exists()
         {
             node.warnings.push(format!(
-                "{} contains no member directory: unless the node lost its data, etcd uses a different directory than these settings say",
+                "{} contains no member directory. Unless the node lost its data, etcd uses a different directory than the one in these settings",
                 node.old_data_dir.display()
             ));
         }

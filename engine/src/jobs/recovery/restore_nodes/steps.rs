@@ -90,7 +90,9 @@ pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
 
 fn stop(node: &Node) -> Option<(String, Vec<String>)> {
     let first = match node.is_unit_unknown {
-        true => "set UNIT to the name of this etcd's unit, which the files do not show. Then ",
+        true => {
+            "set UNIT to the name of this etcd's unit, which could not be determined from the files. Then "
+        }
         false => "",
     };
     let why = format!(
@@ -126,7 +128,7 @@ fn restart_clients(nodes: &[Node]) -> Step {
 fn settings(node: &Node) -> Option<(String, Vec<String>)> {
     let (mut what, mut commands) = (Vec::new(), Vec::new());
     if let Some(installed) = node.installed.as_ref().filter(|_| node.needs_copy) {
-        what.push("install the changed copy of the settings, because the current ones set no data dir (the old file is kept as a numbered backup)".to_owned());
+        what.push("install the changed copy of the settings, because the current settings do not specify a data dir (the old file is kept as a numbered backup)".to_owned());
         let copy = shell::quote(on_node(node, node.suffix()));
         commands.push(format!("cp -p --backup=numbered {copy} {}", shell::quote(installed)));
     }

@@ -19,7 +19,7 @@ pub fn section(scope: &Scope, input: &Input, facts: &Facts<'_>) -> Markup {
     html! {
         section id=(scope.id("checks")) {
             h2 { "Checks" }
-            p.lead { "These are the checks that " code { "etcdsnap verify" } " runs. A skipped check proves nothing." }
+            p.lead { "These are the checks that " code { "etcdsnap verify" } " runs. A skipped check does not count as passed." }
             table.wide {
                 tbody {
                     @for check in made { (row(check.name, &result(facts.verification.status(check)), &check.detail)) }

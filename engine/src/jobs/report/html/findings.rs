@@ -75,7 +75,7 @@ pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime
     html! {
         section id=(scope.id("evidence")) {
             h2 { "Evidence" }
-            p.lead { "These files were read. Their SHA-256 checksums identify them. No file was changed, locked or renamed." }
+            p.lead { "The following files were read, and are identified by their SHA-256 checksums. No file was changed, locked or renamed." }
             dl.facts {
                 dt { "Input" } dd { (strange(input.located().path.display().to_string().as_bytes())) }
                 dt { "Kind" } dd { (kind) }

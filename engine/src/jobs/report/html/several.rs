@@ -75,7 +75,7 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
             @if let Some(error) = &member.error {
                 td colspan="5" { (strange(error.as_bytes())) }
             } @else {
-                td { (member.role) @if !member.counts && member.role == "voter" { ", does not count for quorum" } }
+                td { (member.role) @if !member.counts && member.role == "voter" { ", does not count towards quorum" } }
                 (cell("revision", member.revision.map(revision)))
                 (cell("last entry", member.last_index.map(grouped)))
                 (cell("entries behind", member.entries_behind.map(grouped)))

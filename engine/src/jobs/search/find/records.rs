@@ -79,7 +79,7 @@ impl<'f> Finder<'f> {
         strays.iter().for_each(|entry| report.skip(entry));
         if let keys @ 1.. = input.v2().keys {
             report.leave(
-                "in the v2 store, which is only read by a search of past versions",
+                "in the v2 store, which is only read when you search past versions",
                 keys,
                 None,
             );

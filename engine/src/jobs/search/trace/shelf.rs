@@ -52,7 +52,7 @@ impl Shelf {
         let refuse = |why: &'static str| Err(Error::new(Cause::Option(why.into())).at(path));
         if reading.asks_for_log() || reading.moment.is_some() {
             return refuse(
-                "a revision or a part of a WAL belongs to one backup: pass the path of that backup, or choose backups by time",
+                "a revision or a part of a WAL can only be selected for a single backup: pass the path of that backup, or choose backups by time",
             );
         }
         let facts = describe_items(found.items.iter(), reading, progress);
@@ -69,7 +69,7 @@ impl Shelf {
             }
         }
         if items.is_empty() {
-            return refuse("none of its backups is from that period: choose a longer one");
+            return refuse("none of its backups is from that period: choose a longer period");
         }
         let (unread, companions): (Vec<_>, _) = found
             .companions

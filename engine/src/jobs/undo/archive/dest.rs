@@ -34,10 +34,7 @@ impl<'d> Dest<'d> {
         let path =
             given.to_str().and_then(|url| url.strip_prefix("file://")).map_or(given, Path::new);
         if path == Path::new("-") || path.is_file() || Run::format_of(path).is_some() {
-            return Err(refused(
-                given,
-                "a continuous archive needs a directory or a prefix of its own",
-            ));
+            return Err(refused(given, "a continuous archive needs its own directory or prefix"));
         }
         let stores = unpacking.stores_for(path).map_err(of_archive(path))?;
         if stores.is_none() {

@@ -103,10 +103,12 @@ fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
     let overdue = lag(&mut shared, now).saturating_sub(archiver.options.interval);
     match shared.role {
         _ if shared.unproven.is_some_and(|since| now.since(since) > PATIENCE) => {
-            Err("the member is down or cut off")
+            Err("the member is down or disconnected from its cluster")
         }
         Role::Standby => Ok("standby"),
-        Role::Waiting | Role::Leaving => Err("the archiver has no lock, and sees no other writer"),
+        Role::Waiting | Role::Leaving => Err(
+            "this archiver does not have the lock, and has not detected another active archiver",
+        ),
         Role::Writer if shared.newest.is_none() => {
             Err("the continuous archive has no base snapshot yet")
         }

@@ -121,7 +121,10 @@ pub fn archive(
     tell: &(dyn Fn(Event<'_>) + Sync),
 ) -> Result<(), Error> {
     if member::is_continuous(path, &options.reading.unpacking) {
-        return Err(refused(path, "this is the continuous archive: pass the data dir first"));
+        return Err(refused(
+            path,
+            "this is the continuous archive: pass the data dir as the first argument",
+        ));
     }
     let no_member = || refused(path, "this is a file: pass the data dir of the running member");
     let (_, member_dir) = datadir::locate(path)?.member.ok_or_else(no_member)?;

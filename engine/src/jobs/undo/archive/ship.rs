@@ -324,8 +324,7 @@ fn alert(archiver: &Archiver<'_>, step: &Step) {
             "the clock went back from {from} to {to}: check the clocks of all archivers. To restore data from near these times, choose it by revision"
         ),
         (false, true) => format!(
-            "the clock jumped from {from} to {to}: check the clock. The age of files is measured in the archiver's running time, so the \
-             jump removes nothing"
+            "the clock jumped from {from} to {to}: check the clock. The age of files is measured in the archiver's running time, so the jump does not cause any files to be removed"
         ),
         (false, false) if is_long => format!(
             "the continuous archive ends at {from}, but the clock says {to}: no archiver ran, or the clock jumped. That interval does \

@@ -129,15 +129,16 @@ fn wait(archiver: &Archiver<'_>, seen: Seen) -> Result<(), Error> {
     let is_news = std::mem::replace(&mut archiver.shared().role, Role::Standby) != Role::Standby;
     match (archiver.options.standby, seen) {
         (false, Seen::Held) => {
-            let why = "another archiver writes here: stop it, choose another destination, or run this one as a standby";
+            let why = "another archiver is writing to this destination: stop it, choose another destination, or run this one as a standby";
             return Err(refused(&archiver.dest.path, why));
         }
         _ if !is_news => {}
         (true, _) => {
             archiver.report(Incident::StandingBy, "standing by: another archiver has the lock")
         }
-        (false, _) => archiver
-            .note(&format!("waiting {EXPIRY:?} to see whether the last archiver still runs")),
+        (false, _) => archiver.note(&format!(
+            "waiting {EXPIRY:?} to see whether the previous archiver is still running"
+        )),
     }
     Ok(())
 }
@@ -174,11 +175,11 @@ pub(super) fn is_over(archiver: &Archiver<'_>) -> bool {
     let (incident, text) = match shared.role {
         Role::Writer if !is_held => (
             Incident::LockLost,
-            "the lock is lost: it was removed or taken over, or the destination is now a different directory. Checking the continuous archive again".to_owned(),
+            "the archiver lost its lock: it was removed or taken over, or the destination is now a different directory. Checking the continuous archive again".to_owned(),
         ),
         Role::Writer if lets_go(shared.turn.began, failing.into_iter().flatten().min(), now) => (
             Incident::LetGo,
-            format!("the member could not be followed for {PATIENCE:?}: releasing the lock, so that the archiver of another member can take over"),
+            format!("the archiver has been unable to follow the member for {PATIENCE:?}. Releasing the lock, so that the archiver of another member can take over"),
         ),
         role => return role != Role::Writer,
     };

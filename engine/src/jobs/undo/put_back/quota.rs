@@ -88,8 +88,7 @@ fn judge(
                 let [growth, now, used, quota] =
                     [growth, now, member.db_size_in_use.unsigned_abs(), quota].map(size);
                 let why = format!(
-                    "the keys need up to {growth}, and the db has {now} ({used} in use) of its quota of {quota}. Above the quota, etcd \
-                     refuses the writes of all clients"
+                    "the keys need up to {growth}, and the db already takes up {now} ({used} in use) of its quota of {quota}. Above the quota, etcd rejects writes from all clients"
                 );
                 return Err(Error::new(Cause::Option(why.into()))
                     .while_doing("nothing was written")

@@ -98,7 +98,7 @@ impl Writer<'_> {
                 found.get(place).and_then(|one| one.response.as_ref())
             else {
                 return Err(io::Error::other(
-                    "the server does not answer a transaction as etcd does",
+                    "the server's response to a transaction is not a valid etcd response",
                 ));
             };
             let now = range

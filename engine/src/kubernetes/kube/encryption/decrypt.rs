@@ -38,7 +38,7 @@ pub enum Refused {
     },
     /// The configuration has a different key with this name.
     #[error(
-        "key {key:?} of the encryption configuration is not the key that encrypted it ({provider})"
+        "key {key:?} of the encryption configuration is not the key that encrypted the object ({provider})"
     )]
     WrongKey {
         /// The provider of the value.

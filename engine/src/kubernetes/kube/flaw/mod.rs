@@ -110,7 +110,7 @@ impl Place<'_> {
         if is_served || custom.is_some() || typed::Extension::at(key).is_some() {
             return Err(Flaw::fatal(Error::NotObject));
         }
-        Ok(Flaw::doubt("not a Kubernetes object, and of no known resource"))
+        Ok(Flaw::doubt("not a Kubernetes object, and not under the prefix of a known resource"))
     }
 
     fn protobuf(&self, stored: Reader<'_>) -> Search {
@@ -175,7 +175,7 @@ impl Place<'_> {
         let version = self.version(api_version).ok_or_else(|| stranger(api_version, kind))?;
         if resource.versions().all(|defined| defined != version) {
             let mut flaw = Flaw::fatal(format!(
-                "stored as {}, a version that its CustomResourceDefinition does not have",
+                "stored as {}, a version that its CustomResourceDefinition does not define",
                 quoted(api_version)
             ));
             flaw.missing_version = is_label(version).then(|| version.to_owned());
@@ -196,7 +196,9 @@ impl Place<'_> {
 
 fn stranger(api_version: &str, kind: &str) -> Box<Flaw> {
     let (api_version, kind) = (quoted(api_version), quoted(kind));
-    Flaw::fatal(format!("stored as kind {kind} of {api_version}, which is not this resource"))
+    Flaw::fatal(format!(
+        "stored as kind {kind} of {api_version}, which does not match this resource"
+    ))
 }
 
 fn unknown(api_version: &str, kind: &str) -> Option<Box<Flaw>> {

@@ -8,7 +8,7 @@ use std::io;
 pub enum Error {
     /// No resource has this name.
     #[error(
-        "no resource type is called {0:?}: use a name or a short name that kubectl accepts, such as pods or deploy"
+        "unknown resource type {0:?}: use a name or a short name that kubectl accepts, such as pods or deploy"
     )]
     NoResource(String),
     /// The argument is neither `TYPE` nor `TYPE/NAME`.
@@ -54,10 +54,10 @@ pub enum Error {
     #[error("{0:?} is not a column: expected HEADER:PATH")]
     Column(String),
     /// The path selects items of a value that is not a list.
-    #[error("the JSONPath takes an item of {0}, which is not a list")]
+    #[error("the JSONPath selects an item of {0}, which is not a list")]
     NoList(String),
     /// The path selects an item that the list does not have.
-    #[error("the JSONPath takes item {index} of a list of {length}")]
+    #[error("the JSONPath selects item {index}, but the list has length {length}")]
     OutOfBounds {
         /// The first requested index. A negative one counts from the end.
         index: i64,
@@ -68,10 +68,10 @@ pub enum Error {
     #[error("the JSONPath compares {0}")]
     NotComparable(String),
     /// The path selects more values than the limit allows.
-    #[error("the JSONPath leads to more than {0} values: use field names instead of `..`")]
+    #[error("the JSONPath matches more than {0} values: use field names instead of `..`")]
     TooMany(usize),
     /// No object has the field to sort by.
-    #[error("no object has the field {0} to sort by")]
+    #[error("cannot sort by {0}, because no object has that field")]
     SortBy(String),
     /// The output cannot be written.
     #[error(transparent)]

@@ -119,7 +119,7 @@ impl Service {
             return Ok(());
         }
         let problem =
-            format!("{what} are larger than 2 MiB: pass a copy with only the settings of etcd");
+            format!("{what} are larger than 2 MiB: pass a copy that contains only etcd's settings");
         Err(Error::Service { problem })
     }
 
@@ -195,7 +195,7 @@ impl Service {
         let whole = Path::new(working.unwrap_or_default()).join(&path);
         if !whole.is_absolute() {
             let reason =
-                "only the unit shows where this relative path leads: pass the unit file".to_owned();
+                "this relative path cannot be resolved without the systemd unit: pass the unit file".to_owned();
             return Err(Error::Directory { flag, path, reason });
         }
         Ok(Some(whole.components().collect()))

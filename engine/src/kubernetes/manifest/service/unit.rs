@@ -90,7 +90,7 @@ impl Service {
         }
         if env_files.len() > MOST_ENV_FILES {
             let problem = format!(
-                "the unit lists more than {MOST_ENV_FILES} env files: pass a copy with only those of etcd"
+                "the unit lists more than {MOST_ENV_FILES} env files: pass a copy that lists only etcd's env files"
             );
             return Err(Error::Service { problem });
         }
@@ -107,7 +107,7 @@ impl Service {
                     if problem.is_empty() && named.starts_with('-') =>
                 {
                     let doubt = format!(
-                        "EnvironmentFile={named} is not here: if the node has it, put a copy beside the unit"
+                        "EnvironmentFile={named} was not found. If it exists on the node, put a copy next to the unit file"
                     );
                     self.doubts.extend(machine.root.is_none().then_some(doubt));
                 }
@@ -166,7 +166,7 @@ impl Service {
         parts.try_fold(first, |text, part| {
             let (name, rest) = part.split_once('}').unwrap_or(("", part));
             if !self.variables.contains_key(name) {
-                self.doubts.push(format!("no file sets ${{{name}}}, which is read as empty"));
+                self.doubts.push(format!("no file sets ${{{name}}}, so it is treated as empty"));
             }
             let value = self.variables.get(name).map_or("", |variable| &variable.value);
             *total_bytes += value.len();
@@ -234,7 +234,7 @@ fn specifiers(word: &str, stem: &str, host: &str) -> Result<String, Error> {
             (_, Some('E')) => text += "/etc",
             (_, Some(other)) => {
                 let problem = format!(
-                    "only systemd can fill in %{other} in {word:?}: write its value into a copy of the unit"
+                    "only systemd can expand %{other} in {word:?}: write its value into a copy of the unit"
                 );
                 return Err(Error::Service { problem });
             }

@@ -115,7 +115,7 @@ fn doubt(inputs: &Inputs<'_>, found: &Conflict) -> Disagreement {
         Some(index) => format!(
             "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this is the cause"
         ),
-        None => "Nothing shows which of the two dbs is damaged".to_owned(),
+        None => "It is unknown which of the two dbs is damaged".to_owned(),
     };
     let message = format!(
         "{} differs from {} with the later WAL entries applied, in {}. {cause}",
