@@ -19,6 +19,7 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use self::jobs::{Judge, Judged};
+pub use self::text::for_people;
 use super::{Context, measured};
 use crate::{
     args::{self, Format},

@@ -1,7 +1,7 @@
 //! The answer of `verify` for people: the verdict, the checks that matter, the findings, and the next command.
 
 use etcdsnap_engine::{
-    finding::{Severity, causes, counted},
+    finding::{Finding, Severity, causes, counted},
     jobs::{Answered, verify::Verified},
     member::DbState,
     snapshot::{Check, CheckStatus},
@@ -36,8 +36,21 @@ pub fn simple(answered: &Answered<Verified>) -> String {
 
 /// Formats the findings, each after `indent`.
 pub fn findings(verified: &Verified, indent: &str) -> String {
-    let lines = output::findings(&verified.findings);
+    let lines = output::findings(&Vec::from_iter(verified.findings.iter().map(for_people)));
     lines.iter().map(|line| output::finding_line(indent, line)).collect()
+}
+
+/// Rewords a finding that has bbolt's message. `--verbose` also quotes that message, because etcd's log may contain it.
+pub fn for_people(finding: &Finding) -> Finding {
+    let mut reworded = finding.clone();
+    if let Some(plain) = finding.plain_message() {
+        reworded.message = if output::is_verbose() {
+            format!("{plain} (bbolt reports: {})", finding.message)
+        } else {
+            plain
+        };
+    }
+    reworded
 }
 
 /// The name of a check for people. JSON and `-w fields` have the released names.

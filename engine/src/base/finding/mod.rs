@@ -12,6 +12,7 @@ mod code;
 mod counted;
 mod json;
 mod place;
+mod plain;
 mod report;
 mod severity;
 

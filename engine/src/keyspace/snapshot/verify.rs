@@ -167,7 +167,7 @@ fn trailer(
         }
         (Trailer::Present(stored), computed) => {
             let mut message = format!(
-                "the SHA-256 checksum does not match: the file stores {stored}, but its data gives {}",
+                "the SHA-256 checksum does not match: the file stores {stored}, but its data hashes to {}",
                 computed.map(|digest| digest.to_string()).unwrap_or_default()
             );
             message.push_str(if structure_sound {
@@ -332,7 +332,8 @@ fn part(
                 }
                 other => Finding::unreadable(other.to_string()),
             };
-            (format!("not finished: {error}"), vec![finding])
+            let reason = finding.plain_message().unwrap_or_else(|| error.to_string());
+            (format!("not finished: {reason}"), vec![finding])
         }
     };
     if let Some(place) = in_tree {

@@ -311,7 +311,10 @@ fn damaged(damage: &[&Finding]) -> String {
         let all = counted(count, "damaged page", "damaged pages");
         return format!("the db has {all} ({})", finding::listed(pages.iter(), 5));
     }
-    let first = damage.first().map(|it| format!(", the first at {}: {}", it.place, it.message));
+    let first = damage.first().map(|it| match it.plain_message() {
+        Some(_) => format!(", the first at {}", it.place),
+        None => format!(", the first at {}: {}", it.place, it.message),
+    });
     format!(
         "the db is damaged in {}{}",
         counted(count, "place", "places"),
@@ -347,7 +350,7 @@ fn refused_transactions(opened: &Opened, found: &mut Found) {
         _ => format!("etcd refused {count} transactions, the first in entry {}", first.index),
     };
     let message = format!(
-        "{which}. etcd up to 3.6 still applies such a transaction when it starts, and so does etcdsnap. Check these keys: {}",
+        "{which}. etcd 3.6 and earlier still apply such a transaction at startup, and so does etcdsnap. Check these keys: {}",
         keys.join(" ")
     );
     // The other members applied it at once.
@@ -363,8 +366,7 @@ fn log(opened: &Opened, found: &mut Found) {
             found.ways = vec![Way::To(broken.good_to)];
             let bridged = broken.bridged;
             let lost = if bridged { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
-            let servers = broken.damage.servers();
-            found.damage(lost, Code::WalDamaged, format!("{}; {servers}", Lacking(broken)));
+            found.add(lost, Lacking(broken).finding());
         }
         (None, Some(LogEnd::Damaged(at, damage))) => {
             let servers = damage.servers();
@@ -414,7 +416,7 @@ fn log(opened: &Opened, found: &mut Found) {
     match (opened.report(), opened.not_replayed()) {
         (Some(report), _) => {
             if opened.wal().is_some_and(|wal| wal.began_beside_db) {
-                let message = "etcd lost its WAL, and began a new one beside its db. Writes that only the old WAL had are lost";
+                let message = "etcd lost its WAL, and created a new one next to its db. Writes that were only in the old WAL are lost";
                 found.warn(Verdict::Healthy, Code::NewWal, message);
             }
             replayed(opened, report, found);
@@ -477,8 +479,7 @@ fn full(opened: &Opened, at: &At, found: &mut Found) {
         return found.warn(Verdict::Recoverable, Code::DiskFull, message);
     }
     let message = format!(
-        "the last WAL segment is full (it ends at {at}), so etcd would have continued in a new one. That segment is missing, with all \
-         later writes"
+        "the last WAL segment is full (it ends at {at}), so etcd would have continued in a new one. That segment is missing, along with all later writes"
     );
     found.warn(Verdict::RecoverableWithLoss, Code::NextSegmentMissing, message);
 }
@@ -518,8 +519,7 @@ fn ended(opened: &Opened, at: &At, found: &mut Found) {
     let may_be_v2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
     if !may_be_v2 && cut_to(opened, at) == Some(at.offset) {
         let message = format!(
-            "the last WAL segment ends with a whole record, at {at}, but etcd allocates {SEGMENT_BYTES} bytes for each segment. If \
-             this is an incomplete copy, later writes are missing. Compare the size with the original"
+            "the last WAL segment ends with a complete record, at {at}, but etcd allocates {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes are missing. Compare the size with the original"
         );
         found.warn(Verdict::Healthy, Code::TornWal, message);
     }
@@ -544,9 +544,7 @@ fn torn(opened: &Opened, at: &At, found: &mut Found) {
     }
     let (follow, them) = if unsynced == 1 { ("follows", "it") } else { ("follow", "them") };
     let message = format!(
-        "{} {follow} a sector of zeros at {at}. After a power cut, this is a write that was never synced, so the member never \
-         acknowledged {them}, and nothing in the WAL shows a sync. If there was no power cut, writes are lost. etcd silently cuts \
-         {them} off",
+        "{} {follow} a sector of zeros at {at}. The WAL shows no sign of a sync. If there was a power cut, this write was never synced, so the member never acknowledged {them}. If there was no power cut, writes are lost. etcd silently discards {them}",
         counted(unsynced, "entry", "entries")
     );
     found.warn(Verdict::Healthy, Code::UnsyncedWal, message);
@@ -561,8 +559,7 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
         && opened.wal().is_some_and(|wal| wal.began_beside_db)
     {
         let message = format!(
-            "etcd lost its WAL, and began a new one beside its db. It does not answer writes until the new WAL passes entry \
-             {committed}. That WAL is now at entry {last}"
+            "etcd lost its WAL, and created a new one next to its db. It does not respond to writes until the new WAL passes entry {committed}. That WAL is now at entry {last}"
         );
         return found.damage(Verdict::RecoverableWithLoss, code, message);
     }
@@ -678,7 +675,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         found.note(
             Code::ClearPasswords,
             format!(
-                "the WAL has the passwords of {} in clear text, as etcd 3.4 writes them",
+                "the WAL has the passwords of {} in clear text, which is how etcd 3.4 stores them",
                 counted(report.resalted.len() as u64, "user", "users")
             ),
         );
