@@ -73,6 +73,7 @@ fn request(task: &Task, typed: &Request) -> Request {
             (Request::new("export-v2", [input]).with_paths("--wal-dir", wal_dir), &[])
         }
         Task::Recover { .. } => return recovery(task, typed),
+        Task::ListManualSteps => return typed.clone().with_switch("--verbose", true),
         Task::SaveRunning { output, .. } => return Request::new("save", [output]),
         Task::Node { action, manifest, .. } => {
             let node = match action {
@@ -110,6 +111,7 @@ fn recovery(task: &Task, typed: &Request) -> Request {
         manifest,
         apply,
         others_stopped,
+        is_repeated,
         ..
     } = task
     else {
@@ -117,8 +119,7 @@ fn recovery(task: &Task, typed: &Request) -> Request {
     };
     let bump = restored_with_bump.map(|bump| bump.map_or("N".to_owned(), |bump| bump.to_string()));
     if typed.verb() == "recover" {
-        let has_written = output.to_string_lossy().contains("-settled");
-        return again(typed, (paths, wal_dirs), has_written)
+        return again(typed, (paths, wal_dirs), *is_repeated)
             .with_some("--restored-with-bump", bump)
             .with_switch("--salvage", *salvage);
     }

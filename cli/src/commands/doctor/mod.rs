@@ -42,17 +42,18 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     options.manifest.clone_from(&args.manifest);
     let words = ForNode { told: Told(context), args, release: options.release };
     let mut judged = doctor_with(&args.evidence.paths, &options, &context.ui, &words)?;
-    let acts_on_node = |line: &str| {
-        line == "etcdsnap doctor" || line.starts_with("etcdsnap node ") || line.contains(" --apply")
-    };
+
     // The JSON has both lists.
     if context.global.format == Format::Simple
-        && judged.next_short.iter().any(|step| acts_on_node(&step.command))
+        && judged.next_short.iter().any(|step| step.acts_on_node)
         && !is_managed(args)
     {
-        judged.next_short.clone_from(&judged.next);
+        let data_dirs = judged.members.iter().filter(|member| member.role != "snapshot").count();
+        let is_one_damaged_member = data_dirs == 1 && !judged.sound;
+        judged.next_short =
+            if is_one_damaged_member { judged.next_for_copy.clone() } else { judged.next.clone() };
     }
-    let mut text = render(context.global.format, &judged, context.global.verbose)?;
+    let mut text = render(context.global.format, &judged)?;
     if judged.sound && context.global.format == Format::Simple {
         text.extend(objects_check(context, &judged, &options));
     }
@@ -127,7 +128,9 @@ impl Words for ForNode<'_> {
     fn command(&self, task: &Task) -> String {
         let release = match task {
             Task::Recover { manifest: Some(_), may_be_refused: false, .. } => self.args.for_etcd,
-            Task::Doctor { .. } | Task::Recover { snapshot: None, .. } => self.release,
+            Task::Doctor { .. } | Task::ListManualSteps | Task::Recover { snapshot: None, .. } => {
+                self.release
+            }
             _ => None,
         };
         let line = release.and_then(|it| it.version().rsplit_once('.')).map(|(line, _patch)| line);

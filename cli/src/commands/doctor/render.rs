@@ -4,25 +4,26 @@ use anyhow::Result;
 use etcdsnap_engine::{
     diagnose::Verdict,
     diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer, Step},
-    finding::{Code, Finding, Place, Severity, counted},
+    finding::{Code, Finding, Severity, counted},
 };
 
 use crate::{
     args::Format,
-    output::{self, Table, Tone, cause, command_line, escape, next_line, verdict_line},
+    commands::verify::for_people,
+    output::{self, Table, Tone, cause, command_line, escape, is_verbose, next_line, verdict_line},
 };
 
 /// Maximum number of characters in a line of prose, also in a pipe.
 const WIDEST: usize = 200;
 
 /// Formats the answer in `format`.
-pub fn render(format: Format, answer: &Answer, verbose: bool) -> Result<String> {
+pub fn render(format: Format, answer: &Answer) -> Result<String> {
     Ok(match format {
         Format::Json => output::json(answer)?,
         Format::Table => table(answer),
         Format::Fields => fields(answer),
-        Format::Simple if is_calm(answer) && !verbose => calm(answer),
-        Format::Simple => simple(answer, verbose),
+        Format::Simple if is_calm(answer) && !is_verbose() => calm(answer),
+        Format::Simple => simple(answer),
     })
 }
 
@@ -80,11 +81,10 @@ fn is_calm(answer: &Answer) -> bool {
         it.severity == Severity::Note || matches!(it.code, Code::Running | Code::NewlyFounded)
     });
     // A command must not be read without its condition, or without what comes before it.
-    let stands_alone = |first: &Step| first.only_if.is_none() && !first.command.starts_with("cd ");
-    let is_one_action = answer.next_step.as_ref().is_some_and(|what| !what.contains(", then "));
+    let stands_alone = |first: &Step| first.only_if.is_none() && first.actions().count() == 1;
     is_quiet
         && needs_no_repair(answer)
-        && is_one_action
+        && answer.is_next_step_one_command
         && answer.next_short.first().is_some_and(stands_alone)
 }
 
@@ -115,7 +115,7 @@ fn guide(answer: &Answer) -> String {
 fn calm(answer: &Answer) -> String {
     let mut text = verdict(answer);
     let founded = answer.findings.iter().find(|it| it.code == Code::NewlyFounded);
-    text.extend(founded.map(|finding| found("", finding, false)));
+    text.extend(founded.map(|finding| found("", finding)));
     let data = |member: &MemberAnswer| contents(member).join(", ");
     for equal in answer.members.chunk_by(|one, other| data(one) == data(other)) {
         let paths: Vec<String> = equal.iter().map(|member| escape(&member.path)).collect();
@@ -151,15 +151,15 @@ fn refusals(answer: &Answer) -> String {
 }
 
 /// The verdict, its causes, the facts about each path, and the steps.
-fn simple(answer: &Answer, verbose: bool) -> String {
-    let mut text = verdict(answer) + &causes(answer, verbose);
+fn simple(answer: &Answer) -> String {
+    let mut text = verdict(answer) + &causes(answer);
     for finding in of_all_paths(answer).filter(|it| it.severity != Severity::Damage) {
-        text += &found("", finding, verbose);
+        text += &found("", finding);
     }
     text += &settle(answer);
     text += "\n";
     for member in &answer.members {
-        text += &paragraph(member, answer, verbose);
+        text += &paragraph(member, answer);
     }
     text += &refusals(answer);
     let several = answer.members.len() > 1;
@@ -167,12 +167,12 @@ fn simple(answer: &Answer, verbose: bool) -> String {
         .findings
         .iter()
         .any(|it| it.code == Code::NoMajority && it.severity != Severity::Note);
-    let matters = |quorum: &&QuorumAnswer| verbose || (quorum.voters > 1 && !is_quorum_told);
+    let matters = |quorum: &&QuorumAnswer| is_verbose() || (quorum.voters > 1 && !is_quorum_told);
     if let Some(quorum) = answer.quorum.as_ref().filter(matters) {
-        text += &votes(quorum, several && verbose);
+        text += &votes(quorum, several && is_verbose());
     }
     let (shown, hidden) =
-        if verbose { (answer.next.clone(), Vec::new()) } else { main_steps(answer) };
+        if is_verbose() { (answer.next.clone(), Vec::new()) } else { main_steps(answer) };
     if let Some(path) = answer.recover_from.as_ref().filter(|_| several && hidden.is_empty()) {
         let reason = answer.reason.as_ref().map(|reason| format!(", because {reason}"));
         text +=
@@ -184,8 +184,8 @@ fn simple(answer: &Answer, verbose: bool) -> String {
         true => wrapped("", "etcdsnap has no next step for these files."),
         false => steps(&shown),
     };
-    if !verbose {
-        text += &offer_more(answer, &hidden);
+    if !is_verbose() {
+        text += &offer_more(&shown, &hidden);
     }
     text
 }
@@ -203,19 +203,16 @@ fn main_steps(answer: &Answer) -> (Vec<Step>, Vec<Step>) {
 }
 
 /// Says what `--verbose` adds. `hidden` are the steps that were not printed.
-fn offer_more(answer: &Answer, hidden: &[Step]) -> String {
+fn offer_more(shown: &[Step], hidden: &[Step]) -> String {
     let mut situations = Vec::from_iter(hidden.iter().filter_map(|step| step.fallback_if));
     situations.dedup();
-    let main_commands = |steps: &[Step]| {
-        let main = steps.iter().filter(|step| step.fallback_if.is_none());
-        Vec::from_iter(main.map(|step| step.command.clone()))
-    };
-    let is_manual = main_commands(&answer.next_short) == main_commands(&answer.next);
-    let manual = if is_manual { "" } else { ", or if etcd runs in a container" };
+    let is_manual = !shown.iter().any(|step| step.acts_on_node);
+    let manual =
+        if is_manual { "" } else { ", or if etcd is neither a systemd unit nor a static pod" };
     let line = match situations.join(", or if ") {
         all if !all.is_empty() => format!("If {all}{manual}, add --verbose to see other steps."),
         _ if !is_manual => {
-            "Add --verbose to see the manual steps, for example if etcd runs in a container."
+            "If etcd is neither a systemd unit nor a static pod, add --verbose for the steps."
                 .to_owned()
         }
         _ if !hidden.is_empty() => "Add --verbose to see the notes and all steps.".to_owned(),
@@ -241,16 +238,10 @@ fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
 }
 
 /// A line for each damage. With several paths, it begins with the damaged one.
-fn causes(answer: &Answer, verbose: bool) -> String {
+fn causes(answer: &Answer) -> String {
     let line = |path: &str, finding: &Finding| {
         let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
-        let message = match (finding.code, &finding.place) {
-            // The message is that of bbolt's panic.
-            (Code::PageId, Place::Page(page)) if !verbose => {
-                format!("{path}page {page} of the db is damaged")
-            }
-            _ => format!("{path}{}", finding.message),
-        };
+        let message = format!("{path}{}", for_people(finding).message);
         wrapped(&lead, &output::coded(&message, finding.code))
     };
     let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
@@ -290,12 +281,17 @@ pub fn steps(steps: &[Step]) -> String {
             None => {}
         }
         for step in steps {
-            number += 1;
-            let sentence = format!("{}.", capitalised(step.why_alone()));
-            text += &wrapped(&format!("  {number}. "), &sentence);
-            // Users paste the command, so it is quoted instead of escaped, and never wrapped like prose.
-            text += &command_line("     ", &step.command);
-            limited.extend(step.only_if.is_some().then_some(number));
+            for action in step.actions() {
+                number += 1;
+                text += &wrapped(&format!("  {number}. "), &format!("{}.", capitalised(action)));
+                if step.only_if.is_some() {
+                    limited.push(number);
+                }
+            }
+            if !step.command.is_empty() {
+                // Users paste the command, so it is quoted instead of escaped, and never wrapped like prose.
+                text += &command_line("     ", &step.command);
+            }
         }
     }
     match limited.as_slice() {
@@ -346,7 +342,7 @@ fn contents(member: &MemberAnswer) -> Vec<String> {
     facts
 }
 
-fn facts(member: &MemberAnswer, verbose: bool) -> Vec<String> {
+fn facts(member: &MemberAnswer) -> Vec<String> {
     let role = match member.role {
         "unknown" => None,
         "former" => Some("no longer a member"),
@@ -357,7 +353,7 @@ fn facts(member: &MemberAnswer, verbose: bool) -> Vec<String> {
     if let Some(written) = member.last_write.filter(|written| written.not_before.is_some()) {
         facts.push(format!("last write {}", output::interval(&written)));
     }
-    if let Some(last) = member.last_index.filter(|_| verbose) {
+    if let Some(last) = member.last_index.filter(|_| is_verbose()) {
         facts.push(format!("WAL up to entry {last}"));
     }
     if let Some(count) = member.entries_uncommitted.filter(|count| *count > 0) {
@@ -367,19 +363,19 @@ fn facts(member: &MemberAnswer, verbose: bool) -> Vec<String> {
 }
 
 /// The verdict on one path, its facts, and its findings other than damage.
-fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
+fn paragraph(member: &MemberAnswer, answer: &Answer) -> String {
     let mut line = match is_intact_backup(member, answer) {
         true => output::coloured("intact", Tone::Good),
         false => output::coloured(&member.verdict.to_uppercase(), tone(member.verdict)),
     };
-    let facts = facts(member, verbose);
+    let facts = facts(member);
     if !facts.is_empty() {
         line += &format!(" ({})", facts.join(", "));
     }
     // Further lines get the same indent for any length of the path.
     let mut text = wrapped("  ", &format!("{}: {line}", escape(&member.path))).split_off(2);
     for finding in of_path(member, answer).iter().filter(|it| it.severity != Severity::Damage) {
-        text += &found("  ", finding, verbose);
+        text += &found("  ", finding);
     }
     if let Some(rebuilt) = &member.rebuilt {
         text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
@@ -388,8 +384,8 @@ fn paragraph(member: &MemberAnswer, answer: &Answer, verbose: bool) -> String {
 }
 
 /// Formats a warning or a note.
-fn found(indent: &str, finding: &Finding, verbose: bool) -> String {
-    if finding.severity == Severity::Note && !verbose {
+fn found(indent: &str, finding: &Finding) -> String {
+    if finding.severity == Severity::Note && !is_verbose() {
         return String::new();
     }
     let lead = output::coloured(&finding.severity.to_string(), finding.severity.into());

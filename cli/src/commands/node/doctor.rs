@@ -97,10 +97,10 @@ pub fn doctor(
         (Format::Json, _) => output::json(&report.json())?,
         (Format::Fields, _) => output::fields(&fields),
         (Format::Table, _) => Table::of_fields(fields).render(),
-        (Format::Simple, Ok(files)) if context.global.verbose => {
-            report.text() + &report.checklist() + "\n" + &render(Format::Simple, files, true)?
+        (Format::Simple, Ok(files)) if output::is_verbose() => {
+            report.text() + &report.checklist() + "\n" + &render(Format::Simple, files)?
         }
-        (Format::Simple, _) if context.global.verbose => report.text() + &report.checklist(),
+        (Format::Simple, _) if output::is_verbose() => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),
     };
     Ok(Answer::new(text, if *state == State::Healthy { Exit::Sound } else { Exit::Damage }))
@@ -150,7 +150,7 @@ impl Report<'_> {
             None if seen.local.is_closed() => "is not listening".to_owned(),
             None => "is listening, but does not answer".to_owned(),
         };
-        let files = self.diagnosis.0.as_ref().map_or_else(String::clone, |files| {
+        let files = self.diagnosis.0.as_ref().map_or_else(ToString::to_string, |files| {
             let own = files.members.first();
             let keys = own
                 .and_then(|it| it.keys)
@@ -214,7 +214,7 @@ impl Report<'_> {
 
     fn warnings(&self) -> Vec<String> {
         let (seen, is_healthy) = (&self.seen, self.advice.state == State::Healthy);
-        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd connects to this node, but does not show its member list. If it belongs to this node's cluster, add --endpoints {url}")));
+        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd is connecting to this node, but did not return its member list. If it belongs to this node's cluster, add --endpoints {url}")));
         all.extend(seen.dirs_beside_present().into_iter().map(|(_, text)| text));
         if is_healthy {
             let latent = seen

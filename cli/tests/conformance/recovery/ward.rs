@@ -219,7 +219,7 @@ impl Ward {
             self.nodes[0].server = Some(server);
             return Ok(());
         }
-        if why.contains("stop its etcd") {
+        if why.contains("It must not restart automatically") {
             self.nodes[0].server = None;
         }
         // A difference gives exit code 1.

@@ -125,7 +125,7 @@ fn a_member_without_a_log_is_replaced_only_if_the_others_are_a_majority() {
         let dir = case(name);
         fs::remove_dir_all(dir.path().join(member).join("member/wal")).unwrap();
         let text = shown(dir.path(), &format!("doctor {member}"), 1);
-        assert_eq!(text.contains("Remove the member of"), of_three, "{text}");
+        assert_eq!(text.contains("Replace the member of"), of_three, "{text}");
         let text = shown(dir.path(), &format!("doctor {member} --verbose"), 1);
         assert_eq!(text.contains("member remove ID"), of_three, "{text}");
     }

@@ -17,6 +17,7 @@ pub mod odd_dirs;
 pub mod pinned;
 pub mod recover;
 pub mod restored_logs;
+pub mod screen;
 pub mod strays;
 pub mod two_ways;
 pub mod voters;

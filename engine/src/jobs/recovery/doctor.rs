@@ -82,7 +82,7 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
     let text = small_text(manifest, Wanted::Manifest)?;
     if Kind::of(&text).is_some() {
         return Err(refused(
-            "the settings of a service do not show which release of etcd it runs".to_owned(),
+            "the etcd release cannot be determined from the settings of a service".to_owned(),
         ));
     }
     release_in(&text).map_err(refused)
@@ -141,12 +141,14 @@ pub fn doctor_with(
         .in_place();
     let mut answer = examiner.recovered(options.known())?.1.answer;
     if let Some(outside) = outside.filter(|_| !answer.next.is_empty()) {
-        let why = "leave the data dir, because the next commands write to the current directory"
+        let why = "change to a directory outside the data dir, because the next commands write to the current directory"
             .to_owned();
         let command = shell::line(["cd".as_ref(), &*shell::operand(&outside)]);
         let leave = Step::new(why, command);
         answer.next_short.insert(0, leave.clone());
+        answer.next_for_copy.insert(0, leave.clone());
         answer.next.insert(0, leave);
+        answer.is_next_step_one_command = false;
     }
     Ok(answer)
 }

@@ -35,12 +35,16 @@ pub fn next(answer: &Answer) -> Markup {
                 ol.steps {
                     @for steps in steps.chunk_by(|one, other| one.only_if == other.only_if) {
                         @for (place, step) in steps.iter().enumerate() {
-                            li {
-                                @if let (0, Some(only_if)) = (place, &step.only_if) {
-                                    p { b { (strange(super::verdict::titled_sentence(only_if).as_bytes())) ":" } }
+                            @for (number, action) in (1..).zip(step.actions()) {
+                                li {
+                                    @if let (0, 1, Some(only_if)) = (place, number, &step.only_if) {
+                                        p { b { (strange(super::verdict::titled_sentence(only_if).as_bytes())) ":" } }
+                                    }
+                                    (strange(super::verdict::titled_sentence(action).as_bytes())) "."
+                                    @if number == step.actions().count() {
+                                        pre { code { (command(&step.command)) } }
+                                    }
                                 }
-                                (strange(super::verdict::titled_sentence(step.why_alone()).as_bytes())) "."
-                                pre { code { (command(&step.command)) } }
                             }
                         }
                     }
@@ -143,7 +147,7 @@ fn auth(db: &DbFacts<'_>) -> Markup {
         format!("{users}, {}", several(auth.roles as u64, "role", "roles"))
     };
     html! {
-        @if auth.enabled { b { "on" } ": " (who()) "; a restored cluster asks for the same passwords" }
+        @if auth.enabled { b { "on" } ": " (who()) "; a restored cluster requires the same passwords" }
         @else if auth.users > 0 || auth.roles > 0 { "off; " (who()) }
         @else { "off" }
     }

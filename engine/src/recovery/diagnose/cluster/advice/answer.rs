@@ -34,6 +34,9 @@ pub struct Answer {
     pub summary: String,
     /// What the first of the steps does, in a few words.
     pub next_step: Option<String>,
+    /// Whether `next_step` is a single action, and the first command does all of it.
+    #[serde(skip)]
+    pub is_next_step_one_command: bool,
     /// The best state that the paths give, or `None` if there is none to recover.
     pub recovery: Option<Recovery>,
     /// A newer state that has holes. A recovery only writes it on request.
@@ -57,6 +60,10 @@ pub struct Answer {
     pub next: Vec<Step>,
     /// The same way in fewer steps, with the front end's own commands wherever they do the job. These act on the node that runs them.
     pub next_short: Vec<Step>,
+    /// A short procedure for one data dir whose node is unknown. A command only acts on an etcd whose settings the user fills in.
+    /// A step has an empty command if an earlier step prints that command.
+    #[serde(skip)]
+    pub next_for_copy: Vec<Step>,
     /// The title of a section of the guide to read before any step.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub guide_section: Option<&'static str>,

@@ -11,7 +11,7 @@ use super::{
     node_commands::{CONTAINERS, is_bitnami},
     roster::Roster,
     summary::{summary, verdict},
-    words::{NEWEST, key_list, listed, range, short_way},
+    words::{NEWEST, key_list, listed, range, with_replacements},
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
@@ -145,7 +145,8 @@ pub(crate) fn judge_checked(
         settle: settle(gathered, checked, given, doubt),
         choices: checked.choices.clone(),
         summary,
-        next_step: next.first,
+        next_step: (!next.outline.is_empty()).then(|| next.outline.join(", then ")),
+        is_next_step_one_command: next.outline.len() == 1,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
         salvage: checked.salvage.clone(),
         recover_from: gathered.survey.chosen.map(|chosen| gathered.path(chosen)),
@@ -153,7 +154,8 @@ pub(crate) fn judge_checked(
         reason: reason(gathered, checked),
         quorum: gathered.survey.quorum.as_ref().map(|it| quorum(it, gathered.damaged(&it.intact))),
         findings: found,
-        next_short: short_way(&next.steps),
+        next_short: with_replacements(&next.steps, |step| step.short.as_deref()),
+        next_for_copy: with_replacements(&next.steps, |step| step.for_copy.as_deref()),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINERS),
         next: next.steps,
         members: members(gathered, checked),
@@ -215,12 +217,12 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
     let mut message = match given.is_source_proven() {
         true => format!("the cluster id of {chosen} shows that it was recovered from {base}"),
         false => format!(
-            "the WAL of {chosen} was created by a restore, and does not record from which backup. This recovery assumes that it was {base}"
+            "the WAL of {chosen} was created by a restore, and does not record which backup was restored. This recovery assumes that it was {base}"
         ),
     };
     message += &match origin.bump {
         Some(bump) if origin.is_usual => format!(", with a bump of {bump}"),
-        Some(bump) => format!(", with a bump of {bump}. If you used a rounder number for that restore, it was from another backup"),
+        Some(bump) => format!(", with a bump of {bump}. If that restore used a different bump, it was made from another backup"),
         None => ". The WAL does not show the revision bump of that restore, so the revisions may differ from those that clients \
             saw".to_owned(),
     };
@@ -353,8 +355,7 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
         found.push(Finding::warning(Code::MembershipPending, Place::File, message));
     } else if let Some((index, before)) = quorum.outvoted.as_ref().filter(|_| intact > 0) {
         let message = format!(
-            "entry {index} changes the membership, but no WAL here shows that it is committed. etcd would start with the earlier \
-             voters ({}), and too few of them are here to elect a leader",
+            "entry {index} changes the membership, but none of these WALs shows that it is committed. etcd would start with the earlier voters ({}), and too few of them are among the inputs to elect a leader",
             ids(&before.voters)
         );
         found.push(Finding::warning(Code::MembershipPending, Place::File, message));
@@ -369,7 +370,8 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
     }
     let here = in_words(voters, (intact, gathered.damaged(&quorum.intact)), quorum.conf.majority());
     if gathered.runs() {
-        let message = format!("{here}. The other members are not here, and may be running too");
+        let message =
+            format!("{here}. The other members are not among the inputs, and may be running too");
         found.push(Finding::note(Code::NoMajority, Place::File, message));
     } else if gathered.is_complete() && checked.is_whole() {
         let message = format!(
@@ -405,8 +407,8 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
         } else if one.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
             let whose = match one.member {
                 Some(id) => format!(
-                    "its db lists {} as the one member without another data dir here, so it is either that member's db or a copy of \
-                     another member's",
+                    "its db lists {} as the only member whose data dir was not passed. The db either belongs to that member, or is a \
+                     copy of another member's db",
                     Roster::new(gathered).display_name(id)
                 ),
                 None => "its db does not show which member it belongs to".to_owned(),
@@ -439,9 +441,7 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             }
             Some(Discount::Forgetful) => {
                 let message = format!(
-                    "{path} is missing votes or entries that the other WALs show from this member ({member}). Either it is an older \
-                     copy, or etcd was once started with an empty data dir. Do not start it: it could help to elect a leader that is \
-                     missing acknowledged writes"
+                    "{path} is missing votes or entries that this member ({member}) once had, according to the other WALs. Either it is an older copy, or etcd was once started with an empty data dir. Do not start it: it could help to elect a leader that is missing acknowledged writes"
                 );
                 found.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -524,8 +524,7 @@ fn alone(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
             counted(held.count, "key", "keys"),
             key_list(held.count, &held.keys),
             if diverged {
-                ". The leader of a later term did not have these entries, and too few voters are here to tell whether they were \
-                 acknowledged to clients"
+                ". The leader of a later term did not have these entries, and too few voters are among the inputs to tell whether they were acknowledged to clients"
             } else {
                 ""
             },

@@ -76,18 +76,21 @@ impl Distribution {
         } else {
             ""
         };
-        step(
+        let configure = format!(
+            "set `server:` (the URL of a running server) and `token:` in the configuration {place}"
+        );
+        let rejoin = step(
             format!(
-                "rejoin the cluster {place}. First set `server:` (to a running server) and `token:` in the configuration there. The \
-                 command moves the db away and restarts the server. Without `server:` it does nothing, because the server would \
-                 bootstrap a second cluster{elsewhere}"
+                "rejoin the cluster {place}. The command moves the db away and restarts the server. Without `server:` it does nothing, \
+                 because the server would bootstrap a second cluster{elsewhere}"
             ),
             format!(
                 "grep -rqsE '^server:|--server|^(K3S|RKE2)_URL=' /etc/rancher/{program}/config.yaml /etc/rancher/{program}/config.yaml.d \
                  /etc/systemd/system/{unit}.service* && systemctl stop {unit} && {{ test ! -e {db} || mv -T {db} {db}.old; }} && \
                  systemctl start {unit}"
             ),
-        )
+        );
+        rejoin.after([configure])
     }
 
     /// The steps that create a new cluster from `snapshot`.
@@ -107,13 +110,11 @@ impl Distribution {
                 .to_owned(),
             false => format!("stop {program} on every server"),
         };
+        let why = "restore the snapshot on that server, from a local copy. A new host also needs --token with the token of the old cluster";
+        let reset = step(why, format!("{program} server --cluster-reset {}", shell::line(flags)));
         vec![
             step(stop, format!("systemctl stop {unit}")),
-            step(
-                "restore the snapshot on one server, from a copy on that node. First remove `server:` from its configuration. A new \
-                 host also needs --token with the token of the old cluster",
-                format!("{program} server --cluster-reset {}", shell::line(flags)),
-            ),
+            reset.after(["remove `server:` from the configuration of one server"]),
             step(
                 "start this server after that command has exited",
                 format!("systemctl start {unit}"),

@@ -62,8 +62,7 @@ pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<
     }
     if divergence.evidence() == Evidence::Missing && gathered.survey.chosen.is_none() {
         let message = format!(
-            "a quorum is {} of the {} voters, and these files do not show that so many agree. A higher revision does not show which \
-             member is right",
+            "a quorum is {} of the {} voters, and these files do not show that enough of them agree. A higher revision does not show which member is right",
             divergence.quorum_size(),
             divergence.voters.len()
         );

@@ -89,7 +89,7 @@ pub(super) fn save_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let save = |id: &MemberId| {
         let why = format!(
-            "take a snapshot of {}, and keep it. It may contain writes that succeeded only on this member",
+            "take a snapshot of {} as a backup. It may contain writes that succeeded only on this member",
             names(gathered, &[*id])
         );
         save_running(nodes, *id, &why, &snapshot_name(gathered, *id))
@@ -149,7 +149,7 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
                 has_new_input = true;
             }
             Some(one) => {
-                let why = format!("take a snapshot of {shown}, and keep it");
+                let why = format!("take a snapshot of {shown} as a backup");
                 if one.running {
                     steps.push(save_running(nodes, id, &why, &output));
                 } else if one.usable().is_some() {

@@ -43,8 +43,8 @@ pub(super) fn settle(
         checked.origin.is_some() && given.restored_with_bump.is_none() && !given.is_source_proven();
     if is_unproven && doubts.lines(Origin::Input).any(|line| recovery.logs.contains(&line.path)) {
         let why = format!(
-            "confirm that the cluster was restored from {}, if it was. Replace N with the revision bump of that restore, or with 0. \
-             If the cluster began with other data, the result does not contain that data",
+            "confirm that the cluster was restored from {}, but only if you are sure. Replace N with the revision bump of that restore, \
+             or with 0. If the cluster began with other data, the result does not contain that data",
             recovery.base
         );
         steps.push(step(why, doubts.recover(&doubts.request, Some(None))));
@@ -80,8 +80,8 @@ impl Doubts<'_> {
 
     fn unread(&self) -> Option<Step> {
         let paths = Some(self.paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
-        let why =
-            "try again as the owner of these files, or pass the age identity if they are encrypted";
+        let why = "check who owns these files. etcdsnap can only read them with their owner's permissions, and needs the age identity if they \
+            are encrypted";
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 
@@ -207,7 +207,8 @@ impl Doubts<'_> {
         let name = self.gathered.chosen().map(|it| base(self.gathered, it)).unwrap_or_default()
             + "-settled";
         let mut task = task(self.gathered, self.given, bump, &name, self.recovery.bump_revision);
-        if let Task::Recover { paths, wal_dirs, .. } = &mut task {
+        if let Task::Recover { paths, wal_dirs, is_repeated, .. } = &mut task {
+            *is_repeated = true;
             (*paths, *wal_dirs) = operands(request);
         }
         (self.gathered.command)(&task)

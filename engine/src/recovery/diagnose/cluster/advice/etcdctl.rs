@@ -69,7 +69,7 @@ impl Etcdctl {
     /// A sentence about the variables that [`Etcdctl::directed`] cannot set, or an empty text.
     pub(super) fn to_export(&self) -> &'static str {
         if self.lacks_certificates {
-            ". Export ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY first"
+            ". The command needs ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY in its environment"
         } else {
             ""
         }

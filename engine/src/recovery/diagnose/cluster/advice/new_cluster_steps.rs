@@ -12,12 +12,11 @@ use super::{
     displaced::displaced,
     distribution_steps::Distribution,
     node_commands::Nodes,
-    rejoin_steps::OTHERS_RUN,
     roster::Roster,
     step::Step,
     task::{NodeAction, Task},
-    wal_dir_steps::{restored_log, without_log},
-    words::{NEWEST, fall_back, limit, listed, shorten, step},
+    wal_dir_steps::{unset_wal_dir, without_log},
+    words::{NEWEST, fall_back, limit, listed, shorten, shorten_for_copy, step},
 };
 use crate::{
     base::finding::{Code, counted},
@@ -36,15 +35,27 @@ use crate::{
     recovery::start_command::{Node, Start},
 };
 
-/// Adds the steps for a new cluster, and returns what the first of them does. `majority` is whether the old members can start.
+/// What the earlier steps assume about the old cluster.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OldCluster {
+    /// A quorum of its members can start on these files.
+    CanStart,
+    /// It may still be running without these members, which can then rejoin it.
+    MayBeRunning,
+    /// No earlier step continues it.
+    Unavailable,
+}
+
+/// Adds the steps for a new cluster, and returns what the first of them does.
 pub(super) fn recover(
     nodes: &Nodes<'_>,
     (checked, given): (&Checked, &Given),
     chosen: &Facts,
-    majority: bool,
+    old_cluster: OldCluster,
     steps: &mut Vec<Step>,
 ) -> Option<String> {
     let (gathered, first) = (nodes.gathered, steps.len());
+    let majority = old_cluster == OldCluster::CanStart;
     let what = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::TwoStates), _) => {
             both_states(gathered, chosen, steps);
@@ -63,7 +74,7 @@ pub(super) fn recover(
     };
     let other_backup = other_backup(gathered);
     let logs_lost = format!("only if the missing WALs are lost for good{}", no_majority(gathered));
-    let may_rejoin = steps.iter().any(|it| it.only_if.as_deref() == Some(OTHERS_RUN));
+    let may_rejoin = old_cluster == OldCluster::MayBeRunning;
     let new = steps.get_mut(first..).unwrap_or_default();
     let (short, only_if) = if majority {
         fall_back(new, "the nodes are gone");
@@ -79,6 +90,9 @@ pub(super) fn recover(
     } else if let Some(only_if) = &other_backup {
         ("both come from one backup", only_if.as_str())
     } else if without_log(gathered).next().is_some() {
+        if may_rejoin {
+            fall_back(new, "quorum is lost for good");
+        }
         ("the WALs are lost", logs_lost.as_str())
     } else if missing(gathered) > 0 {
         if may_rejoin {
@@ -192,6 +206,7 @@ pub(super) fn task(
             || gathered.facts.iter().any(|one| one.has(Code::RefusingRelease)),
         apply: false,
         others_stopped: false,
+        is_repeated: false,
     }
 }
 
@@ -255,8 +270,8 @@ fn new_cluster(
         }
         (true, true, _) => "No acknowledged write is lost".to_owned(),
         (true, false, missing) if missing > 0 && !majority => format!(
-            "The result contains every write in these files, but {} missing and may have had more. If the data dir of a missing voter \
-             still exists, pass it too",
+            "The result contains every write in these files, but {} missing and may have had more. If you have another data dir, pass \
+             it too",
             counted(missing as u64, "voter is", "voters are")
         ),
         (true, false, _) => "The result contains every write in these files".to_owned(),
@@ -276,7 +291,7 @@ fn new_cluster(
         (None, _) => "",
         (Some(_), 0 | 1) => ". The command prints the steps that put the data in place",
         (Some(_), _) => {
-            ". Run this on every node, with the same inputs and that node's own settings, and follow the steps that it prints"
+            ". Run this on every node, with the same inputs and that node's own settings. It prints the remaining steps"
         }
     };
     steps.push(step(
@@ -293,12 +308,22 @@ fn new_cluster(
     }
     if nodes.launch.is_none() {
         start_by_hand(gathered, (checked, recovery, given), &base, steps);
+        let start = format!(
+            "start each member on its node, as the output of the recovery shows{}",
+            membership_changes(gathered, checked)
+        );
+        let for_copy = vec![
+            step(format!("recover {state} for a new cluster. {has}"), &command),
+            step(start, "").after(before_first_start(gathered)),
+        ];
+        shorten_for_copy(steps.get_mut(first..).unwrap_or_default(), for_copy);
     }
     let short = if majority || (nodes.launch.is_some() && voters.len() <= 1) {
         // This command says itself how to go on.
         vec![step(format!("recover {state} for a new cluster. {has}{then}"), command)]
     } else if nodes.are_ours() {
-        let accept = if recovery.is_whole() { "" } else { ". You must accept this to continue" };
+        let accept =
+            if recovery.is_whole() { "" } else { ". The command requires you to accept this" };
         applied(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
     } else {
         return;
@@ -329,34 +354,26 @@ fn applied(
     }
     let mut steps = Vec::new();
     if has_others {
-        let why = format!(
-            "stop etcd on the nodes of {}. Power off any node that you cannot reach",
-            shown(&voters)
-        );
-        steps.push(step(why, nodes.command(NodeAction::Stop, &names(&voters))));
+        let why = format!("stop etcd on the nodes of {}", shown(&voters));
+        let stop = nodes.step(&why, NodeAction::Stop, &names(&voters));
+        steps.push(stop.after(["power off any etcd node that you cannot reach"]));
     }
     let place = founder.map_or("one node".to_owned(), |id| format!("the node of {}", shown(&[id])));
-    steps.push(step(
-        format!("start a new cluster on {place} from these files, with {state}"),
-        (gathered.command)(&task),
-    ));
+    steps.push(
+        step(
+            format!("start a new cluster on {place} from these files, with {state}"),
+            (gathered.command)(&task),
+        )
+        .on_node(),
+    );
     if voters.len() > 1 {
         let url = roster.client_urls(founder.as_slice()).concat().into_iter().next();
-        let why = "join that cluster on each other node, one at a time. This command moves the old data away";
-        steps.push(step(
-            format!(
-                "{why}{}",
-                if url.is_none() {
-                    ". Replace URL with the client URL of the new cluster"
-                } else {
-                    ""
-                }
-            ),
-            nodes.command(
-                NodeAction::Rejoin(url.or_else(|| Some("URL".to_owned()))),
-                &names(&voters),
-            ),
-        ));
+        let mut why = "join the new cluster on each of the other nodes, one at a time. This command moves the old data away".to_owned();
+        if url.is_none() {
+            why += ". Replace URL with the client URL of the new cluster";
+        }
+        let rejoin = NodeAction::Rejoin(url.or_else(|| Some("URL".to_owned())));
+        steps.push(nodes.step(&why, rejoin, &names(&voters)));
     }
     if gathered.facts.iter().all(|one| one.is_file) {
         limit(&mut steps, "only if the cluster has lost quorum or its data");
@@ -378,27 +395,40 @@ fn start_by_hand(
     let known: Vec<Member> = roster.known().collect();
     let mut start = Start::new(&nodes, &known, &initial);
     start.db_bytes = recovery.db_bytes;
-    let mut first =
-        format!(". First move the old data dir away on every node{}", restored_log(gathered));
-    if gathered.facts.iter().any(|one| one.given_wal_dir.is_some()) {
-        first += ". Move the old WAL dir away too, or etcd will apply the old WAL again. Then put member/wal of the recovered data \
-            dir in its place, or start etcd without a WAL dir";
-    }
-    for change in Roster::new(gathered).stored(gathered, checked).decided().changes() {
-        first += &format!(". In the new cluster, {change}");
-    }
+    let mut preparations = before_first_start(gathered);
+    let mut changes = membership_changes(gathered, checked);
     for node in &nodes {
         let (data_dir, shown) = (Path::new(base).join(&node.name), roster.display_name(node.id));
         let why = format!(
-            "start {shown} on its node, on a copy of {}{first}. Use the node's own unit or manifest, or this command",
+            "start {shown} on its node, with a copy of {} as its data dir. Use the node's own unit or manifest, or this command{changes}",
             data_dir.display()
         );
-        steps.push(step(
-            why,
-            shell::line(start.with_quota(node, &data_dir, None, given.quota_bytes)),
-        ));
-        first.clear();
+        let command = shell::line(start.with_quota(node, &data_dir, None, given.quota_bytes));
+        steps.push(step(why, command).after(std::mem::take(&mut preparations)));
+        changes.clear();
     }
+}
+
+/// What the user must do before the first member of a new cluster starts.
+fn before_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
+    let mut actions = vec![
+        "stop etcd on every node of the old cluster",
+        "move the old data dir away on every node",
+    ];
+    if gathered.facts.iter().any(|one| one.given_wal_dir.is_some()) {
+        actions.push("move the old WAL dir away too, or etcd will apply the old WAL again");
+    }
+    actions.extend(unset_wal_dir(gathered));
+    actions
+}
+
+/// A sentence for each change to the members in the new cluster, to be added to another sentence.
+fn membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
+    let mut sentences = String::new();
+    for change in Roster::new(gathered).stored(gathered, checked).decided().changes() {
+        sentences += &format!(". In the new cluster, {change}");
+    }
+    sentences
 }
 
 fn export_v2(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {

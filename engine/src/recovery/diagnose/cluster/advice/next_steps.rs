@@ -7,7 +7,7 @@ use super::{
     corrupt_alarm_steps, divergence_steps,
     etcdctl::Etcdctl,
     loss_findings::named,
-    new_cluster_steps::{base, recover, salvage, task},
+    new_cluster_steps::{OldCluster, base, recover, salvage, task},
     node_commands::Nodes,
     nospace_steps::free_space,
     rejoin_steps::Rest,
@@ -40,22 +40,36 @@ use crate::{
 #[derive(Default)]
 pub(super) struct Next {
     pub steps: Vec<Step>,
-    /// What the first step does, in a few words.
-    pub first: Option<String>,
+    /// The first actions, each in a few words.
+    pub outline: Vec<String>,
 }
 
 impl Next {
-    /// Runs `add`, which adds steps and returns what they do.
-    fn add<S: Into<String>>(&mut self, add: impl FnOnce(&mut Vec<Step>) -> Option<S>) {
-        let what = add(&mut self.steps).filter(|_| !self.steps.is_empty());
-        self.first = self.first.take().or(what.map(Into::into));
+    /// Runs `add`, which adds steps and returns their outline. Only the outline of the first steps is kept.
+    fn add<A: IntoIterator<Item: Into<String>>>(&mut self, add: impl FnOnce(&mut Vec<Step>) -> A) {
+        let actions = add(&mut self.steps);
+        if self.outline.is_empty() && !self.steps.is_empty() {
+            self.outline.extend(actions.into_iter().map(Into::<String>::into));
+        }
     }
 
-    fn extend(&mut self, what: &str, steps: impl IntoIterator<Item = Step>) {
+    /// Adds steps whose outline is one `action`.
+    fn extend(&mut self, action: &str, steps: impl IntoIterator<Item = Step>) {
+        self.extend_with_outline(&[action], steps);
+    }
+
+    fn extend_with_outline(&mut self, outline: &[&str], steps: impl IntoIterator<Item = Step>) {
         self.add(|all| {
             all.extend(steps);
-            Some(what)
+            outline.iter().copied()
         });
+    }
+
+    /// Adds the steps that bring members back into a cluster that may still run. Returns whether there are any.
+    fn add_rejoin(&mut self, rest: &Rest<'_>) -> bool {
+        let count = self.steps.len();
+        self.add(|steps| rest.minority(steps).unwrap_or_default());
+        self.steps.len() > count
     }
 }
 
@@ -72,7 +86,7 @@ pub(super) fn next(
     let all: Vec<usize> = (0..gathered.facts.len()).collect();
     next.extend("check the data dir inside that path", inside(gathered, given));
     if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
-        let why = "correct each path that cannot be read, or leave it out if its data is lost for good. It may contain writes that \
+        let why = "correct each path that cannot be read. Only leave it out if its data is lost for good. It may contain writes that \
             the other paths do not contain, so etcdsnap does not suggest a new cluster yet";
         next.extend("correct the paths, and check again", [step(why, doctor(gathered, &all))]);
     }
@@ -81,7 +95,7 @@ pub(super) fn next(
     if frees_space_first(gathered, checked) {
         let mut steps = Vec::new();
         rest.free_space(&mut steps);
-        next.extend("compact and defragment, then disarm the NOSPACE alarm", steps);
+        next.extend_with_outline(&["compact and defragment", "disarm the NOSPACE alarm"], steps);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not enough.
     if checked.divergence.is_none() {
@@ -163,6 +177,7 @@ fn of_one_history(
     let majority = quorum.as_ref().map(|quorum| (quorum, Good::new(gathered, quorum, &wrong)));
     let majority = majority.filter(|(quorum, good)| good.is_majority(quorum));
     let first_step = next.steps.len();
+    let mut may_rejoin = false;
     if let Some((quorum, good)) = &majority {
         let wrong_names = divergence_steps::names(gathered, &wrong);
         let what = format!("save the data of {wrong_names}");
@@ -170,7 +185,7 @@ fn of_one_history(
         if good.has_stopped(gathered) {
             next.steps.extend(divergence_steps::stop_wrong(nodes, &wrong));
         }
-        next.add(|steps| start(nodes, checked, (quorum, good), steps));
+        next.add(|steps| start(nodes, checked, (quorum, good), steps).unwrap_or_default());
         let urls = good.client_urls(gathered);
         let is_corrupt = corrupt_alarm_steps::is_raised(gathered);
         if !frees_space_first(gathered, checked) && !is_corrupt {
@@ -193,23 +208,21 @@ fn of_one_history(
                 let steps = next.steps.get_mut(first_step..).unwrap_or_default();
                 divergence_steps::limit_to_sources(gathered, divergence, steps);
             }
-            next.first = Some(match next.first.take() {
-                Some(first) => format!("{first}, then replace {wrong_names}"),
-                None => format!("replace {wrong_names}, and keep the old data"),
-            });
+            let keep = if next.outline.is_empty() { ", and keep the old data" } else { "" };
+            next.outline.push(format!("replace {wrong_names}{keep}"));
         }
         let removed = rest.removed(&urls.concat(), &mut next.steps);
-        if let Some(first) = next.first.as_mut().filter(|_| !removed.is_empty()) {
-            *first += &format!(", then add {} again", listed(&removed));
+        if !next.outline.is_empty() && !removed.is_empty() {
+            next.outline.push(format!("add {} again", listed(&removed)));
         }
     } else if let Some(divergence) = divergence.filter(|found| needs_snapshots(gathered, found)) {
         without_quorum(nodes, divergence, next);
         if divergence.evidence() == Evidence::Wal {
-            next.add(|steps| rest.minority(steps));
+            may_rejoin = next.add_rejoin(rest);
         }
     } else {
         next.extend("find the missing WALs", find_logs(gathered));
-        next.add(|steps| rest.minority(steps));
+        may_rejoin = next.add_rejoin(rest);
     }
     if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
         next.extend(
@@ -226,10 +239,8 @@ fn of_one_history(
         None => next.add(|steps| Some(nothing_chosen(gathered, checked, steps))),
         Some(_) if gathered.runs() => {
             let all: Vec<usize> = (0..gathered.facts.len()).collect();
-            let mut again = [step(
-                "check the files again after you have stopped etcd on every node",
-                doctor(gathered, &all),
-            )];
+            let check = step("check the files again", doctor(gathered, &all));
+            let mut again = [check.after(["stop etcd on every node"])];
             let only_if = match (divergence, &majority) {
                 (Some(_), None) => "only if no quorum agrees, so that you need a new cluster",
                 _ => "only if the running members have no leader",
@@ -238,7 +249,12 @@ fn of_one_history(
             next.steps.extend(again);
         }
         Some(chosen) => {
-            next.add(|steps| recover(nodes, (checked, given), chosen, majority.is_some(), steps))
+            let old_cluster = match (majority.is_some(), may_rejoin) {
+                (true, _) => OldCluster::CanStart,
+                (false, true) => OldCluster::MayBeRunning,
+                (false, false) => OldCluster::Unavailable,
+            };
+            next.add(|steps| recover(nodes, (checked, given), chosen, old_cluster, steps));
         }
     }
     next.extend("find more copies, or save what is left", salvage(gathered, checked, given));
@@ -284,18 +300,16 @@ fn without_quorum(nodes: &Nodes<'_>, divergence: &Divergence, next: &mut Next) {
     match divergence.evidence() {
         Evidence::Quorum(_) if divergence.has_snapshots() => {
             let wrong = gathered.paths(&divergence.wrong());
-            let what = format!(
-                "take a snapshot of each member to find the source of {wrong}, then replace that member"
-            );
-            next.extend(&what, saves);
+            let find = format!("take a snapshot of each member to find the source of {wrong}");
+            next.extend_with_outline(&[find.as_str(), "replace that member"], saves);
         }
         _ if divergence.has_snapshots() => {
-            let what = "see which keys differ, then take a snapshot of each member";
-            next.extend(what, diff.into_iter().chain(saves));
+            let outline = ["see which keys differ", "take a snapshot of each member"];
+            next.extend_with_outline(&outline, diff.into_iter().chain(saves));
         }
         _ => {
-            let what = "take a snapshot of each member, then compare them";
-            next.extend(what, saves.into_iter().chain(diff));
+            let outline = ["take a snapshot of each member", "compare them"];
+            next.extend_with_outline(&outline, saves.into_iter().chain(diff));
         }
     }
 }
@@ -336,8 +350,8 @@ fn frees_space_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
 
 fn locked(gathered: &Gathered<'_>) -> Option<Step> {
     gathered.facts.iter().find(|one| one.has(Code::DbLocked))?;
-    let why = "stop the process that has locked the db, or wait until it finishes. If etcd is waiting for the lock, it then \
-        continues. This command lists all locks";
+    let why = "stop the process that has locked the db, unless it is about to finish. etcd cannot open the db until then. This \
+        command lists all locks with their processes";
     Some(step(why, "lslocks -u"))
 }
 
@@ -487,7 +501,7 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
         ));
         let with_log = dir != &one.path;
         let path = if with_log { one.path.clone() } else { copy.clone() };
-        let why = "check the copy. If it contains more writes, recover from it";
+        let why = "check the copy. If it contains more writes, it is the one to recover from";
         steps.push(step(why, doctor(path, with_log.then_some(copy))));
     }
 }
@@ -637,7 +651,7 @@ fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let runs = lines.filter(|line| {
         line.is_open() && line.kind == Part::History && line.origin != Origin::Input
     });
-    let why = "check this earlier timeline. Recover from it instead if the cluster did not leave it on purpose. That leaves out the \
+    let why = "check this earlier timeline. It is the one to recover if the cluster was rolled back by mistake. This leaves out the \
         later timeline and the other inputs";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
@@ -682,8 +696,8 @@ fn since_restore(gathered: &Gathered<'_>, number: usize, one: &Facts, steps: &mu
 
     let lacking = one.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
-        "save what was written to {} since it was restored. The result does not contain the older keys: to get them, pass the backup \
-         that it was restored from too, if you have not done so{lacking}",
+        "save what was written to {} since it was restored. The result does not contain the older keys, which are only in the \
+         backup that it was restored from. To recover those too, etcdsnap needs that backup as a further input{lacking}",
         one.path.display()
     );
     steps.push(step(why, (gathered.command)(&save)));

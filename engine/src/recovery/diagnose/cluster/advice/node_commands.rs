@@ -54,14 +54,32 @@ impl<'n> Nodes<'n> {
         (is_installed || is_own).then(|| manifest.clone())
     }
 
-    /// The front end's command for the nodes of the members `names`.
-    pub fn command(&self, action: NodeAction, names: &[String]) -> String {
-        (self.gathered.command)(&Task::Node { action, manifest: self.manifest(names) })
+    /// A step with the front end's command for the nodes of the members `names`.
+    pub fn step(&self, why: &str, action: NodeAction, names: &[String]) -> Step {
+        let task = Task::Node { action, manifest: self.manifest(names) };
+        step(why, (self.gathered.command)(&task)).on_node()
     }
 
-    /// The command that starts the members `names`, with the tools of their nodes if these have one.
-    pub fn start(&self, names: &[String]) -> String {
-        match (&self.distribution, self.launch) {
+    /// The steps that replace the member `shown` if its settings are unknown. The user must fill them in, so that the commands
+    /// cannot act on another etcd of the same node.
+    pub fn rejoin_with_placeholder(&self, shown: &str) -> Vec<Step> {
+        let command =
+            |action| (self.gathered.command)(&Task::Node { action, manifest: Some("FILE".into()) });
+        let check = format!(
+            "check on the node of {shown} that the other members have a leader. Replace FILE with this member's unit file or static \
+             pod manifest"
+        );
+        let replace =
+            format!("replace {shown} with a new member on that node. The old data is kept");
+        vec![
+            step(check, command(NodeAction::Examine)).on_node(),
+            step(replace, command(NodeAction::Rejoin(None))).on_node(),
+        ]
+    }
+
+    /// The step that starts the members `names`, with the tools of their nodes if these have one.
+    pub fn start(&self, why: &str, names: &[String]) -> Step {
+        let command = match (&self.distribution, self.launch) {
             (Some(distribution), _) => format!("systemctl start {}", distribution.unit),
             _ if self.are_containers => {
                 let conf = self.gathered.conf();
@@ -70,20 +88,31 @@ impl<'n> Nodes<'n> {
                 let count = count.map_or("N".to_owned(), |count| count.to_string());
                 format!("kubectl scale statefulset NAME --replicas={count}")
             }
-            (_, Some(Launch { is_pod: true, .. })) => self.command(NodeAction::Start, names),
+            (_, Some(Launch { is_pod: true, .. })) => {
+                return self.step(why, NodeAction::Start, names);
+            }
             (_, Some(Launch { unit: Some(unit), .. })) => shell::line(["systemctl", "start", unit]),
             _ => "systemctl start etcd".to_owned(),
+        };
+        let start = step(why, command);
+        if self.are_containers {
+            return start.after([
+                "turn ETCD_DISASTER_RECOVERY off. Otherwise, the container may delete its data dir",
+            ]);
         }
+        start
     }
 
     /// The step that stops the member `name`.
     pub fn stop(&self, why: &str, name: String) -> Step {
-        let ours = step(why, self.command(NodeAction::Stop, &[name]));
+        let ours = self.step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.launch) {
             (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
             (None, Some(_)) => ours,
             (None, None) => {
-                let why = format!("{why}. For a static pod or a container, stop that instead");
+                let why = format!(
+                    "{why}. If etcd runs in a static pod or a container, stop that instead"
+                );
                 let manual = step(why, "systemctl stop etcd");
                 if self.are_ours() { manual.shortened([ours]) } else { manual }
             }
@@ -92,30 +121,26 @@ impl<'n> Nodes<'n> {
 
     /// What [`Nodes::start`] leaves to the user, as a sentence to add, or an empty text.
     pub fn start_caveat(&self) -> &'static str {
-        match self.launch {
-            _ if self.are_containers => {
-                ". First turn ETCD_DISASTER_RECOVERY off, or the container may delete its data dir"
-            }
-            Some(_) => "",
-            None => ". For a static pod, put its manifest back instead",
+        if self.are_containers || self.launch.is_some() {
+            ""
+        } else {
+            ". For a static pod, put its manifest back instead"
         }
     }
 
     /// The short step that starts the members `names`. It does not guess at a unit.
     pub fn short_start(&self, why: &str, names: &[String]) -> Step {
-        if self.are_containers {
-            step(format!("{why}{}", self.start_caveat()), self.start(names))
-        } else if self.are_ours() && self.launch.is_none_or(|launch| launch.unit.is_none()) {
-            step(why, self.command(NodeAction::Start, names))
+        if self.are_ours() && self.launch.is_none_or(|launch| launch.unit.is_none()) {
+            self.step(why, NodeAction::Start, names)
         } else {
-            step(why, self.start(names))
+            self.start(why, names)
         }
     }
 
     /// Lets the front end ask the members in place of `manual`.
     pub fn asking(&self, manual: Step, why: &str) -> Step {
         match self.are_ours() {
-            true => manual.shortened([step(why, self.command(NodeAction::Examine, &[]))]),
+            true => manual.shortened([self.step(why, NodeAction::Examine, &[])]),
             false => manual,
         }
     }
@@ -130,12 +155,10 @@ impl<'n> Nodes<'n> {
     ) -> Step {
         let remove = old
             .map_or("removes its old member".to_owned(), |id| format!("runs `member remove {id}`"));
-        step(
-            format!(
-                "rejoin the cluster on the node of {shown}. This command {remove}, moves the old data away, and adds and starts a new \
+        let why = format!(
+            "rejoin the cluster on the node of {shown}. This command {remove}, moves the old data away, and adds and starts a new \
                  member"
-            ),
-            self.command(NodeAction::Rejoin(endpoint.cloned()), names),
-        )
+        );
+        self.step(&why, NodeAction::Rejoin(endpoint.cloned()), names)
     }
 }

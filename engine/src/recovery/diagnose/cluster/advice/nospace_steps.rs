@@ -44,7 +44,7 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
         again(&all.line(&[PATIENT, "defrag"])),
     ));
     steps.push(step(
-        "disarm the alarm. If it comes back, the data itself is too large: start the members with a larger --quota-backend-bytes",
+        "disarm the alarm. If it comes back, the data itself is too large, and the members need a larger --quota-backend-bytes",
         again(&all.line(&["alarm", "disarm"])),
     ));
 }

@@ -11,7 +11,8 @@ use super::{
     replace_steps::{Returning, Role, move_away},
     roster::Roster,
     step::Step,
-    words::{fall_back, limit, listed, shorten, step},
+    task::Task,
+    words::{fall_back, limit, listed, shorten, shorten_for_copy, step},
 };
 use crate::{
     base::collections::SharedSort,
@@ -24,7 +25,7 @@ use crate::{
     },
 };
 
-pub(super) const OTHERS_RUN: &str = "only if the other members still run";
+const OTHERS_RUN: &str = "only if the other members still run";
 
 /// The cluster, as the files last knew it.
 pub(super) struct Rest<'r> {
@@ -67,8 +68,8 @@ impl<'r> Rest<'r> {
         free_space(self.nodes, &self.roster.client_urls(&self.others()), steps);
     }
 
-    /// Adds the steps for dirs without which a majority may be running, and returns what they do.
-    pub fn minority(&self, steps: &mut Vec<Step>) -> Option<String> {
+    /// Adds the steps for dirs without which a majority may be running, and returns their outline.
+    pub fn minority(&self, steps: &mut Vec<Step>) -> Option<Vec<String>> {
         let mut up = self.others();
         let nameless = self.stopped().filter(|(one, _)| one.member.is_none()).count();
         // A server that founds a cluster logs its members at once, so these were to join one.
@@ -111,7 +112,11 @@ impl<'r> Rest<'r> {
         if !self.gathered.runs() {
             free_space(self.nodes, &self.roster.client_urls(&up), &mut first);
         }
+        let has_only_check = first.len() == 1;
         first.extend(self.replace(&broken, &etcdctl));
+        if let ([damaged], true) = (broken.as_slice(), has_only_check) {
+            self.shorten_replacement(damaged, &mut first);
+        }
         limit(&mut first, OTHERS_RUN);
         steps.append(&mut first);
         let mut later = self.replace(&intact, &etcdctl);
@@ -123,7 +128,20 @@ impl<'r> Rest<'r> {
         );
         fall_back(&mut later, "the member does not start");
         steps.append(&mut later);
-        Some(format!("check whether the other members are running, then {}", listed(&what)))
+        Some(vec!["check whether the other members are running".to_owned(), listed(&what)])
+    }
+
+    /// Sets the short procedure for a copy of the `damaged` data dir. `steps` check for a leader, and then replace the member.
+    fn shorten_replacement(&self, damaged: &Facts, steps: &mut [Step]) {
+        let shown = self.shown(damaged);
+        if self.role(damaged).can_rejoin(self.nodes) {
+            shorten_for_copy(steps, self.nodes.rejoin_with_placeholder(&shown));
+        } else if let [_check, replacement @ ..] = steps {
+            let why =
+                format!("replace {shown} if they have a leader. This command lists the steps");
+            let list = step(why, (self.gathered.command)(&Task::ListManualSteps));
+            shorten_for_copy(replacement, vec![list]);
+        }
     }
 
     /// Adds the steps for the members that a majority has removed, and returns their names. `urls` reach that majority.
@@ -175,11 +193,12 @@ impl<'r> Rest<'r> {
             _ => ", after you have dealt with the warnings",
         };
         let why = format!(
-            "start {} on its node, on its own data dir{how}. It then catches up with the other members",
+            "start {} on its node with its existing data dir{how}. It then catches up with the other members",
             self.shown(one)
         );
         let names = self.names(one);
-        step(format!("{why}{}", self.nodes.start_caveat()), self.nodes.start(&names))
+        self.nodes
+            .start(&format!("{why}{}", self.nodes.start_caveat()), &names)
             .shortened([self.nodes.short_start(&why, &names)])
     }
 
@@ -227,7 +246,7 @@ impl<'r> Rest<'r> {
             }
             None => step(
                 format!(
-                    "remove {shown} from the cluster. Its files do not contain its member id, so take ID from `{list}`"
+                    "remove {shown} from the cluster. Its files do not contain its member id, so replace ID with the id that `{list}` prints"
                 ),
                 again(&etcdctl.line(&["member", "remove", "ID"])),
             ),
@@ -279,7 +298,7 @@ impl<'r> Rest<'r> {
         vec![
             move_away(one, &shown),
             step(format!("add {shown} to the cluster again{fill_in}"), again(&add)),
-            step(start, self.nodes.start(&[])),
+            self.nodes.start(&start, &[]),
         ]
     }
 }

@@ -105,7 +105,7 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
     } else if has(Code::UnsyncedWal, Severity::Warning) {
         "No data is lost if the zeros in the WAL were caused by a power cut".to_owned()
     } else if has(Code::TornWal, Severity::Warning) {
-        "No data is lost if the WAL was copied completely, but its last file is shorter than etcd makes it".to_owned()
+        "No data is lost if the WAL was copied completely, but its last file is shorter than expected".to_owned()
     } else if has(Code::RefusedTxn, Severity::Warning) {
         "No data is lost, but see the warning about a refused transaction".to_owned()
     } else if forced {
@@ -118,13 +118,13 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
 /// How many entries a follower can be behind without a reason to suspect an older copy.
 const LAG: u64 = 100;
 
-/// Adds the steps that start the intact members, and returns what the first of them does.
+/// Adds the steps that start the intact members, and returns their outline.
 pub(super) fn start(
     nodes: &Nodes<'_>,
     checked: &Checked,
     (quorum, good): (&Quorum, &Good),
     steps: &mut Vec<Step>,
-) -> Option<String> {
+) -> Option<Vec<String>> {
     let gathered = nodes.gathered;
     let voters = quorum.conf.voters.len();
     let roster = Roster::new(gathered);
@@ -193,29 +193,25 @@ pub(super) fn start(
                 shell::line(["df".as_ref(), "-h".as_ref(), &*shell::operand(wal_dir)]),
             ));
             outlook.clear();
-            "free 64 MB or more, then "
+            Some("free 64 MB or more")
         }
         (None, true) => {
             // The summary says what is lost.
             if voters == 1 && possible_loss.is_none() {
                 outlook.clear();
             }
-            "move the damaged files away, then "
+            Some("move the damaged files away")
         }
-        (None, false) if nodes.are_containers => "turn ETCD_DISASTER_RECOVERY off, then ",
+        (None, false) if nodes.are_containers => Some("turn ETCD_DISASTER_RECOVERY off"),
         (None, false) if voters == 1 && ids().any(has_short_wal) => {
-            "check that the WAL is complete, then "
+            Some("check that the WAL is complete")
         }
-        (None, false) => "",
+        (None, false) => None,
     };
-    let mut waits = match nodes.launch {
-        _ if voters == 1 || nodes.are_containers => "",
-        Some(launch) if launch.is_pod => {
-            ". The command waits for quorum, so do not wait for it before the next step"
-        }
-        _ => {
-            ". The command waits for quorum, so add --no-block, or do not wait for it before the next step"
-        }
+    let mut waits = if voters == 1 || nodes.are_containers {
+        ""
+    } else {
+        ". The command blocks until there is quorum, so continue while it runs"
     };
     for id in ids() {
         let shown = roster.display_name(id);
@@ -235,10 +231,10 @@ pub(super) fn start(
             outlook.clear();
         }
         let why = format!(
-            "start etcd on the node of {shown}, on its real data dir{}{waits}{outlook}",
+            "start etcd on the node of {shown} with its real data dir{}{waits}{outlook}",
             nodes.start_caveat()
         );
-        steps.push(step(why, nodes.start(&[roster.name(id)])).shortened([]));
+        steps.push(nodes.start(&why, &[roster.name(id)]).shortened([]));
         outlook.clear();
         waits = "";
     }
@@ -246,7 +242,9 @@ pub(super) fn start(
     let why = format!("start {} on {place}{together}. {lost}{unless}", listed(&names));
     let short = nodes.short_start(&why, &Vec::from_iter(ids().map(|id| roster.name(id))));
     steps.last_mut()?.short = Some(vec![short]);
-    Some(format!("{before}start {} on {}", listed(&names), place))
+    let mut outline = Vec::from_iter(before.map(str::to_owned));
+    outline.push(format!("start {} on {place}", listed(&names)));
+    Some(outline)
 }
 
 /// People usually name copies of the data dirs, but these commands must run on the originals.
@@ -465,22 +463,22 @@ pub(super) fn move_away(one: &Facts, shown: &str) -> Step {
     let dirs = [Some(&one.path), one.given_wal_dir.as_ref()];
     let moves: Vec<String> =
         dirs.into_iter().flatten().map(|dir| renamed(dir, ".damaged")).collect();
-    step(
-        format!(
-            "move the old data dir away on the node of {shown}. First stop its etcd, so that nothing restarts it. {ORIGINAL}. If the \
-             data dir is a mount point, move its `member` directory instead"
-        ),
-        moves.join(" && "),
-    )
+    let why = format!(
+        "move the old data dir away on that node. {ORIGINAL}. If the data dir is a mount point, move its `member` directory instead"
+    );
+    step(why, moves.join(" && ")).after([stop_before_move(shown)])
+}
+
+/// The action that must precede a move of the data dir of the member `shown`.
+fn stop_before_move(shown: &str) -> String {
+    format!("stop etcd on the node of {shown}. It must not restart automatically")
 }
 
 /// The same for a member of which only a snapshot was given.
 fn move_unknown_dir_away(shown: &str) -> Step {
-    let why = format!(
-        "move the old data dir away on the node of {shown}. First stop its etcd, so that nothing restarts it. Replace DATA-DIR with \
-         the path of the data dir. If the member has a separate WAL dir, move that too"
-    );
-    step(why, renamed(Path::new("DATA-DIR"), ".damaged"))
+    let why = "move the old data dir away on that node, together with its WAL dir if that is separate. Replace DATA-DIR with the path \
+        of the data dir";
+    step(why, renamed(Path::new("DATA-DIR"), ".damaged")).after([stop_before_move(shown)])
 }
 
 /// A command that renames `files`, so that a server ignores them and nothing is lost.

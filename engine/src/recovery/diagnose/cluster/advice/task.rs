@@ -78,7 +78,11 @@ pub enum Task {
         others_stopped: bool,
         /// Whether the release that is to start may refuse the state, unless that is written for it.
         may_be_refused: bool,
+        /// Whether this repeats a recovery that may have written its outputs already, so that it needs new names for them.
+        is_repeated: bool,
     },
+    /// Repeat the diagnosis, and list all manual steps. Only `Answer::next_for_copy` contains this task.
+    ListManualSteps,
     /// Create the data dirs of all members of a new cluster from a snapshot. No step contains it: see [`Task::Recover`].
     Restore {
         /// The snapshot.

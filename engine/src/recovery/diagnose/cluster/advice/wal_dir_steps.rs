@@ -22,14 +22,11 @@ pub(super) fn lacks_log(one: &Facts) -> bool {
     one.has(Code::WalMissing) && !one.is_file && one.verdict() != Some(Verdict::Empty)
 }
 
-/// What to know before a restored data dir takes the place of one whose log was outside, or an empty text.
-pub(super) fn restored_log(gathered: &Gathered<'_>) -> &'static str {
+/// The action that is needed before a recovered data dir replaces one whose WAL may have been in a separate directory.
+pub(super) fn unset_wal_dir(gathered: &Gathered<'_>) -> Option<&'static str> {
     let outside = |one: &Facts| one.given_wal_dir.is_some() || lacks_log(one);
-    if gathered.facts.iter().any(outside) {
-        ". A restored data dir contains its WAL, so remove --wal-dir from the unit or manifest"
-    } else {
-        ""
-    }
+    let action = "remove --wal-dir from the unit or manifest, unless you put member/wal of the recovered data dir at that path";
+    gathered.facts.iter().any(outside).then_some(action)
 }
 
 /// The step to find the missing logs. It comes first, because it costs nothing and can save every acknowledged write.

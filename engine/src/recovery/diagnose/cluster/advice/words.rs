@@ -18,14 +18,22 @@ pub(super) fn shorten(steps: &mut [Step], mut short: Vec<Step>) {
     }
 }
 
-/// The short way through `steps`. A replacement keeps the situation of its step.
-pub(super) fn short_way(steps: &[Step]) -> Vec<Step> {
+/// Lets `replacement` take the place of all `steps` in the procedure for a copy of a data dir.
+pub(super) fn shorten_for_copy(steps: &mut [Step], mut replacement: Vec<Step>) {
+    for step in steps.iter_mut().rev() {
+        step.for_copy = Some(std::mem::take(&mut replacement));
+    }
+}
+
+/// Replaces each of the manual `steps` that has a `replacement`. The new steps keep its situation.
+pub(super) fn with_replacements(
+    steps: &[Step],
+    replacement: fn(&Step) -> Option<&[Step]>,
+) -> Vec<Step> {
     let mut all = Vec::new();
     for manual in steps {
-        for one in manual.short.as_deref().unwrap_or(std::slice::from_ref(manual)) {
-            let only_if = manual.only_if.clone().or_else(|| one.only_if.clone());
-            let fallback_if = manual.fallback_if;
-            all.push(Step { only_if, fallback_if, ..step(one.why_alone(), &one.command) });
+        for step in replacement(manual).unwrap_or(std::slice::from_ref(manual)) {
+            all.push(step.in_place_of(manual));
         }
     }
     for steps in all.chunk_by_mut(|one, other| one.only_if == other.only_if) {
