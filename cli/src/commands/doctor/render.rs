@@ -5,6 +5,7 @@ use etcdsnap_engine::{
     diagnose::Verdict,
     diagnose::cluster::{Answer, MemberAnswer, QuorumAnswer, Step},
     finding::{Code, Finding, Severity, counted},
+    member::DbState,
 };
 
 use crate::{
@@ -375,12 +376,32 @@ fn paragraph(member: &MemberAnswer, answer: &Answer) -> String {
     // Further lines get the same indent for any length of the path.
     let mut text = wrapped("  ", &format!("{}: {line}", escape(&member.path))).split_off(2);
     for finding in of_path(member, answer).iter().filter(|it| it.severity != Severity::Damage) {
-        text += &found("  ", finding);
+        text += &found("  ", &without_alternative(finding, member));
     }
     if let Some(rebuilt) = &member.rebuilt {
         text += &wrapped("  rebuilt: ", &escape(&rebuilt.to_string()));
     }
     text
+}
+
+/// Keeps the warning about a raft snapshot, but leaves its list of files and its remedy to `--verbose`. The steps have that remedy if it
+/// is the recommended one.
+fn without_alternative(finding: &Finding, member: &MemberAnswer) -> Finding {
+    let mut finding = finding.clone();
+    if finding.code != Code::SnapshotAhead || is_verbose() {
+        return finding;
+    }
+    let message = match member.rebuilt.as_ref().map(|rebuilt| rebuilt.db_state) {
+        Some(DbState::Missing | DbState::Blank) => {
+            "etcd does not start on these files, because there is a raft snapshot but no db to match it"
+        }
+        Some(DbState::Damaged | DbState::Unreadable) => {
+            "removing the db is not enough, because etcd does not replay the WAL entries before its last raft snapshot"
+        }
+        _ => return finding,
+    };
+    message.clone_into(&mut finding.message);
+    finding
 }
 
 /// Formats a warning or a note.

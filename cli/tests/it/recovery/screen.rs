@@ -77,12 +77,16 @@ fn a_damaged_voter_of_three_fits_one_screen_and_no_command_guesses_its_etcd() {
 fn each_damaged_member_of_a_cluster_with_a_learner_fits_one_screen() {
     for name in ["cluster3-35", "cluster3-36"] {
         let dir = unpack(name);
-        for member in ["n0", "n1", "n2", "n3"] {
+        // n0 and n1 are the voters, n2 was removed, and n3 is the learner.
+        for (member, argument) in
+            [("n0", "OTHER"), ("n1", "OTHER"), ("n2", "--verbose"), ("n3", "--verbose")]
+        {
             let text = diagnosis_of_damaged(dir.path(), member);
-            assert!(text.contains("steps: Only if ") && !text.contains("--apply"), "{text}");
-            if text.contains("etcdsnap recover") {
-                assert!(text.contains("Move the old data dir away on every node"), "{text}");
-            }
+            assert!(text.contains(&format!("etcdsnap doctor {member} {argument}")), "{text}");
+            assert!(
+                text.contains("is lost for good") && !text.contains("etcdsnap recover"),
+                "{text}"
+            );
         }
     }
 }

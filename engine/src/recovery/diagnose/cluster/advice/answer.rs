@@ -128,6 +128,9 @@ pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed:
         (1, _) if damaged > 0 => {
             "the only voting member has all its data, but some of its files are damaged".to_owned()
         }
+        (_, 1) if damaged > 0 => format!(
+            "1 of the {voters} voters has all its data, but some of its files are damaged (quorum is {needed})"
+        ),
         _ if damaged > 0 => format!(
             "{intact} of the {voters} voters have all their data, {damaged} of them with damaged files (quorum is {needed})"
         ),

@@ -155,7 +155,7 @@ pub(crate) fn judge_checked(
         quorum: gathered.survey.quorum.as_ref().map(|it| quorum(it, gathered.damaged(&it.intact))),
         findings: found,
         next_short: with_replacements(&next.steps, |step| step.short.as_deref()),
-        next_for_copy: with_replacements(&next.steps, |step| step.for_copy.as_deref()),
+        next_for_copy: next_steps::for_copy(&Gathered { command, ..*gathered }, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINERS),
         next: next.steps,
         members: members(gathered, checked),

@@ -16,7 +16,7 @@ use super::{
     step::Step,
     task::{NodeAction, Task},
     wal_dir_steps::{unset_wal_dir, without_log},
-    words::{NEWEST, fall_back, limit, listed, shorten, shorten_for_copy, step},
+    words::{NEWEST, QUORUM_IS_LOST, fall_back, limit, listed, shorten, shorten_for_copy, step},
 };
 use crate::{
     base::finding::{Code, counted},
@@ -91,12 +91,12 @@ pub(super) fn recover(
         ("both come from one backup", only_if.as_str())
     } else if without_log(gathered).next().is_some() {
         if may_rejoin {
-            fall_back(new, "quorum is lost for good");
+            fall_back(new, QUORUM_IS_LOST);
         }
         ("the WALs are lost", logs_lost.as_str())
     } else if missing(gathered) > 0 {
         if may_rejoin {
-            fall_back(new, "quorum is lost for good");
+            fall_back(new, QUORUM_IS_LOST);
         }
         (
             "the other members are lost",

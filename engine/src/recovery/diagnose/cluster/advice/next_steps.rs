@@ -15,7 +15,7 @@ use super::{
     step::Step,
     task::Task,
     wal_dir_steps::find_logs,
-    words::{limit, listed, step},
+    words::{QUORUM_IS_LOST, fall_back, limit, listed, step, with_replacements},
 };
 use crate::{
     base::{finding::Code, ids::MemberId, shell},
@@ -257,7 +257,32 @@ fn of_one_history(
             next.add(|steps| recover(nodes, (checked, given), chosen, old_cluster, steps));
         }
     }
-    next.extend("find more copies, or save what is left", salvage(gathered, checked, given));
+    let mut salvage = salvage(gathered, checked, given);
+    if may_rejoin {
+        fall_back(salvage.as_mut_slice(), QUORUM_IS_LOST);
+    }
+    next.extend("find more copies, or save what is left", salvage);
+}
+
+/// The short procedure for a copy of one data dir. `manual` are all steps.
+pub(super) fn for_copy(gathered: &Gathered<'_>, manual: &[Step]) -> Vec<Step> {
+    let mut steps = with_replacements(manual, |step| step.for_copy.as_deref());
+    // Neither of two voters has quorum alone. If this one has all its data, the two may start again without a new cluster.
+    let needs_other_voter = gathered.survey.quorum.as_ref().is_some_and(|quorum| {
+        quorum.conf.voters.len() == 2 && quorum.here.len() == 1 && quorum.intact.len() == 1
+    });
+    let has_wal_dir = gathered.facts.iter().any(|one| one.given_wal_dir.is_some());
+    if needs_other_voter
+        && !gathered.runs()
+        && !has_wal_dir
+        && steps.iter().all(|step| step.only_if.is_some())
+    {
+        fall_back(&mut steps, "the other voter is lost for good");
+        let why = "check both voters together, because the cluster needs both for quorum. Replace OTHER with a copy of the other \
+            voter's data dir";
+        steps.insert(0, step(why, doctor_with(gathered, Path::new("OTHER"))));
+    }
+    steps
 }
 
 /// The voters, if those that are intact may be able to go on without the `wrong` ones.

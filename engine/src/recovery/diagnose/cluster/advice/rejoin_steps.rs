@@ -136,11 +136,12 @@ impl<'r> Rest<'r> {
         let shown = self.shown(damaged);
         if self.role(damaged).can_rejoin(self.nodes) {
             shorten_for_copy(steps, self.nodes.rejoin_with_placeholder(&shown));
-        } else if let [_check, replacement @ ..] = steps {
-            let why =
-                format!("replace {shown} if they have a leader. This command lists the steps");
-            let list = step(why, (self.gathered.command)(&Task::ListManualSteps));
-            shorten_for_copy(replacement, vec![list]);
+        } else {
+            let why = format!("replace {shown} with a new member. This command lists the steps");
+            shorten_for_copy(
+                steps,
+                vec![step(why, (self.gathered.command)(&Task::ListManualSteps))],
+            );
         }
     }
 
