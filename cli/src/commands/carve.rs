@@ -25,7 +25,10 @@ pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     let answered = carve(&args.path, &options, &context.ui, render, LongText::lines)?;
     let answer = context.told(answered).answer;
     if answer.head == 0 {
-        context.warn("note: no record was found outside the database");
+        context.warn(match options.prefix.is_empty() {
+true => "note: no record was found outside the database",
+false => "note: no record was found outside the database for this prefix; leave out the prefix to search for all keys, or use `etcdsnap log` for deletions that are not yet compacted",
+});
     }
     Ok(Answer::long(answer.sink.finish("", false)?, Exit::Sound))
 }

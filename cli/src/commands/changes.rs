@@ -3,7 +3,7 @@
 use std::{
     os::unix::ffi::OsStrExt as _,
     path::Path,
-    sync::atomic::{AtomicU64, Ordering},
+    sync::atomic::{AtomicBool, AtomicU64, Ordering},
 };
 
 use anyhow::{Result, anyhow};
@@ -11,7 +11,7 @@ use etcdsnap_engine::{
     clock::Bound,
     finding::counted,
     jobs::{
-        Change, ChangeType, KeyName, Record, history as of_key,
+        Change, ChangeType, KeyName, Record, StateRead, history as of_key,
         keys::Which,
         log::{self as of_all},
         trace::{self, Shelf},
@@ -21,6 +21,7 @@ use etcdsnap_engine::{
 use super::{
     Context,
     deletion::Lost,
+    no_match::NoMatch,
     past::{self, Beginning, Row, Rows, number},
     traced,
 };
@@ -60,14 +61,19 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     if changes.is_empty() {
         let when = since.map(|since| format!(" since {since}")).unwrap_or_default();
         let part = context.in_readable_part();
-        context.warn(&format!("there is no record of this key{when}{part}"));
+        context.warn(&format!("note: there is no record of this key{when}{part}"));
     }
     past::say_conflicts(context, answered.answer.wal);
     if since.is_none() {
         let of_key::History { compact_revision, wal, .. } = answered.answer;
         Beginning { state: &answered.state, compact_revision, past: args.past, wal }.say(context);
     }
-    lost.after_history(&answered.state, &answered.answer);
+    let (revision, state) = (options.revision, &answered.state);
+    let is_deleted = lost.after_history(state, &answered.answer);
+    if changes.is_empty() && !is_deleted {
+        NoMatch { context, path, reading: &options.reading, revision, state }
+            .suggest_keys(lost.which);
+    }
     let key = &answered.answer.key;
     Ok(Answer::sound(match format {
         Format::Json => output::json(&answered)?,
@@ -102,7 +108,10 @@ fn on_shelf(context: &Context, args: &args::History, shelf: &Shelf) -> Result<An
     let text = traced::render(context, format, &found, &traced::Words::of(&details))?;
     let has_gap = traced::say_backups(context, &found);
     if found.traces.is_empty() {
-        context.warn("none of the backups that were read contains this key");
+        context.warn(match args.prefix {
+true => "note: none of the backups that were read contains a key with this prefix; `etcdsnap find` searches for any part of a key",
+false => "note: none of the backups that were read contains this key; add --prefix for all keys that begin with it, or search with `etcdsnap find`",
+});
     }
     Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Sound }))
 }
@@ -112,7 +121,7 @@ pub fn log(context: &Context, args: &args::Log) -> Result<Answer> {
     if let (Some(from), Some(to)) = (args.from, args.to)
         && from > to
     {
-        return Err(anyhow!("--from {from} is after --to {to}"));
+        return Err(anyhow!("--from {from} is after --to {to}: swap the two revisions"));
     }
     let last = When { rev: args.to.unwrap_or(args.when.rev), ..args.when };
     let mut options =
@@ -153,7 +162,12 @@ fn list(
     }
     let listing = Listing::on_terminal()
         .filter(|_| format == Format::Simple && events != Some(Events::Timesketch));
+    let is_empty = AtomicBool::new(true);
     let render = |change: Change| {
+        // A store for each change would make the threads contend.
+        if is_empty.load(Ordering::Relaxed) {
+            is_empty.store(false, Ordering::Relaxed);
+        }
         if events == Some(Events::Timesketch) {
             return Row::Listed(match change.timesketch() {
                 Some(event) => Piece::json(&event),
@@ -177,6 +191,7 @@ fn list(
     };
     let begin = || {
         timeless.store(0, Ordering::Relaxed);
+        is_empty.store(true, Ordering::Relaxed);
         Rows::new(match (format, listing) {
             (Format::Table, _) => LongText::table(&headers(values), false),
             (_, Some(listing)) => LongText::after(terminal_header(listing, "KEY")),
@@ -192,12 +207,33 @@ fn list(
         Beginning { state: &answered.state, compact_revision, past: options.past, wal }
             .say(context);
     }
+    if is_empty.into_inner() && options.tail != Some(0) {
+        say_no_changes(context, path, &options, &answered.state);
+    }
     if let count @ 1.. = timeless.into_inner() {
         context
             .warn(&format!("left out: {} with unknown times", counted(count, "change", "changes")));
     }
     let unproven = answer.sink.with_unproven("{}").unwrap_or_default();
     Ok(Answer::long(answer.sink.text.finish(&unproven, false)?, Exit::Sound))
+}
+
+/// Explains an empty list of changes.
+fn say_no_changes(context: &Context, path: &Path, options: &of_all::Options, state: &StateRead) {
+    let keys = match options.prefix.as_slice() {
+        [] => String::new(),
+        prefix => format!(" to keys with the prefix '{}'", shown_key(prefix, false)),
+    };
+    let period = match (options.since, options.span.from.or(options.span.to)) {
+        (Some(_), _) => " in the requested period; to see older changes, leave out --since",
+        (None, Some(_)) => " in the requested revisions",
+        (None, None) => "",
+    };
+    context
+        .warn(&format!("note: no changes{keys} were found{}{period}", context.in_readable_part()));
+    let revision = options.span.to.unwrap_or_default();
+    NoMatch { context, path, reading: &options.reading, revision, state }
+        .suggest_keys(&Which::Prefix(options.prefix.clone()));
 }
 
 /// Returns whether to omit values. JSON includes them by default, other formats do not.

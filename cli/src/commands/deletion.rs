@@ -35,13 +35,15 @@ pub struct Lost<'l> {
 }
 
 impl Lost<'_> {
-    /// For an answer without the keys.
-    pub fn after_nothing(&self, state: &StateRead) {
+    /// For an answer without the keys. Returns whether it has found their deletion.
+    pub fn after_nothing(&self, state: &StateRead) -> bool {
         if state.report.is_some() {
-            self.search();
-        } else if state.is_continuous() {
+            return self.search();
+        }
+        if state.is_continuous() {
             self.context.warn("note: `etcdsnap history` and `etcdsnap log` can show when a key was deleted, as far back as the continuous archive goes");
         }
+        false
     }
 
     /// For a revision that is compacted. A key that was written again is not lost.
@@ -51,8 +53,8 @@ impl Lost<'_> {
         }
     }
 
-    /// For the `history` of a key.
-    pub fn after_history(&self, state: &StateRead, history: &History) {
+    /// For the `history` of a key. Returns whether it has found its deletion.
+    pub fn after_history(&self, state: &StateRead, history: &History) -> bool {
         match history.changes.as_slice() {
             // With a time, the revision may be one of an earlier history.
             [.., Change { record: None, revision, .. }]
@@ -63,14 +65,15 @@ impl Lost<'_> {
                 let mut before = self.taking(self.which);
                 before.revision = revision - 1;
                 self.say_command(&before, &["--rev", &before.revision.to_string()]);
+                true
             }
             [] | [Change { record: None, .. }] if state.report.is_some() => self.search(),
-            _ => {}
+            _ => false,
         }
     }
 
-    fn search(&self) {
-        self.find().inspect(|found| self.say(found));
+    fn search(&self) -> bool {
+        self.find().inspect(|found| self.say(found)).is_some()
     }
 
     fn find(&self) -> Option<Deletion> {

@@ -7,11 +7,12 @@ use etcdsnap_engine::{
     jobs::{
         Record,
         diff::{Difference, Head, diff},
+        keys::Which,
     },
     mvcc::Change,
 };
 
-use super::Context;
+use super::{Context, no_match::NoMatch};
 use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
@@ -70,6 +71,18 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
     )?;
     context.say_states(&compared.states);
     let head = &compared.answer.head;
+    if head.is_empty()
+        && head.equal == 0
+        && !options.prefix.is_empty()
+        && let Some(state) = compared.states.first()
+    {
+        context.warn(
+            "note: nothing was compared, because no key with this prefix was found on either side",
+        );
+        let (path, revision) = (&args.sides.before, head.before.revision);
+        NoMatch { context, path, reading: &options.reading, revision, state }
+            .suggest_keys(&Which::Prefix(options.prefix.clone()));
+    }
     let tail = match format {
         Format::Simple => format!(
             "{} added, {} changed, {} removed, {} equal\n",

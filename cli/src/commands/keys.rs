@@ -9,7 +9,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, deletion::Lost, past::number};
+use super::{Context, deletion::Lost, no_match::NoMatch, past::number};
 use crate::{
     args::{Choosing, Format, Get, Input, Keys, Showing},
     exit::{Answer, Exit},
@@ -111,8 +111,13 @@ fn run(
         list(&input.path, &options, &context.ui, render, begin)
             .inspect_err(|error| lost.after_error(error))?,
     );
-    if answered.answer.head.count == 0 && options.revision == 0 {
-        lost.after_nothing(&answered.state);
+    if answered.answer.head.count == 0 {
+        let (revision, state) = (options.revision, &answered.state);
+        let is_explained = revision == 0 && lost.after_nothing(state);
+        if !is_explained {
+            NoMatch { context, path: &input.path, reading: &options.reading, revision, state }
+                .say_no_keys(&options.which);
+        }
     }
     let (Head { more, count, .. }, committed) = (answered.answer.head, answered.committed);
     let tail = match format {

@@ -30,6 +30,7 @@ mod leases;
 mod measured;
 mod members;
 mod memory;
+mod no_match;
 #[cfg(feature = "live")]
 mod node;
 mod node_files;

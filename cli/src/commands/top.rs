@@ -7,12 +7,13 @@ use etcdsnap_engine::{
     finding::counted,
     jobs::{
         StateRead, compacted,
+        keys::Which,
         top::{After, Key, Options, Prediction, Records, Sums, Top, top},
     },
     mvcc::stats::{Account, Grouping, MAX_PREFIXES},
 };
 
-use super::Context;
+use super::{Context, no_match::NoMatch};
 use crate::{
     args::{self, Format},
     exit::Answer,
@@ -36,6 +37,11 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     let answered = context.told(top(&args.input.path, &options, &context.ui)?);
     say_salvaged_sizes(context, &answered.state);
     let (answer, hex) = (&answered.answer, args.hex);
+    if answer.prefixes.is_empty() && args.limit > 0 && !args.prefix.is_empty() {
+        let (revision, state) = (options.revision, &answered.state);
+        NoMatch { context, path, reading: &options.reading, revision, state }
+            .say_no_keys(&Which::Prefix(args.prefix.as_bytes().to_vec()));
+    }
     if answer.depth < args.depth {
         context.warn(&format!(
             "there are more than {MAX_PREFIXES} prefixes at depth {}, so they are shown at depth {}; pass --prefix to look deeper into one of them",
@@ -53,7 +59,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
 /// Warns that a salvaged db has other pages than the file.
 pub fn say_salvaged_sizes(context: &Context, state: &StateRead) {
     if state.losses.is_some() {
-        context.warn("warning: the total size and the free space are those of the salvaged data, not of the damaged file");
+        context.warn("warning: the total size and the free space refer to the salvaged data, not to the damaged file");
     }
 }
 

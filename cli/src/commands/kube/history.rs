@@ -92,7 +92,10 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
             }
         });
     }
-    if found.found > 0 {
+    if found.found == 0 {
+        objects::no_match(context, &args.input, &options.objects, &state)
+            .suggest_objects(&args.asked, options.namespace.as_deref());
+    } else {
         objects::say_compared(context, found.versions.head.compared_with_wal);
         if format != Format::Json && output::is_verbose() {
             context.warn("note: times are estimates: FROM..TO is the earliest and the latest possible time, and ? means unknown");

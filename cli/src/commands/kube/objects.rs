@@ -16,7 +16,7 @@ use crate::{
         At, Format, Period,
         kube::{Input, Output, Survey},
     },
-    commands::deletion::opening,
+    commands::{deletion::opening, no_match::NoMatch},
     exit::say_whole,
     input,
     output::{escape, for_terminal},
@@ -174,6 +174,22 @@ pub fn offer_deleted(context: &Context, args: &Input, missing: &[String], namesp
         let mut words = Vec::from_iter(missing.iter().map(String::as_str));
         words.extend(namespace.into_iter().flat_map(|name| ["-n", name]).chain(["--clean"]));
         offer(context, args, "if it was deleted", "deleted", &words);
+    }
+}
+
+/// Prepares the notes for an answer without objects.
+pub fn no_match<'n>(
+    context: &'n Context,
+    args: &'n Input,
+    options: &'n Options,
+    state: &'n StateRead,
+) -> NoMatch<'n> {
+    NoMatch {
+        context,
+        path: &args.path,
+        reading: &options.reading,
+        revision: options.revision,
+        state,
     }
 }
 

@@ -1,0 +1,85 @@
+//! Explains an empty answer on standard error, and suggests what the user may have meant.
+//!
+//! The notes only add advice. They never change standard output or the exit code, so errors of their searches are ignored.
+
+mod guesses;
+mod keys;
+mod objects;
+
+use std::{
+    io::{self, IsTerminal as _},
+    path::Path,
+};
+
+use etcdsnap_engine::{
+    jobs::{self, Sink, StateRead},
+    member::Options,
+};
+
+use super::Context;
+use crate::args::Find;
+
+/// The largest db that is read again for a note, if a person sees that note.
+const MAX_BYTES_ON_TERMINAL: u64 = 512 << 20;
+/// A script may ask for many absent keys, and should not wait for notes.
+const MAX_BYTES_IN_SCRIPT: u64 = 32 << 20;
+
+/// The state in which a command has found nothing.
+pub struct NoMatch<'n> {
+    pub context: &'n Context,
+    pub path: &'n Path,
+    pub reading: &'n Options,
+    /// The revision that was read; 0 is the latest.
+    pub revision: i64,
+    pub state: &'n StateRead,
+}
+
+impl NoMatch<'_> {
+    /// Whether the input may be read again. A note is not worth a download, a salvage, or a decrypted temporary file.
+    fn may_search(&self) -> bool {
+        let Self { context, path, state, .. } = *self;
+        if context.global.quiet
+            || context.salvage
+            || context.unpacking.has_plaintext()
+            || state.is_continuous()
+        {
+            return false;
+        }
+        let limit =
+            if io::stderr().is_terminal() { MAX_BYTES_ON_TERMINAL } else { MAX_BYTES_IN_SCRIPT };
+        let files = [path.to_owned(), path.join("member/snap/db"), path.join("snap/db")];
+        files.iter().any(|file| file.metadata().is_ok_and(|it| it.is_file() && it.len() <= limit))
+    }
+
+    /// Passes all keys in order to the sink that `begin` creates.
+    fn scan<S: Sink<Vec<u8>>>(&self, begin: impl Fn() -> S) -> Option<S> {
+        if !self.may_search() {
+            return None;
+        }
+        let mut options = jobs::keys::Options::default();
+        options.reading = self.reading.clone();
+        (options.revision, options.keys_only) = (self.revision, true);
+        let listed =
+            jobs::keys::keys(self.path, &options, &self.context.ui, |kv| kv.key, |_| begin());
+        Some(listed.ok()?.answer.sink)
+    }
+
+    fn note(&self, sentence: &str) {
+        self.context.warn(&format!("note: {sentence}"));
+    }
+}
+
+/// Says that `find` has no match, and which flags widen the search.
+pub fn say_no_text(context: &Context, args: &Find) {
+    let mut note = "note: no match was found".to_owned();
+    if !args.fixed_strings && args.pattern.replace(".*", "").contains(['*', '?', '+', '[', '(']) {
+        note += "; the pattern is a regular expression, so write .* for any text, or pass -F for exact text";
+    }
+    if !args.ignore_case {
+        note += "; -i ignores case";
+    }
+    if !args.past {
+        note += "; --past also searches old and deleted values";
+    }
+    context.warn(&note);
+}
