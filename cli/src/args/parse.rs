@@ -12,6 +12,7 @@ use super::{
     cobra::respelled,
     documented,
     line::Line,
+    mistakes::nearest_examples,
     overview::{Wrap, grouped},
     summary::summary,
 };
@@ -56,20 +57,42 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
                     error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
                 }
                 let tip = "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all";
-                error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.into()]));
+                add_tip(&mut error, tip.to_owned());
             }
             ErrorKind::InvalidValue | ErrorKind::ValueValidation => {
                 if let Some(help) = help_of_culprit(&error, &words) {
-                    error.insert(
-                        ContextKind::Suggested,
-                        ContextValue::StyledStrs(vec![help.into()]),
-                    );
+                    add_tip(&mut error, help);
                 }
             }
             _ => {}
         }
+        if error.use_stderr()
+            && let Some(example) = with_line(&words, |line| example(&error, line))
+        {
+            add_tip(&mut error, format!("example: {example}"));
+        }
         error
     })
+}
+
+fn add_tip(error: &mut Error, tip: String) {
+    let mut tips = match error.get(ContextKind::Suggested) {
+        Some(ContextValue::StyledStrs(tips)) => tips.clone(),
+        _ => Vec::new(),
+    };
+    tips.push(tip.into());
+    error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
+}
+
+/// Returns the nearest example of the command in `line`, or of the only command that `error` suggests.
+fn example(error: &Error, line: &Line<'_>) -> Option<String> {
+    let mut line = line.clone();
+    if line.command.has_subcommands() {
+        line.command = line
+            .command
+            .find_subcommand(error.get(ContextKind::SuggestedSubcommand)?.to_string())?;
+    }
+    nearest_examples(&line).into_iter().next()
 }
 
 /// The words of the process, in the spelling that [`parse`] accepts.

@@ -59,7 +59,7 @@ const MAIN_FLAGS: [(&str, &str); 21] = [
 ];
 
 /// The first examples are the common ones.
-const MAX_EXAMPLES: usize = 3;
+pub(super) const MAX_EXAMPLES: usize = 3;
 /// A longer flag gets a line of its own, so that it does not squeeze the descriptions of the others.
 const MAX_LABEL_WIDTH: usize = 24;
 
@@ -83,7 +83,8 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
         text += &wrap("", "Try `etcdsnap demo`. For examples of a command: etcdsnap COMMAND -h");
         return text + &wrap("", &format!("For all {count} commands: etcdsnap --help"));
     }
-    let examples = examples(command);
+    let mut examples = examples(command);
+    examples.truncate(MAX_EXAMPLES);
     let plural = if examples.len() > 1 { "s" } else { "" };
     let _ = writeln!(text, "\n{header}Example{plural}:{header:#}\n  {}", examples.join("\n  "));
     let _ = writeln!(text, "\n{}", command.clone().render_usage().ansi());
@@ -115,7 +116,7 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
     text + "\n" + &wrap("", &more)
 }
 
-/// Returns the first examples in the help of `command`. One that has several lines keeps its backslashes.
+/// Returns the examples in the help of `command`. One that has several lines keeps its backslashes.
 pub(super) fn examples(command: &Command) -> Vec<String> {
     let after = command.get_after_help().map(ToString::to_string).unwrap_or_default();
     let (_, lines) = after.split_once("Example:\n").unwrap_or_default();
@@ -126,7 +127,6 @@ pub(super) fn examples(command: &Command) -> Vec<String> {
             _ => examples.push(line.trim_start().to_owned()),
         }
     }
-    examples.truncate(MAX_EXAMPLES);
     examples
 }
 

@@ -142,6 +142,30 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         ),
     ),
     ("move-leader lock elect", "", Say("this needs a running cluster, so use etcdctl")),
+    ("forget cleanup rotate", "", Use("prune --dry-run")),
+    (
+        "init unlock",
+        "",
+        Say(
+            "backups are ordinary files, so there is no repository to prepare. Take one with `etcdsnap save DATA-DIR backup.db`",
+        ),
+    ),
+    (
+        "mount browse",
+        "",
+        Say(
+            "to list the keys in a backup, use `etcdsnap keys FILE`. To read it with etcdctl, use `etcdsnap serve FILE`",
+        ),
+    ),
+    (
+        "copy cp",
+        "",
+        Say(
+            "a backup is an ordinary file, so use cp. To compress or encrypt the copy, use `etcdsnap convert FILE OUT`",
+        ),
+    ),
+    ("count", "", Use("keys --count-only")),
+    ("compare", "", Use("diff")),
     ("list-bucket", "", Use("buckets")),
     (
         "iterate-bucket",
@@ -217,11 +241,13 @@ pub(super) fn of_other_tool(line: &Line<'_>) -> Option<Advice> {
         Use(ours) => ours,
     };
     let others = words.iter().enumerate().filter(|(at, _)| !typed.contains(at)).map(|(_, it)| it);
-    let corrected = ours.split(' ').map(str::to_owned).chain(others.cloned());
+    let added =
+        ours.split(' ').filter(|word| !word.starts_with("--") || line.given(&[word]).is_none());
+    let corrected = added.map(str::to_owned).chain(others.cloned());
     let corrected = Line::new(line.program, corrected.collect());
     let advice = Advice::new(format!("{lead}: use `etcdsnap {ours}`"));
     Some(match corrected.operands().is_empty() && corrected.given(&["--data-dir"]).is_none() {
-        true => advice.with_examples_of(corrected.command),
+        true => advice.with_examples_of(&corrected),
         false => advice.corrected(corrected.words()),
     })
 }
@@ -229,18 +255,17 @@ pub(super) fn of_other_tool(line: &Line<'_>) -> Option<Advice> {
 /// Finds a question about Kubernetes objects in a command that reads etcd's keys.
 pub(super) fn for_kubernetes(line: &Line<'_>) -> Option<Advice> {
     let name = line.name();
-    let is_resource = |word: &str| {
-        let kind = word.split(['/', '.']).next().unwrap_or_default();
-        let is_known = is_among(kind, RESOURCES) || is_among(kind.trim_end_matches('s'), RESOURCES);
-        is_known && likeness(word) == 0
-    };
     let has_resource = line.operands().iter().take(2).any(|(_, word)| is_resource(word));
     let has_flag = line.given(&["-n", "--namespace", "-A", "--all-namespaces"]).is_some();
     let has_yaml = line
         .given(&["-o", "--output"])
         .is_some_and(|flag| flag.value.is_some_and(|format| is_among(&format, "yaml wide")));
     let is_meant = match name.as_str() {
-        "get" | "history" => has_flag || (has_resource && (has_yaml || !starts_with_input(line))),
+        "get" | "history" => {
+            has_flag
+                || (has_resource
+                    && (has_yaml || line.operands().len() > 2 || !starts_with_input(line)))
+        }
         "top" | "diff" | "check" => has_flag,
         _ => false,
     };
@@ -250,6 +275,12 @@ pub(super) fn for_kubernetes(line: &Line<'_>) -> Option<Advice> {
         );
         Advice::new(sentence).corrected([vec!["kube".to_owned()], line.words()].concat())
     })
+}
+
+fn is_resource(word: &str) -> bool {
+    let kind = word.split(['/', '.']).next().unwrap_or_default();
+    let is_known = is_among(kind, RESOURCES) || is_among(kind.trim_end_matches('s'), RESOURCES);
+    is_known && likeness(word) == 0
 }
 
 fn starts_with_input(line: &Line<'_>) -> bool {
@@ -284,6 +315,13 @@ pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
                     Advice::new(sentence)
                         .corrected(with(&format!("{parent} {inner}"), operands[1].0)),
                 )
+            }
+            ("kube", ..)
+                if operands.iter().take(2).any(|(_, it)| is_resource(it))
+                    && (is_resource(word) || is_input(word)) =>
+            {
+                let advice = Advice::new("to list Kubernetes objects, use `etcdsnap kube get`");
+                Some(advice.corrected(line.replaced(0..0, &["get"])))
             }
             _ => is_command(word).then(|| use_ours(&typed, word).corrected(with(word, at))),
         };
@@ -355,7 +393,9 @@ mod tests {
                     text.split('`').filter_map(|it| it.strip_prefix("etcdsnap ")).collect()
                 }
             };
-            for ours in named.iter().filter(|it| cfg!(feature = "serve") || !it.contains(" up ")) {
+            for ours in named.iter().filter(|it| {
+                cfg!(feature = "serve") || !(it.contains(" up ") || it.starts_with("serve "))
+            }) {
                 let line = Line::new(&program, ours.split(' ').map(str::to_owned).collect());
                 let has_flags = line.split().0.iter().all(|flag| line.flag(&flag.name).is_some());
                 assert!(has_flags && !line.command.has_subcommands(), "{ours}");

@@ -1,11 +1,6 @@
 //! Mistakes in flags: those of other tools, those of other commands, and typing errors.
 
-use std::{
-    error::Error as _,
-    num::{IntErrorKind, ParseIntError},
-};
-
-use clap::{Arg, Error, error::ContextKind};
+use clap::Arg;
 use strsim::damerau_levenshtein;
 
 use super::{
@@ -48,6 +43,13 @@ const RENAMED: &[(&str, &str)] = &[
     ("--in-place --inplace", "--apply"),
     ("--config --config-file", "--manifest"),
     ("--days --expires-within --expiring", "--warn-before"),
+    ("--read-data-subset", "--subset"),
+    ("--label --labels", "--selector"),
+    ("--cluster-token --token", "--initial-cluster-token"),
+    ("--peer-url --peer-urls", "--initial-advertise-peer-urls"),
+    ("--keep-days", "--keep-daily"),
+    ("--keep-weeks", "--keep-weekly"),
+    ("--keep-months", "--keep-monthly"),
     ("--silent", "--quiet"),
     ("--jobs --parallel --workers -j", "--threads"),
     ("--endpoint --host --url --server --address -e", "--endpoints"),
@@ -62,7 +64,11 @@ const RENAMED: &[(&str, &str)] = &[
 
 /// Flags that are not needed here, whether they have a value, and the reason.
 const NEEDLESS: &[(&str, bool, &str)] = &[
-    ("--kubeconfig --context", true, "etcdsnap reads etcd's files, and does not ask an API server"),
+    (
+        "--kubeconfig --context",
+        true,
+        "etcdsnap reads etcd's files, and does not query an API server",
+    ),
     ("--cluster", false, "this command does not look up the other members"),
     ("--consistency", true, "it only applies to reads from a running cluster"),
     (
@@ -70,6 +76,7 @@ const NEEDLESS: &[(&str, bool, &str)] = &[
         false,
         "colours are used only on a terminal, and NO_COLOR=1 turns them off",
     ),
+    ("--prune", false, "`etcdsnap prune` removes backups in one step"),
     ("--no-pager", false, "etcdsnap uses no pager"),
 ];
 
@@ -84,7 +91,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--force -f",
         "node-stop node-start node-rejoin",
-        "use --yes to skip the question. If the command refuses to continue, its error names the flag that accepts the risk",
+        "use --yes to skip the confirmation prompt. If the command refuses to continue, the error message says which flag overrides the check",
     ),
     ("--force -f", "put-back", "use --overwrite to replace keys that exist"),
     (
@@ -128,6 +135,46 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "--s3 --bucket --s3-bucket",
         "",
         "write the URL in place of the path, such as s3://BUCKET/backup.db.zst",
+    ),
+    (
+        "--read-data --deep --full",
+        "check verify status",
+        "`etcdsnap verify FILE` reads all data without this flag",
+    ),
+    (
+        "--tag --tags",
+        "",
+        "backups have no tags. Put the label in the name of the file or of its directory",
+    ),
+    (
+        "--values --show-values --with-values --print-value-only",
+        "keys",
+        "to print values, use `etcdsnap get FILE PREFIX --prefix`",
+    ),
+    (
+        "--deleted --show-deleted --include-deleted",
+        "get keys kube-get",
+        "to list deletions, use `etcdsnap log FILE PREFIX` for keys, or `etcdsnap kube deleted FILE` for Kubernetes objects",
+    ),
+    (
+        "--decode",
+        "get",
+        "to decode a Kubernetes object, use `etcdsnap kube get FILE TYPE/NAME -n NAMESPACE -o yaml`",
+    ),
+    (
+        "--limit --tail",
+        "history",
+        "to list only the last changes, use `etcdsnap log FILE KEY --tail N`",
+    ),
+    (
+        "--grep --regex --regexp --match --pattern --glob --contains",
+        "get keys log",
+        "to search keys and values, use `etcdsnap find FILE PATTERN`",
+    ),
+    (
+        "--sort --sort-by --order",
+        "top kube-top",
+        "the largest entries always come first, so remove the flag",
     ),
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];
@@ -175,6 +222,11 @@ pub(super) fn unknown(line: &Line<'_>, name: &str) -> Option<Advice> {
 pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
     let short = line.flag(long)?.get_short().map(|short| format!("-{short}")).unwrap_or_default();
     let typed = Typed::new(line, line.given(&[long, &short])?);
+    if typed.flag.name == "-w" && typed.flag.value.is_none() && line.verb() == "kube get" {
+        return Some(Advice::new(
+            "-w selects the output format here, because a file cannot be watched. Remove it, or use `etcdsnap kube history` to list changes",
+        ));
+    }
     let value = typed.flag.value.as_deref()?;
     let is_revision = value.parse::<u32>().is_ok_and(|revision| revision > 0) && value.len() < 9;
     let advice = match long {
@@ -195,17 +247,6 @@ pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
     let sentence =
         format!("invalid value '{value}' for '{}': {}", typed.flag.name, advice.sentence);
     Some(Advice { sentence, ..advice })
-}
-
-/// Answers a value of the flag `long` that should have been a number.
-pub(super) fn not_a_number(long: &str, error: &Error) -> Option<Advice> {
-    let cause = error.source()?.downcast_ref::<ParseIntError>()?;
-    let value = error.get(ContextKind::InvalidValue)?;
-    (*cause.kind() == IntErrorKind::InvalidDigit).then(|| {
-        Advice::new(format!(
-            "invalid value '{value}' for '{long}': write a whole number with digits only, such as 1000"
-        ))
-    })
 }
 
 /// Says where the flag `name` is valid, or where to find the valid ones.
@@ -243,7 +284,7 @@ fn elsewhere(line: &Line<'_>, name: &str) -> Option<Advice> {
     };
     Some(Advice::new(format!(
         "`{command}` has no such flag.{hint} For the flags of `{command}`, see `etcdsnap {command} --help`"
-    )))
+    )).with_examples_of(line))
 }
 
 /// A wrong flag in its line.
@@ -375,6 +416,18 @@ impl<'l> Typed<'l> {
         if is_output {
             return self.output(value);
         }
+        // -r is restic's repository, but grep's recursion.
+        let is_repository =
+            self.flag.name == "-r" && !has_input && !is_among(&line.verb(), "get keys find");
+        if is_repository || self.is_among("--repo --repository") {
+            let advice = Advice::new(
+                "etcdsnap has no repository: pass the backup file or the directory of backups without a flag",
+            );
+            return Some(match is_among(&line.verb(), "list prune verify") {
+                true => advice.corrected(others.replaced(0..0, &[value])),
+                false => advice.with_examples_of(line),
+            });
+        }
         if !self.is_among(INPUT) && !self.is_among(EITHER) && self.flag.name != "-i" {
             return None;
         }
@@ -409,7 +462,7 @@ impl<'l> Typed<'l> {
             Some(flag) => self.rename(flag),
             None if line.command.has_subcommands() => None,
             None => Some(Advice::new(
-                "this command prints its answer. To save the answer, redirect it with `> FILE`",
+                "this command prints to standard output. To save the output, redirect it with `> FILE`",
             )),
         }
     }

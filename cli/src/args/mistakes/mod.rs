@@ -4,22 +4,25 @@
 //! rules again, because one line often has several mistakes. These rules only see lines that have failed, so they never change the meaning
 //! of a line that works. A corrected line is only printed, and never run.
 
+mod accepted;
 mod commands;
+mod examples;
 mod flags;
 mod operands;
+mod values;
 
 use std::{env, ffi::OsString};
 
 use clap::{
-    Command, CommandFactory as _, Error,
+    CommandFactory as _, Error,
     error::{ContextKind, ErrorKind},
 };
 
+pub(super) use self::examples::nearest_examples;
 use super::{
     Arguments,
     line::{Line, is_flag},
     parse::attempt,
-    summary,
 };
 
 /// Stands for the input in a line that has none.
@@ -51,6 +54,7 @@ impl Mistake {
 #[derive(Default)]
 struct Advice {
     sentence: String,
+    notes: Vec<String>,
     is_guess: bool,
     corrected: Option<Vec<String>>,
     examples: Vec<String>,
@@ -65,15 +69,9 @@ impl Advice {
         Self { corrected: Some(words), ..self }
     }
 
-    /// Adds the examples from the help of `command`.
-    fn with_examples_of(self, command: &Command) -> Self {
-        let on_one_line = |example: &String| {
-            let words = example.split_whitespace().filter(|word| *word != "\\");
-            Vec::from_iter(words).join(" ")
-        };
-        let examples = summary::examples(command);
-        let own = examples.iter().filter(|example| example.starts_with("etcdsnap "));
-        Self { examples: own.map(on_one_line).collect(), ..self }
+    /// Adds the examples from the help of the command in `line`.
+    fn with_examples_of(self, line: &Line<'_>) -> Self {
+        Self { examples: nearest_examples(line), ..self }
     }
 }
 
@@ -96,9 +94,7 @@ pub fn mistake() -> Option<Mistake> {
                 Ok(Ok(_)) => mistake.corrected = Some(accepted),
                 Ok(Err(refusal)) => mistake.sentences.push(refusal.to_string()),
                 Err(error) if !error.use_stderr() => {}
-                Err(_) => {
-                    mistake.examples = Advice::default().with_examples_of(line.command).examples
-                }
+                Err(_) => mistake.examples = nearest_examples(&line),
             }
             break;
         };
@@ -106,6 +102,7 @@ pub fn mistake() -> Option<Mistake> {
         if !mistake.sentences.contains(&advice.sentence) {
             mistake.sentences.push(advice.sentence);
         }
+        mistake.sentences.extend(advice.notes);
         mistake.examples = advice.examples;
         let Some(corrected) = advice.corrected else { break };
         words = corrected;
@@ -129,7 +126,9 @@ fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
     };
     let Some(error) = error else {
         let is_read = line.operands().first().is_some_and(|(_, first)| operands::is_input(first));
-        return (!is_read).then(|| of_any_line().or_else(|| operands::misplaced(line))).flatten();
+        let misplaced =
+            if is_read { None } else { of_any_line().or_else(|| operands::misplaced(line)) };
+        return misplaced.or_else(|| accepted::advice(line));
     };
     if !error.use_stderr() {
         return None;
@@ -141,14 +140,20 @@ fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
         ErrorKind::UnknownArgument if line.command.has_subcommands() => {
             commands::misplaced(line).or_else(|| flags::unknown(line, &culprit))
         }
-        ErrorKind::UnknownArgument if is_flag(&culprit) => flags::unknown(line, &culprit),
+        ErrorKind::UnknownArgument if is_flag(&culprit) => {
+            values::negative(line, &culprit).or_else(|| flags::unknown(line, &culprit))
+        }
+        ErrorKind::ArgumentConflict => values::conflict(line, error),
+        ErrorKind::TooManyValues => values::of_switch(line, &culprit),
         ErrorKind::UnknownArgument => operands::surplus(line),
         ErrorKind::MissingRequiredArgument => operands::missing(line, error),
         ErrorKind::InvalidValue | ErrorKind::ValueValidation if is_flag(&culprit) => {
             let long = culprit.split([' ', '[']).next()?;
-            flags::wrong_value(line, long).or_else(|| flags::not_a_number(long, error))
+            flags::wrong_value(line, long).or_else(|| values::not_a_number(line, long, error))
         }
-        ErrorKind::ValueValidation => operands::input_last(line),
+        ErrorKind::ValueValidation => {
+            operands::input_last(line).or_else(|| values::not_a_number(line, &culprit, error))
+        }
         _ => None,
     })
 }

@@ -59,7 +59,8 @@ fn takes_input_and_text(line: &Line<'_>) -> bool {
 /// Answers a line that the parser accepts, but whose first operand is no input.
 pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
     server_as_input(line).or_else(|| input_last(line)).or_else(|| {
-        let advice = input_misspelt(line).or_else(|| input_forgotten(line))?;
+        let advice =
+            input_misspelt(line).or_else(|| input_as_id(line)).or_else(|| input_forgotten(line))?;
         Some(Advice { is_guess: true, ..advice })
     })
 }
@@ -91,7 +92,7 @@ pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
     Some(Advice::new(sentence).corrected(corrected.words()))
 }
 
-/// Finds the only file whose name differs from that of the missing input by one typing error. It does not correct the line, because
+/// Finds the only file whose name differs from that of the missing input by one typing error or by an extension. It does not correct the line, because
 /// the names of two backups may differ as little.
 fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
     let &(_, first) = line.operands().first()?;
@@ -99,10 +100,25 @@ fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
     let name = path.file_name()?.to_str().filter(|name| name.len() > 3 && !path.exists())?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let names = dir.read_dir().ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let similar =
-        Vec::from_iter(names.filter(|other| strsim::damerau_levenshtein(name, other) == 1));
+    let similar = Vec::from_iter(names.filter(|other| {
+        strsim::damerau_levenshtein(name, other) == 1
+            || other.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'))
+    }));
     let [similar] = similar.as_slice() else { return None };
     Some(Advice::new(format!("did you mean {}?", path.with_file_name(similar).display())))
+}
+
+/// Finds restic's `latest`, or something that the shell has not expanded, in the place of the input.
+fn input_as_id(line: &Line<'_>) -> Option<Advice> {
+    line.command.get_positionals().next().filter(|it| is_path(it))?;
+    let &(_, first) = line.operands().first().filter(|(_, it)| !Path::new(it).exists())?;
+    Some(Advice::new(if first == "latest" || first.ends_with("/latest") {
+        "pass the path of a backup file. `etcdsnap list DIR` shows the backups in a directory, with their times"
+    } else if first.starts_with('~') || (first.contains('*') && likeness(first) > 0) {
+        "etcdsnap does not expand * or ~ in a path. Pass the full path, or write it without quotes for the shell to expand"
+    } else {
+        return None;
+    }))
 }
 
 /// Finds a key or a name in the place of the input.
@@ -160,9 +176,19 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
             );
         }
     }
+    if let [_, (first, from), (last, to)] = operands[..]
+        && line.command.get_name() == "diff"
+        && last == first + 1
+        && [from, to].iter().all(|it| it.parse::<u64>().is_ok())
+    {
+        let corrected = line.replaced(first..last + 1, &["--from", from, "--to", to]);
+        return Some(Advice::new("pass two revisions with --from and --to").corrected(corrected));
+    }
     let &(at, word) = operands.get(places)?;
     let is_only_surplus = operands.len() == places + 1;
     let flag = match line.verb().as_str() {
+        "restore" if word == "latest" => "",
+        "defrag" if Path::new(word).is_file() => "",
         "restore" | "defrag" => "--data-dir",
         "salvage" => "--output",
         "top" | "diff" | "put-back" | "wal" if likeness(word) == 0 => "--prefix",
@@ -180,6 +206,13 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
         "get" | "history" => {
             "this command takes one KEY. To read several keys, use --prefix".to_owned()
         }
+        "restore" if operands.iter().any(|(_, it)| *it == "latest") => {
+            "pass the path of one backup file. `etcdsnap list DIR` shows the backups in a directory"
+                .to_owned()
+        }
+        "defrag" if Path::new(word).is_file() => "defrag works on a data dir. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`".to_owned(),
+_ if line.given(&["--compress"]).is_some_and(|flag| flag.words.end == at) => "snapshots are always compressed with zstd, so write --compress alone".to_owned(),
+"hashkv" | "info" | "members" if is_input(word) => format!("`{name}` takes one input, so run it once for each"),
         "explain" => "put the whole message in quotes".to_owned(),
         "find" => {
             "find takes one PATH and one PATTERN. Put a pattern with spaces in quotes".to_owned()
@@ -199,7 +232,7 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
             )
         }
     };
-    Some(Advice::new(format!("{}: {fix}", lead(word))).with_examples_of(line.command))
+    Some(Advice::new(format!("{}: {fix}", lead(word))).with_examples_of(line))
 }
 
 /// Answers a line that lacks a required operand or flag.
@@ -228,7 +261,7 @@ pub(super) fn missing(line: &Line<'_>, error: &Error) -> Option<Advice> {
             "recover needs to know where to put the recovered data: pass --output FILE for a snapshot, --data-dir DIR for one member, \
              --all-members ROOT for every member, or --apply to replace the data of this node's etcd",
         );
-        return (line.verb() == "recover").then(|| advice.with_examples_of(line.command));
+        return (line.verb() == "recover").then(|| advice.with_examples_of(line));
     };
     let plain = |shown: &str| shown.replace(['<', '>', '[', ']'], "").replace("...", "");
     let shown = plain(&arg.to_string());
@@ -246,11 +279,14 @@ pub(super) fn missing(line: &Line<'_>, error: &Error) -> Option<Advice> {
             ))
         }
         _ => {
-            let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-            let help =
-                help.chars().take(1).flat_map(char::to_lowercase).chain(help.chars().skip(1));
-            Advice::new(format!("{shown} is missing: {}", String::from_iter(help)))
-                .with_examples_of(line.command)
+            let mut help = arg.get_help().map(ToString::to_string).unwrap_or_default();
+            // A placeholder such as RESOURCE keeps its capitals.
+            if !help.chars().nth(1).is_some_and(char::is_uppercase)
+                && let Some(first) = help.get_mut(..1)
+            {
+                first.make_ascii_lowercase();
+            }
+            Advice::new(format!("{shown} is missing: {help}")).with_examples_of(line)
         }
     })
 }
@@ -279,14 +315,24 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
                 "this command does not connect to servers, so it cannot use --endpoints: {}",
                 Connection::SAVE_FIRST
             );
-            return Some(Advice::new(sentence).with_examples_of(line.command));
+            return Some(Advice::new(sentence).with_examples_of(line));
         }
+    }
+    if verb == "kube can-i"
+        && line.operands().len() == 3
+        && line.given(&["--as"]).is_none()
+        && is_among(line.operands()[1].1, "get list watch create update patch delete *")
+    {
+        return Some(
+            Advice::new("a file has no current user: pass one with --as USER")
+                .with_examples_of(line),
+        );
     }
     if verb == "recover"
         && line.given(&["--data-dir"]).and_then(|flag| flag.value).is_some_and(|dir| is_input(&dir))
     {
         let sentence = "--data-dir is the data dir to create: pass the data dir to read without a flag, as the first argument";
-        return Some(Advice::new(sentence).with_examples_of(line.command));
+        return Some(Advice::new(sentence).with_examples_of(line));
     }
     if let ("compact", [(_, revision)]) = (verb.as_str(), &line.operands()[..])
         && revision.parse::<u64>().is_ok()

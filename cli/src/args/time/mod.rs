@@ -92,7 +92,7 @@ pub(super) fn time(text: &str) -> Result<Moment, String> {
     let written = Written::parse(text)?;
     let (offset, source) = zone::offset(&written)?;
     let time = offset.to_timestamp(written.civil).and_then(SystemTime::try_from);
-    let time = Time::from(time.map_err(|_| "the year is too far away".to_owned())?);
+    let time = Time::from(time.map_err(|_| "the year is out of range".to_owned())?);
     let understood = source.map(|source| {
         let (date, clock) = (written.civil.date(), written.civil.time());
         // The line is needed until the process ends.

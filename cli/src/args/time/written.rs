@@ -61,7 +61,7 @@ fn not_understood(word: &str) -> String {
     let numbers = Vec::from_iter(word.split(['/', '.', '-']).map(number::<u16>));
     match numbers[..] {
         [Some(..=31), Some(..=31), Some(_)] => format!(
-            "countries differ in the order of day and month in {word}: write the year first, as in 2026-11-23"
+            "the order of day and month in {word} is ambiguous: write the year first, as in 2026-11-23"
         ),
         _ if word.len() >= 9 && number::<u64>(word).is_some() => {
             format!("for seconds since 1970, write @{word}")
@@ -167,7 +167,7 @@ impl Parts {
             Some(is_afternoon) if (1..=12).contains(&hour) => {
                 hour % 12 + 12 * i8::from(is_afternoon)
             }
-            Some(_) => return Err("with AM or PM, the hour is from 1 to 12".to_owned()),
+            Some(_) => return Err("with AM or PM, the hour must be from 1 to 12".to_owned()),
         };
         civil::Time::new(hour, minute, second, nanos.cast_signed()).map_err(|_| {
             format!("there is no time {hour:02}:{minute:02}:{second:02}: a day ends with 23:59:59")

@@ -54,6 +54,17 @@ const CORRECTED: &[(&str, &str)] = &[
     ("prune . --keep 7 --dryrun", "prune . --keep-last 7 --dry-run"),
     ("restore snapshot.db -data-dir new", "restore snapshot.db --data-dir new"),
     ("save data out.db --compress 3", "save data out.db --compress=3"),
+    ("get data /a --prefix=true", "get data /a --prefix"),
+    ("get data --prefix=/a", "get data /a --prefix"),
+    ("save data out.db --dry-run=client", "save data out.db --dry-run"),
+    ("log data -5", "log data --tail 5"),
+    ("diff data 100 200", "diff data --from 100 --to 200"),
+    ("get data deploy web", "kube get data deploy web"),
+    ("kube pods data", "kube get data pods"),
+    // Habits from restic.
+    ("snapshots --repo .", "list ."),
+    ("-r . snapshots", "list ."),
+    ("forget . --keep-last 3 --prune", "prune --dry-run . --keep-last 3"),
 ];
 
 /// What was typed, and a part of the fix.
@@ -93,14 +104,92 @@ const EXPLAINED: &[(&str, &str)] = &[
     ("info data --endpoints 127.0.0.1:1", "etcdsnap save --endpoints URL"),
     ("info https://127.0.0.1:1", "etcdsnap save --endpoints URL"),
     ("verify data --tail 5", "It belongs to `log` and `wal`"),
+    ("get data /a --rev -1", "pass a positive number"),
+    ("get data /a --rev latest", "leave out the flag"),
+    ("get data /a --rev 5 --at 1h", "remove one of them\nnote: --rev: "),
+    ("get data /a --rev", "example: etcdsnap get /var/lib/etcd /app/ --prefix --rev 1200"),
+    ("kube get data pods -n a -n b", "pass it only once"),
+    ("keys data --values", "etcdsnap get FILE PREFIX --prefix"),
+    ("keys data --grep shop", "etcdsnap find"),
+    ("keys data --frobnicate", "example: etcdsnap keys"),
+    ("keys snapshot", "did you mean snapshot.db?"),
+    ("verfy data", "example: etcdsnap verify"),
+    ("verify *.db", "does not expand"),
+    ("log data --from 300 --to 200", "swap"),
+    ("init", "no repository"),
+    ("mount snapshot.db mnt", "etcdsnap keys FILE"),
+    ("restore latest --target new", "etcdsnap list DIR"),
+    ("restore . latest", "etcdsnap list DIR"),
+    ("restore snapshot.db --data-dir new --name cp1", "all three flags"),
+    ("list snapshot.db", "etcdsnap keys FILE"),
+    ("prune .", "--keep-last 7"),
+    ("prune . --keep-last 7d", "--keep-within 7d"),
+    ("save data missing/out.db", "create the directory missing"),
+    ("save data out.db --compress gzip", "--compress alone"),
+    ("compact snapshot.db snapshot.db", "pass a new path"),
+    ("defrag snapshot.db", "etcdsnap compact FILE OUT"),
+    ("kube get data deploymnts", "did you mean deployments?"),
+    ("kube get data deploy shop/web", "with -n"),
+    ("kube get data /registry/pods", "etcdsnap get FILE KEY"),
+    ("kube get data pods -w", "cannot be watched"),
+    ("kube can-i data get pods", "--as USER"),
     ("-v", "etcdsnap --version"),
+];
+
+/// A line that finds nothing, a part of its note, and the line that the note suggests. FILE stands for the snapshot.
+const UNMATCHED: &[(&str, &str, &str)] = &[
+    (
+        "get FILE /registry/namespaces",
+        "6 keys begin with",
+        "get FILE /registry/namespaces --prefix",
+    ),
+    ("get FILE registry/namespaces/db", "slashes", "get FILE /registry/namespaces/db"),
+    ("get FILE /registry/namespaces/db/", "slashes", "get FILE /registry/namespaces/db"),
+    ("get FILE /registry/namespaces/shpo", "spelling", "get FILE /registry/namespaces/shop"),
+    ("get FILE /registry/pods/*", "wildcards", "get FILE /registry/pods/ --prefix"),
+    ("get FILE /registry/nodes/node1", "kube get", "get FILE /registry/minions/node1"),
+    ("get FILE /registry/pods/shop/none", "15 keys begin with", "keys FILE /registry/pods/shop/"),
+    (
+        "get FILE /registry/deployments/db/db-app2",
+        "deleted at revision 612",
+        "get FILE /registry/deployments/db/db-app2 --rev 611",
+    ),
+    (
+        "keys FILE /registry/deployments/db/db-app2",
+        "deleted at revision 612",
+        "log FILE /registry/deployments/db/db-app2",
+    ),
+    ("keys FILE --prefix registry", "slashes", "keys FILE /registry"),
+    ("keys FILE svc --rev 700", "at revision 700", "keys FILE /registry/services/specs/ --rev 700"),
+    ("keys FILE *shop*", "first character", "find FILE shop --keys-only --fixed-strings"),
+    (
+        "history FILE deploy/shop-app0",
+        "kube get",
+        "history FILE /registry/deployments/shop/shop-app0",
+    ),
+    ("history data /registry/pods/", "add --prefix", "history data /registry/pods/ --prefix"),
+    ("log FILE pods", "no changes", "log FILE /registry/pods/"),
+    ("top FILE --prefix registry", "slashes", "top FILE --prefix /registry"),
+    (
+        "diff FILE data --prefix pods",
+        "nothing was compared",
+        "diff FILE data --prefix /registry/pods/",
+    ),
+    ("kube get FILE deploy -n shpo", "db, shop", "kube get FILE deploy --namespace shop"),
+    ("kube get FILE pod sts-0", "pods/sts-0 exists", "kube get FILE pod sts-0 --namespace shop"),
+    (
+        "kube history FILE pod/sts-0",
+        "pods/sts-0 exists",
+        "kube history FILE pod/sts-0 --namespace shop",
+    ),
 ];
 
 fn run(dir: &Path, line: &str) -> (Option<i32>, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
     let ran =
         command.args(line.split(' ')).current_dir(dir).env_remove("COLUMNS").output().unwrap();
-    let [stdout, stderr] = [ran.stdout, ran.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
+    let [stdout, stderr] =
+        [ran.stdout, ran.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     (ran.status.code(), stdout, stderr)
 }
 
@@ -163,4 +252,48 @@ fn a_duration_means_that_long_ago_as_in_kubectl() {
         .map(|since| run(dir.path(), &format!("log snapshot.db /registry/namespaces/ {since}")));
     assert!(bare.0 == Some(0) && !bare.1.is_empty() && bare.1 == signed.1, "{bare:?}");
     assert!(refusal(dir.path(), "log snapshot.db --since 0").contains("invalid value '0'"));
+}
+
+#[test]
+fn an_empty_answer_suggests_a_command_that_finds_something() {
+    let dir = unpack("kube-36");
+    for (typed, note, next) in UNMATCHED {
+        let [typed, next] = [typed, next].map(|line| line.replace("FILE", "snapshot.db"));
+        let (code, stdout, said) = run(dir.path(), &typed);
+        assert!(
+            said.contains(note) && said.contains(&format!("\nnext: etcdsnap {next}\n")),
+            "{typed}: {said}"
+        );
+        assert_eq!(
+            run(dir.path(), &format!("{typed} --quiet")),
+            (code, stdout.clone(), String::new()),
+            "{typed}"
+        );
+        let (code, found, said) = run(dir.path(), &next);
+        assert!(code == Some(0) && found != stdout && !said.contains("next: "), "{next}: {said}");
+    }
+}
+
+#[test]
+fn a_large_file_is_not_read_again_for_a_note() {
+    let dir = unpack("kube-36");
+    let db = "data/member/snap/db";
+    std::fs::File::options()
+        .write(true)
+        .open(dir.path().join(db))
+        .unwrap()
+        .set_len(64 << 20)
+        .unwrap();
+    let (code, _, said) = run(dir.path(), &format!("get {db} /registry/pods"));
+    assert!(
+        code == Some(0) && said.contains("without --prefix") && !said.contains("next: "),
+        "{said}"
+    );
+}
+
+#[test]
+fn no_example_replaces_the_data_of_the_node() {
+    let dir = tempfile::tempdir().unwrap();
+    let said = refusal(dir.path(), "restore --data-dir new");
+    assert!(said.contains("example: ") && !said.contains("--apply"), "{said}");
 }

@@ -1,0 +1,111 @@
+//! Mistakes with flags that exist: wrong values, and flags that exclude each other.
+
+use std::{
+    error::Error as _,
+    num::{IntErrorKind, ParseIntError},
+};
+
+use clap::{
+    Error,
+    error::{ContextKind, ContextValue},
+};
+
+use super::{
+    super::line::{Line, needs_value},
+    Advice, is_among,
+};
+
+/// Answers a value of the argument `name` that should have been a number.
+pub(super) fn not_a_number(line: &Line<'_>, name: &str, error: &Error) -> Option<Advice> {
+    let cause = error.source()?.downcast_ref::<ParseIntError>()?;
+    if *cause.kind() != IntErrorKind::InvalidDigit {
+        return None;
+    }
+    let value = error.get(ContextKind::InvalidValue)?.to_string();
+    let is_latest = is_among(&value.to_lowercase(), "latest last head current newest");
+    let fix = match name {
+        "--rev" | "--to" if is_latest => {
+            "leave out the flag, because the latest revision is the default"
+        }
+        "--compress" => {
+            "snapshots are always compressed with zstd: write --compress alone, or with a level, such as --compress=3"
+        }
+        "--compaction" => "write a revision as a number; `etcdsnap info FILE` shows the latest one",
+        _ if name.starts_with("--keep-") && line.flag("--keep-within").is_some() => {
+            "write a whole number, such as 7. To keep backups by their age, use --keep-within, such as --keep-within 7d"
+        }
+        _ => "write a whole number with digits only, such as 1000",
+    };
+    Some(Advice::new(format!("invalid value '{value}' for '{name}': {fix}")))
+}
+
+/// Answers a negative number after a flag. The parser takes its beginning for the flag `culprit`.
+pub(super) fn negative(line: &Line<'_>, culprit: &str) -> Option<Advice> {
+    culprit.parse::<i64>().ok()?;
+    let (flags, _) = line.split();
+    let number = flags.iter().find(|flag| flag.name.starts_with(culprit))?;
+    let owner = flags.iter().find(|flag| {
+        flag.words.end == number.words.start
+            && flag.value.is_none()
+            && line.flag(&flag.name).is_some_and(needs_value)
+    });
+    let Some(owner) = owner else {
+        // As in `git log -5` and `head -5`.
+        let count = number.name.strip_prefix('-').filter(|it| it.parse::<u64>().is_ok())?;
+        let ours = ["--tail", "--limit"].into_iter().find(|ours| line.flag(ours).is_some())?;
+        let advice = Advice::new(format!("unexpected argument '{}': use {ours}", number.name));
+        return Some(advice.corrected(line.replaced(number.words.clone(), &[ours, count])));
+    };
+    let name = &owner.name;
+    Some(Advice::new(match name.as_str() {
+        "--rev" | "--from" | "--to" | "--compaction" => format!(
+            "{name} cannot count back from the end: pass a positive number. `etcdsnap info FILE` shows the latest revision and raft index"
+        ),
+        _ => format!(
+            "the value of {name} begins with a dash: pass a positive number, or write {name}=VALUE if the dash is part of a name"
+        ),
+    }))
+}
+
+/// Answers a value for the flag `name`, which takes none.
+pub(super) fn of_switch(line: &Line<'_>, name: &str) -> Option<Advice> {
+    let flag = line.given(&[name])?;
+    let advice = Advice::new(format!(
+        "{name} takes no value: write it alone to turn it on, or leave it out"
+    ));
+    Some(match (name, flag.value.as_deref()?) {
+        (_, "true") | ("--dry-run", "client" | "server") => {
+            advice.corrected(line.replaced(flag.words.clone(), &[name]))
+        }
+        ("--prefix", prefix) if line.operands().len() == 1 => {
+            let corrected =
+                [line.replaced(flag.words.clone(), &[]), vec![prefix.to_owned(), name.to_owned()]];
+            Advice::new("--prefix takes no value here: pass the prefix as the key")
+                .corrected(corrected.concat())
+        }
+        _ => advice,
+    })
+}
+
+/// Answers flags that exclude each other. Only the user can choose, so it says what each of them does.
+pub(super) fn conflict(line: &Line<'_>, error: &Error) -> Option<Advice> {
+    let second = match error.get(ContextKind::PriorArg)? {
+        ContextValue::Strings(several) => several.clone(),
+        one => vec![one.to_string()],
+    };
+    let find = |shown: &String| line.command.get_arguments().find(|arg| arg.to_string() == *shown);
+    let typed = Vec::from_iter(line.split().0.iter().filter_map(|flag| line.flag(&flag.name)));
+    let first = find(&error.get(ContextKind::InvalidArg)?.to_string())?;
+    let second = second.iter().filter_map(find).find(|arg| typed.contains(arg))?;
+    let (one, other) = (first.get_long()?, second.get_long()?);
+    if one == other {
+        return Some(Advice::new(format!(
+            "--{one} cannot be used multiple times: pass it only once"
+        )));
+    }
+    let notes = [(one, first), (other, second)]
+        .into_iter()
+        .filter_map(|(name, arg)| Some(format!("--{name}: {}", arg.get_help()?)));
+    let advice = Advice::new(format!("--{one} cannot be used with --{other}: remove one of them"));
+    Some(Advice { notes: notes.collect(), ..advice })
+}
