@@ -1,5 +1,8 @@
 //! The error type of all jobs: what failed, on which file, and what the user can do next.
 
+mod fault;
+mod subject;
+
 use std::{
     borrow::Cow,
     fmt,
@@ -7,6 +10,7 @@ use std::{
 };
 
 use crate::{
+    base::os::SystemFault,
     base::progress::Interrupted,
     base::source,
     base::staging::{IoError, SpaceError, TargetError},
@@ -139,6 +143,8 @@ struct Inner {
     path: Option<PathBuf>,
     context: Cow<'static, str>,
     hint: Option<Hint>,
+    /// The fault behind a cause that is only a message.
+    fault: Option<SystemFault>,
     cause: Cause,
 }
 
@@ -225,7 +231,13 @@ impl Error {
     /// Creates an error without a path; `cause` describes it completely.
     pub fn new(cause: impl Into<Cause>) -> Self {
         let cause = cause.into();
-        Self(Box::new(Inner { path: None, context: Cow::Borrowed(""), hint: None, cause }))
+        Self(Box::new(Inner {
+            path: None,
+            context: Cow::Borrowed(""),
+            hint: None,
+            fault: None,
+            cause,
+        }))
     }
 
     /// Adds the path, unless the error already has one.
@@ -246,6 +258,13 @@ impl Error {
     #[must_use]
     pub fn hint(mut self, hint: Hint) -> Self {
         self.0.hint = Some(hint);
+        self
+    }
+
+    /// Adds the problem of the machine behind a cause that is only a message.
+    #[cfg(feature = "kube")]
+    pub(crate) fn with_fault(mut self, fault: Option<SystemFault>) -> Self {
+        self.0.fault = fault;
         self
     }
 

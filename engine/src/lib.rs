@@ -111,6 +111,7 @@ mod kubernetes;
 mod recovery;
 pub mod serve;
 
+pub use base::os::{FlattenedError, SystemFault};
 pub use base::{
     crc32c, edited, finding, ids, large_file, limits, progress, raw, shell, source, staging, text,
     time, url,

@@ -21,12 +21,21 @@ pub struct Finding {
     pub code: Code,
     /// What was expected and what was found, for users. Findings about the page tree use bbolt's wording.
     pub message: String,
+    /// The message for [`Finding::without_loss`], if it differs.
+    pub(crate) message_without_loss: Option<Box<str>>,
 }
 
 impl Finding {
     /// A finding without a cause.
     pub fn new(severity: Severity, code: Code, place: Place, message: impl Into<String>) -> Self {
-        Self { follows: None, severity, place, code, message: message.into() }
+        Self {
+            follows: None,
+            severity,
+            place,
+            code,
+            message: message.into(),
+            message_without_loss: None,
+        }
     }
 
     /// A finding of severity damage.
@@ -47,6 +56,17 @@ impl Finding {
     /// A finding for an input, or part of one, that could not be read.
     pub fn unreadable(reason: impl Into<String>) -> Self {
         Self::damage(Code::Unreadable, Place::File, reason)
+    }
+
+    /// Returns this finding without the statement that the entries after the damage of a WAL are lost. A recovery may find these
+    /// entries in another input, and otherwise reports the loss itself.
+    #[must_use]
+    pub fn without_loss(&self) -> Self {
+        let mut finding = self.clone();
+        if let Some(message) = finding.message_without_loss.take() {
+            finding.message = message.into();
+        }
+        finding
     }
 
     /// Whether this is damage that prevents the database from being used for `purpose`.

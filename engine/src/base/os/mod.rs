@@ -6,6 +6,7 @@
 #[cfg_attr(target_os = "linux", path = "linux.rs")]
 #[cfg_attr(not(target_os = "linux"), path = "other.rs")]
 mod calls;
+mod fault;
 #[cfg(target_os = "linux")]
 mod memory;
 #[cfg(windows)]
@@ -15,6 +16,7 @@ mod windows;
 pub use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, OpenOptionsExt};
 
 pub use calls::*;
+pub use fault::{FlattenedError, SystemFault};
 #[cfg(target_os = "linux")]
 pub use memory::{cache_bytes, free_memory};
 #[cfg(windows)]

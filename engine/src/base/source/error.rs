@@ -1,9 +1,10 @@
 //! Errors of sources.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
 use super::note_shortage;
+use crate::base::os::SystemFault;
 
 /// Why a source could not be read, or is no longer trustworthy.
 #[derive(Debug, thiserror::Error)]
@@ -102,6 +103,30 @@ pub enum Error {
 }
 
 impl Error {
+    /// The problem of the machine that caused this error, if any.
+    pub(crate) fn system_fault(&self) -> Option<SystemFault> {
+        match self {
+            Self::Fault { .. } => Some(SystemFault::DiskError),
+            Self::Changed { .. } => Some(SystemFault::FileChanged),
+            _ => SystemFault::of_system_call(self),
+        }
+    }
+
+    /// The file that the message names.
+    pub(crate) fn path(&self) -> Option<&Path> {
+        match self {
+            Self::Open { path, .. }
+            | Self::Read { path, .. }
+            | Self::NotAFile { path, .. }
+            | Self::TooLarge { path, .. }
+            | Self::Map { path, .. }
+            | Self::TooManyMaps { path, .. }
+            | Self::Fault { path, .. }
+            | Self::Changed { path, .. } => Some(path),
+            Self::Beyond { .. } | Self::NoMemory { .. } | Self::Guard { .. } => None,
+        }
+    }
+
     /// Records this error for [`memory_shortage`](super::memory_shortage) if it is a lack of memory.
     pub(super) fn noted(self) -> Self {
         match &self {
@@ -171,7 +196,7 @@ impl fmt::Display for Change {
             Change::Length { opened, now } => {
                 write!(f, "it had {opened} bytes when it was opened and has {now} now")
             }
-            Change::Replaced => f.write_str("another file is at its path now"),
+            Change::Replaced => f.write_str("it was replaced by another file"),
             Change::Removed => f.write_str("it was removed from its path"),
             Change::Written => f.write_str("its modification time changed"),
             Change::Status => f.write_str("its owner, mode, links or times were changed"),

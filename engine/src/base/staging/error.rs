@@ -87,7 +87,7 @@ pub enum Refusal {
     #[error("refers to a file descriptor that is not open")]
     NotOpen,
     /// The name is too long to append the suffix of the temporary file.
-    #[error("has a name that is too long: the name of the temporary file next to it does not fit")]
+    #[error("has a name that is too long to create a temporary file next to it")]
     LongName,
     /// The file was replaced by something else during the work.
     #[error("was replaced by something else in the meantime; nothing was overwritten")]

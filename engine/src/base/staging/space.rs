@@ -10,7 +10,7 @@ use crate::base::os::{self, MetadataExt as _};
 
 /// There is not enough free space.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{}: {needed} bytes are needed, {available} are free", path.display())]
+#[error("{}: {needed} bytes are needed, but only {available} are free", path.display())]
 pub struct SpaceError {
     /// A directory on the file system.
     pub path: PathBuf,

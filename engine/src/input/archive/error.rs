@@ -4,6 +4,7 @@ use std::{io, path::PathBuf};
 
 use crate::{
     base::finding::{counted, listed},
+    base::os::SystemFault,
     base::progress::Interrupted,
     base::source,
 };
@@ -48,7 +49,7 @@ pub enum Error {
     Undecodable(String),
     /// A small file holds so much that reading it could fill the disk or the memory.
     #[error(
-        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, like a decompression bomb"
+        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, so it may be a decompression bomb"
     )]
     Bomb {
         /// The length of the compressed file.
@@ -58,7 +59,7 @@ pub enum Error {
     },
     /// A compressed file goes on long after the end of its database.
     #[error(
-        "the meta pages describe a db of {db_bytes} bytes, but it expands to more than {plain_bytes}, like a decompression bomb"
+        "the meta pages describe a db of {db_bytes} bytes, but it expands to more than {plain_bytes}, so it may be a decompression bomb"
     )]
     Endless {
         /// The size of the database.
@@ -106,7 +107,7 @@ pub enum Error {
     #[error("wrong identity: the file is age-encrypted for another recipient")]
     WrongIdentity,
     /// The file was encrypted with another passphrase.
-    #[error("wrong passphrase: the file is age-encrypted with another one")]
+    #[error("wrong passphrase: the file is age-encrypted with a different passphrase")]
     WrongPassphrase,
     /// An identity or recipient is not valid. The text never contains a secret.
     #[error("{0}")]
@@ -118,7 +119,7 @@ pub enum Error {
     Header,
     /// A block of an encrypted file does not match its authentication code.
     #[error(
-        "the encrypted block with byte {offset} of the content fails authentication: the file was tampered with or damaged after it was encrypted"
+        "the encrypted block containing byte {offset} of the content fails authentication: the file was tampered with or damaged after it was encrypted"
     )]
     Tampered {
         /// An offset in the decrypted content.
@@ -136,9 +137,29 @@ pub enum Error {
     /// A buffer or a decoder cannot get its memory. The text says which. The archive may be intact.
     #[error("out of memory: {0}")]
     OutOfMemory(String),
+    /// A [`SystemFault`] prevents reading a file of identities or recipients.
+    #[error("{}: {error}", path.display())]
+    KeyFile {
+        /// The file.
+        path: PathBuf,
+        /// The error of the system call.
+        error: io::Error,
+    },
 }
 
 impl Error {
+    /// Returns the problem of the machine behind `error`, which is of this type or comes from a system call.
+    pub(crate) fn fault_of(error: &(dyn std::error::Error + 'static)) -> Option<SystemFault> {
+        match error.downcast_ref::<Self>() {
+            Some(Self::Source(error)) => error.system_fault(),
+            Some(Self::OutOfMemory(_)) => Some(SystemFault::OutOfMemory),
+            Some(Self::Io(error) | Self::Store(error) | Self::KeyFile { error, .. }) => {
+                SystemFault::of_system_call(error)
+            }
+            _ => SystemFault::of_system_call(error),
+        }
+    }
+
     /// Whether the file is encrypted for a key that the caller does not have.
     pub(crate) fn lacks_key(&self) -> bool {
         matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)

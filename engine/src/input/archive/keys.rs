@@ -64,7 +64,7 @@ impl Identities {
         }
         self.files.push(path.to_path_buf());
         let invalid = |why: &dyn fmt::Display| Error::Key(format!("{}: {why}", path.display()));
-        let bytes = key_file(path).map_err(|error| invalid(&error))?;
+        let bytes = key_file(path)?;
         let text = edited::lossy_text(&bytes);
         #[cfg(feature = "ssh")]
         {
@@ -135,20 +135,19 @@ impl Recipients {
                 all.push(key);
                 continue;
             }
-            let keys = key_file(word.as_ref()).map_err(|error| error.to_string()).and_then(|bytes| {
-                each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
-                    Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
-                        format!("{problem}; expected whole public keys (age1…), and comments that begin with #")
-                    })
+            // The word may be a secret key that was passed by mistake. Only the name of an existing file is safe to print.
+            if !Path::new(word).exists() {
+                return Err(Error::Key(format!(
+                    "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"
+                )));
+            }
+            let bytes = key_file(word.as_ref())?;
+            let keys = each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
+                Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
+                    format!("{problem}; expected whole public keys (age1…), and comments that begin with #")
                 })
             });
-            // The name of an existing file is no secret.
-            all.extend(keys.map_err(|problem| match Path::new(word).exists() {
-                true => Error::Key(format!("{word}: {problem}")),
-                false => Error::Key(format!(
-                    "recipient {number} is neither a public key (age1…) nor a file of public keys; `age-keygen -y FILE` prints the public key of an identity"
-                )),
-            })?);
+            all.extend(keys.map_err(|problem| Error::Key(format!("{word}: {problem}")))?);
         }
         Ok(Self(all))
     }
@@ -185,7 +184,7 @@ impl Recipients {
     }
 }
 
-#[expect(deprecated, reason = "X25519 is what `age-keygen` creates by default")]
+#[expect(deprecated, reason = "`age-keygen` creates X25519 keys by default")]
 fn recipient(word: &str) -> Option<Recipient> {
     #[cfg(feature = "ssh")]
     if let Ok(key) = word.parse::<age::ssh::Recipient>() {
@@ -206,8 +205,13 @@ fn each_line<K>(text: &str, parse: impl Fn(&str) -> Option<K>) -> Result<Vec<K>,
     if keys.is_empty() { Err("the file contains no key".to_owned()) } else { Ok(keys) }
 }
 
-fn key_file(path: &Path) -> io::Result<Vec<u8>> {
+fn key_file(path: &Path) -> Result<Vec<u8>, Error> {
     let mut bytes = Vec::new();
-    File::open(path)?.take(LONGEST_KEYS).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    match File::open(path).and_then(|file| file.take(LONGEST_KEYS).read_to_end(&mut bytes)) {
+        Ok(_) => Ok(bytes),
+        Err(error) if Error::fault_of(&error).is_some() => {
+            Err(Error::KeyFile { path: path.to_path_buf(), error })
+        }
+        Err(error) => Err(Error::Key(format!("{}: {error}", path.display()))),
+    }
 }

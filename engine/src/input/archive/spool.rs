@@ -8,7 +8,7 @@ use std::{
 
 use super::{Error, Plaintext};
 use crate::{
-    base::os::{self, FileExt as _},
+    base::os::{self, FileExt as _, FlattenedError, SystemFault},
     base::source::{Access, Source},
 };
 
@@ -92,8 +92,9 @@ impl Spool {
         self.reserve(bytes)?;
         match os::free_bytes_for(&self.file) {
             Some(free) if free < bytes => {
-                Err(self
-                    .failed(io::Error::other(format!("{bytes} bytes are needed, {free} are free"))))
+                let message = format!("{bytes} bytes are needed, but only {free} are free");
+                let error = FlattenedError::new(message, Some(SystemFault::NoSpace));
+                Err(self.failed(io::Error::other(error)))
             }
             _ => Ok(()),
         }

@@ -22,6 +22,19 @@ pub struct Foreign {
     /// The command that unpacks it, to be followed by the path. Empty if there is no command of that form.
     #[deprecated(note = "use `advice` or `sentence`")]
     pub unpack: &'static str,
+    class: Class,
+}
+
+/// What a file that is not a database means to the engine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Class {
+    Empty,
+    WalSegment,
+    /// The engine unpacks or decrypts it, if it has all its features.
+    Supported,
+    /// It has or had the data of a cluster, but no command turns it into a snapshot.
+    UnusableData,
+    Other,
 }
 
 /// What the user should do with a file that is not a database.
@@ -41,30 +54,33 @@ pub enum Advice {
 impl Foreign {
     #[expect(deprecated, reason = "programs still read the field")]
     fn new(name: &'static str, advice: Advice) -> Self {
-        Self { name, advice, says: None, unpack: advice.before_path() }
+        Self { name, advice, says: None, unpack: advice.before_path(), class: Class::Other }
+    }
+
+    fn of_class(class: Class, name: &'static str, advice: Advice) -> Self {
+        Self { class, ..Self::new(name, advice) }
     }
 
     /// Whether it is a segment of a WAL.
     pub fn is_segment(&self) -> bool {
-        self.name == SEGMENT
+        self.class == Class::WalSegment
     }
 
     /// Whether the engine opens files of this kind, if it has all its features.
     pub(crate) fn is_opened(&self) -> bool {
-        let words = ["gzip", "zip", "zstd", "xz", "bzip2", "zlib", "age", "tar"];
-        self.name.split([' ', '-']).any(|word| words.contains(&word))
+        self.class == Class::Supported
     }
 
     /// What it is, with its first words.
     pub(crate) fn in_words(&self) -> String {
         let says = self.says.as_ref().map(|says| format!(", which says {says:?}"));
-        let name = if self.name.starts_with("empty") { "nothing (0 bytes)" } else { self.name };
+        let name = if self.class == Class::Empty { "nothing (0 bytes)" } else { self.name };
         format!("{name}{}", says.unwrap_or_default())
     }
 
     /// Whether the user may have meant this file. Other files may simply be next to a backup.
     pub(super) fn is_candidate(&self) -> bool {
-        !matches!(self.advice, Advice::Other(words) if ![SQLITE, RECODED].contains(&words))
+        self.class == Class::UnusableData || !matches!(self.advice, Advice::Other(_))
     }
 
     /// A sentence that describes the file at `path` and says what to do with it. `data_dir` is the data dir that
@@ -96,7 +112,7 @@ impl Foreign {
 /// if the format is unknown.
 pub fn foreign(bytes: &[u8]) -> Option<Foreign> {
     if bytes.is_empty() {
-        return Some(Foreign::new("empty (0 bytes)", Advice::Other(EMPTY)));
+        return Some(Foreign::of_class(Class::Empty, "empty (0 bytes)", Advice::Other(EMPTY)));
     }
     packed(bytes)
         .or_else(|| raft(bytes))
@@ -108,11 +124,10 @@ pub fn foreign(bytes: &[u8]) -> Option<Foreign> {
         })
 }
 
-const SEGMENT: &str = "a WAL segment";
-const EMPTY: &str = "the copy or download ended before its first byte; `etcdctl snapshot save` writes NAME.part and renames it when it is done: look for another copy";
+const EMPTY: &str = "the copy or download ended before its first byte, so look for another copy (`etcdctl snapshot save` writes to NAME.part, and only renames that file when it has finished)";
 const ZEROS: &str =
     "its space was reserved, but its content was never written or was lost: look for another copy";
-const SQLITE: &str = "k3s keeps its data there (kine) unless it runs etcd; copy it with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
+const SQLITE: &str = "k3s keeps its data in SQLite (kine) unless it runs etcd. Copy the database with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
 const ANSWERED: &str = "a server sent this instead of the file: download it again";
 const RECODED: &str = "PowerShell's `>` or `|` treated the file as text and replaced bytes, which cannot be undone; copy it again with `kubectl cp`, `scp` or `cmd /c`";
 const PART: &str = "put all parts into one directory under the names that `split` gave them, or join them in order with `cat`";
@@ -121,32 +136,41 @@ const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.
 /// Compressed and encrypted files, archives, and other databases.
 fn packed(bytes: &[u8]) -> Option<Foreign> {
     use Advice::{Decrypt, Other, Unpack};
-    const MAGICS: [(&[u8], &str, Advice); 11] = [
-        (b"\x1f\x8b", "gzip-compressed", Unpack("gunzip < FILE > OUT")),
-        (b"PK\x03\x04", "a zip file", Unpack("unzip FILE")),
-        (b"\x28\xb5\x2f\xfd", "zstd-compressed", Unpack("zstd -d < FILE > OUT")),
-        (b"\xfd7zXZ\0", "xz-compressed", Unpack("xz -d < FILE > OUT")),
-        (b"BZh", "bzip2-compressed", Unpack("bzip2 -d < FILE > OUT")),
-        (b"\x04\x22\x4d\x18", "lz4-compressed", Unpack("lz4 -d < FILE > OUT")),
-        (b"7z\xbc\xaf\x27\x1c", "a 7z file", Unpack("7z x FILE")),
-        (b"age-encryption.org/", "age-encrypted", Decrypt("age --decrypt -i KEY -o OUT FILE")),
+    const MAGICS: [(&[u8], Class, &str, Advice); 11] = [
+        (b"\x1f\x8b", Class::Supported, "gzip-compressed", Unpack("gunzip < FILE > OUT")),
+        (b"PK\x03\x04", Class::Supported, "a zip file", Unpack("unzip FILE")),
+        (b"\x28\xb5\x2f\xfd", Class::Supported, "zstd-compressed", Unpack("zstd -d < FILE > OUT")),
+        (b"\xfd7zXZ\0", Class::Supported, "xz-compressed", Unpack("xz -d < FILE > OUT")),
+        (b"BZh", Class::Supported, "bzip2-compressed", Unpack("bzip2 -d < FILE > OUT")),
+        (b"\x04\x22\x4d\x18", Class::Other, "lz4-compressed", Unpack("lz4 -d < FILE > OUT")),
+        (b"7z\xbc\xaf\x27\x1c", Class::Other, "a 7z file", Unpack("7z x FILE")),
+        (
+            b"age-encryption.org/",
+            Class::Supported,
+            "age-encrypted",
+            Decrypt("age --decrypt -i KEY -o OUT FILE"),
+        ),
         (
             b"Salted__",
+            Class::Other,
             "OpenSSL-encrypted",
             Decrypt("openssl enc -d -CIPHER -pbkdf2 -in FILE -out OUT"),
         ),
-        (b"SQLite format 3\0", "an SQLite database", Other(SQLITE)),
+        (b"SQLite format 3\0", Class::UnusableData, "an SQLite database", Other(SQLITE)),
         (
             b"LUKS\xba\xbe",
+            Class::Other,
             "a LUKS-encrypted volume",
             Other("open it with `cryptsetup open` and mount it"),
         ),
     ];
-    if let Some((_, name, advice)) = MAGICS.iter().find(|(magic, ..)| bytes.starts_with(magic)) {
-        return Some(Foreign::new(name, *advice));
+    if let Some((_, class, name, advice)) =
+        MAGICS.iter().find(|(magic, ..)| bytes.starts_with(magic))
+    {
+        return Some(Foreign::of_class(*class, name, *advice));
     }
     if is_tar(bytes) {
-        return Some(Foreign::new("a tar file", Unpack("tar -xf FILE")));
+        return Some(Foreign::of_class(Class::Supported, "a tar file", Unpack("tar -xf FILE")));
     }
     if let Some(name) = open_pgp(bytes) {
         return Some(Foreign::new(name, Decrypt("gpg --output OUT --decrypt FILE")));
@@ -154,7 +178,7 @@ fn packed(bytes: &[u8]) -> Option<Foreign> {
     // A window of 32 KiB and one of the four levels that zlib writes. The check bits make the first two bytes a
     // multiple of 31.
     let zlib = matches!(bytes, [0x78, 0x01 | 0x5e | 0x9c | 0xda, block, ..] if block & 6 != 6);
-    zlib.then_some(Foreign::new("zlib-compressed", Unpack(PYTHON)))
+    zlib.then_some(Foreign::of_class(Class::Supported, "zlib-compressed", Unpack(PYTHON)))
 }
 
 /// Whether `bytes` is a tar archive. A database in it may seem to be a damaged one that begins with the archive, because
@@ -215,13 +239,13 @@ fn in_transit(bytes: &[u8]) -> Option<Foreign> {
     let is_recoded = ["\u{fffd}\u{fffd}\u{c}", "\u{ed}\u{da}\u{c}", "??\u{c}"]
         .iter()
         .any(|it| magic.starts_with(it.as_bytes()));
-    let (name, advice) = match bytes {
-        [0xff, 0xfe, ..] => ("UTF-16 text", RECODED),
-        _ if is_recoded => ("a snapshot that was converted to text", RECODED),
-        _ if is_later_part(bytes) => ("a later part of a split file", PART),
+    let (class, name, advice) = match bytes {
+        [0xff, 0xfe, ..] => (Class::UnusableData, "UTF-16 text", RECODED),
+        _ if is_recoded => (Class::UnusableData, "a snapshot that was converted to text", RECODED),
+        _ if is_later_part(bytes) => (Class::Other, "a later part of a split file", PART),
         _ => return None,
     };
-    Some(Foreign::new(name, Advice::Other(advice)))
+    Some(Foreign::of_class(class, name, Advice::Other(advice)))
 }
 
 /// Whether the first leaf of records in `bytes` has an id that belongs further back in a file.
@@ -246,7 +270,7 @@ fn raft(bytes: &[u8]) -> Option<Foreign> {
     const LARGE: usize = 64 << 20;
     let first = wal::records(bytes).next();
     if first.is_some_and(|record| record.is_ok_and(|record| record.kind == wal::Kind::CRC)) {
-        return Some(Foreign::new(SEGMENT, Advice::NameDataDir));
+        return Some(Foreign::of_class(Class::WalSegment, "a WAL segment", Advice::NameDataDir));
     }
     if bytes.len() <= LARGE && snapfile::decode(bytes).is_ok() {
         return Some(Foreign::new(
@@ -278,7 +302,8 @@ fn text(bytes: &[u8]) -> Option<Foreign> {
         |with: &str| head.get(..with.len()).is_some_and(|start| start.eq_ignore_ascii_case(with));
     let (name, advice) = match () {
         () if starts("-----BEGIN AGE ENCRYPTED FILE-----") => {
-            ("age-encrypted", Decrypt("age --decrypt -i KEY -o OUT FILE"))
+            let advice = Decrypt("age --decrypt -i KEY -o OUT FILE");
+            return Some(Foreign::of_class(Class::Supported, "age-encrypted", advice));
         }
         () if starts("-----BEGIN PGP MESSAGE-----") => {
             ("GPG-encrypted", Decrypt("gpg --output OUT --decrypt FILE"))

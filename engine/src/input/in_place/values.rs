@@ -4,6 +4,7 @@ use std::{borrow::Cow, io, iter::successors};
 
 use super::Outline;
 use crate::{
+    base::os::FlattenedError,
     base::progress::{Progress, Silent},
     formats::pb::wire::KeyValueRef,
     input::{archive, container::Container},
@@ -158,7 +159,11 @@ fn visited<T>(results: io::Result<Option<T>>) -> Result<T, Error> {
         Err(archive::Error::Interrupted(interrupted)) => Err(interrupted.into()),
         Err(error) => {
             let causes = successors(Some(&error as &dyn std::error::Error), |it| it.source());
-            Err(Error::Value { reason: Vec::from_iter(causes.map(ToString::to_string)).join(": ") })
+            let reason = Vec::from_iter(causes.map(ToString::to_string)).join(": ");
+            Err(match archive::Error::fault_of(&error) {
+                None => Error::Value { reason },
+                fault => Error::ValueUnreadable(FlattenedError::new(reason, fault)),
+            })
         }
     }
 }

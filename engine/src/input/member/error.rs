@@ -7,11 +7,15 @@ use std::{
 };
 
 use crate::{
+    base::finding::{Code, Finding, Place},
     base::{progress::Interrupted, source},
     formats::bolt,
     input::{archive, datadir, replay},
     keyspace::schema::NotEtcd,
 };
+
+const WRONG_DIGEST: &str = "the SHA-256 checksum of the snapshot does not match its database: the snapshot is damaged, and no WAL was applied to it";
+const UNUSABLE_DELTAS: &str = "its deltas cannot be applied";
 
 /// Why a path could not be opened.
 #[derive(Debug, thiserror::Error)]
@@ -68,16 +72,13 @@ pub enum Error {
         path: PathBuf,
     },
     /// The digest of a snapshot does not match its database, so no log is applied to it.
-    #[error(
-        "{}: the SHA-256 checksum of the snapshot does not match its database: the snapshot is damaged, and no WAL was applied to it",
-        path.display()
-    )]
+    #[error("{}: {}", path.display(), WRONG_DIGEST)]
     Digest {
         /// The snapshot.
         path: PathBuf,
     },
     /// The full snapshot of a chain is too damaged for its deltas.
-    #[error("{}: its deltas cannot be applied", path.display())]
+    #[error("{}: {}", path.display(), UNUSABLE_DELTAS)]
     Deltas {
         /// The full snapshot.
         path: PathBuf,
@@ -124,6 +125,17 @@ impl Error {
             archive::Error::Interrupted(interrupted) => interrupted.into(),
             archive::Error::Source(source) => Self::Open { path, source },
             source => Self::Archive { path, source },
+        }
+    }
+
+    /// If the message is a path and a colon with further words, returns these words. They are empty if the source has them.
+    pub(crate) fn words_after_path(&self) -> Option<&str> {
+        match self {
+            Self::Archive { .. } | Self::Moved { .. } => Some(""),
+            Self::Digest { .. } => Some(WRONG_DIGEST),
+            Self::Deltas { .. } => Some(UNUSABLE_DELTAS),
+            Self::NoMoment { why, .. } | Self::Unusable { why, .. } => Some(why),
+            _ => None,
         }
     }
 
@@ -188,6 +200,23 @@ impl NotReplayed {
 #[error("the WAL is damaged at {}: {}; {}", .0.at, .0.damage, loss(.0))]
 pub struct Lacking(pub replay::Broken);
 
+impl Lacking {
+    /// The finding about the damage, which also says how etcd reacts to it.
+    pub(crate) fn finding(&self) -> Finding {
+        let replay::Broken { at, damage, good_to, bridged, .. } = &self.0;
+        let servers = damage.servers();
+        let mut finding =
+            Finding::damage(Code::WalDamaged, Place::File, format!("{self}; {servers}"));
+        if !bridged {
+            let message = format!(
+                "the WAL is damaged at {at}: {damage}; entries up to {good_to} are good; {servers}"
+            );
+            finding.message_without_loss = Some(message.into());
+        }
+        finding
+    }
+}
+
 fn loss(broken: &replay::Broken) -> String {
     let good_to = broken.good_to;
     match (broken.bridged, broken.behind) {
@@ -200,11 +229,13 @@ fn loss(broken: &replay::Broken) -> String {
             )
         }
         (false, Some((first, last))) if first == last => {
-            format!("entries up to {good_to} are good, entry {first} is lost")
+            format!("entries up to {good_to} are good, but entry {first} is lost")
         }
         (false, Some((first, last))) => {
-            format!("entries up to {good_to} are good, entries {first} to {last} are lost")
+            format!("entries up to {good_to} are good, but entries {first} to {last} are lost")
         }
-        (false, None) => format!("entries up to {good_to} are good, what came after them is lost"),
+        (false, None) => {
+            format!("entries up to {good_to} are good, but everything after them is lost")
+        }
     }
 }

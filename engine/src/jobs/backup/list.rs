@@ -10,6 +10,7 @@ use crate::{
     base::collections::{SharedSort, set_of},
     base::finding::{Code, Severity},
     base::ids::ClusterId,
+    base::os::SystemFault,
     base::progress::Progress,
     base::source,
     base::time::Time,
@@ -61,6 +62,9 @@ pub struct Backup {
     pub damaged: bool,
     /// Why it cannot be read.
     pub problem: Option<String>,
+    /// The problem of the machine behind `problem`, if any.
+    #[serde(skip)]
+    pub fault: Option<SystemFault>,
     /// Whether its object store does not hand it out, as for an archived object.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub withheld: bool,
@@ -148,6 +152,7 @@ impl Backup {
             verified: None,
             damaged: false,
             problem: None,
+            fault: None,
             withheld: false,
             node_files: false,
             facts: None,
@@ -211,6 +216,7 @@ impl Backup {
             }
         }
         self.withheld = error.archive().is_some_and(archive::Error::is_withheld);
+        self.fault = SystemFault::of(&error);
         self.problem = Some(format!("{error:?}"));
         Ok(())
     }

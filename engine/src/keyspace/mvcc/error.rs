@@ -1,6 +1,7 @@
 //! Errors of reading the key space.
 
 use crate::{
+    base::os::FlattenedError,
     base::{finding::Place, progress::Interrupted},
     formats::bolt,
     keyspace::schema::{self, RecordError},
@@ -32,7 +33,7 @@ pub enum Error {
     },
     /// The history of the revision was compacted.
     #[error(
-        "required revision has been compacted: revision {revision}, available are {} to {current_revision}",
+        "required revision has been compacted: revision {revision} is outside the available range {} to {current_revision}",
         (*compact_revision).max(1)
     )]
     Compacted {
@@ -45,7 +46,7 @@ pub enum Error {
     },
     /// The revision does not exist yet.
     #[error(
-        "required revision is a future revision: revision {revision}, available are {} to {current_revision}",
+        "required revision is a future revision: revision {revision} is outside the available range {} to {current_revision}",
         (*compact_revision).max(1)
     )]
     Future {
@@ -57,8 +58,13 @@ pub enum Error {
         current_revision: i64,
     },
     /// Two reads of the same record gave different keys.
-    #[error("the keys change while they are read: stop the process that writes to the file")]
+    #[error(
+        "the keys changed while they were being read: stop the process that writes to the file"
+    )]
     Changing,
+    /// Like [`Error::Value`], if a problem of the machine is the cause.
+    #[error("a value cannot be read from the compressed snapshot: {0}")]
+    ValueUnreadable(FlattenedError),
 }
 
 impl Error {
@@ -71,7 +77,8 @@ impl Error {
             | Error::Changing
             | Error::Future { .. }
             | Error::Interrupted(_)
-            | Error::Value { .. } => false,
+            | Error::Value { .. }
+            | Error::ValueUnreadable(_) => false,
         }
     }
 }

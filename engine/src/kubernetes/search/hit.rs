@@ -26,6 +26,8 @@ pub(crate) struct Searched {
     pub hits: Vec<Hit>,
     /// The first reason why a part was not searched.
     pub unopened: Option<String>,
+    /// Whether that reason is the encryption of an API server.
+    pub is_encrypted: bool,
 }
 
 /// Whether a line ends here. Among binary bytes, each piece of text is a line.

@@ -58,10 +58,10 @@ pub(crate) fn search(
     let resource = object.map(|it| (it.group, it.resource)).unwrap_or_default();
     match (Encrypted::parse(value), access.configuration) {
         (None, _) => walk.stored(value),
-        (Some(encrypted), None) => walk.unopened(kube::Error::from(encrypted)),
+        (Some(encrypted), None) => walk.encrypted(kube::Error::from(encrypted)),
         (Some(encrypted), Some(keys)) => match keys.decrypt(resource, key, &encrypted) {
             Ok(plain) => walk.stored(&plain),
-            Err(refused) => walk.unopened(refused),
+            Err(refused) => walk.encrypted(refused),
         },
     }
     walk.searched
@@ -73,7 +73,7 @@ pub(crate) fn search_remains(pattern: &Pattern, access: Access<'_>, bytes: &[u8]
     walk.scope.is_secret = true;
     walk.text(bytes);
     if memmem::find(bytes, b"k8s:enc:").is_some() {
-        walk.unopened("encrypted, and no longer in a whole record");
+        walk.encrypted("encrypted, and no longer part of a complete record");
     }
     walk.searched
 }
@@ -371,6 +371,14 @@ impl<'w> Walk<'w> {
 
     fn unopened(&mut self, reason: impl ToString) {
         self.searched.unopened.get_or_insert_with(|| reason.to_string());
+    }
+
+    /// Records that a part was not searched, because an API server encrypted it.
+    fn encrypted(&mut self, reason: impl ToString) {
+        if self.searched.unopened.is_none() {
+            self.searched.is_encrypted = true;
+            self.unopened(reason);
+        }
     }
 }
 

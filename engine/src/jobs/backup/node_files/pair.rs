@@ -16,6 +16,7 @@ use super::{
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
+    base::os::SystemFault,
     base::progress::Progress,
     error::{Error, ErrorKind, Hint},
     input::archive::{self, Unpacking, is_url},
@@ -48,6 +49,9 @@ pub struct Kept {
     /// Why there is no tar. The snapshot is whole, but the caller must fail, and prune nothing.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub problem: Option<String>,
+    /// The problem of the machine behind `problem`, if any.
+    #[serde(skip)]
+    pub fault: Option<SystemFault>,
 }
 
 /// Refuses an output beside which the node files of `options` cannot lie.
@@ -56,7 +60,7 @@ pub(in crate::jobs) fn require_output(output: &Output, options: &Options) -> Res
         Some(_) if options.packing.recipients.is_none() => Err(refused(&output.path, UNENCRYPTED)),
         Some(_) if output.file.is_none() && !is_url(&output.path) => Err(refused(
             &output.path,
-            "the certificate and configuration bundle cannot be stored next to a stream: save to a file, a directory or a bucket",
+            "the certificate and configuration bundle cannot be stored when the backup is written to a stream: save to a file, a directory or a bucket",
         )),
         _ => Ok(()),
     }
@@ -82,11 +86,13 @@ pub(in crate::jobs) fn keep(
             sha256: (!order.options.dry_run).then(|| files.write(&path, order)).transpose()?,
             files: files.paths().map(|path| path.display().to_string()).collect(),
             problem: None,
+            fault: None,
         })
     };
     attempt().unwrap_or_else(|error| Kept {
         path,
         problem: Some(format!("{error:?}")),
+        fault: SystemFault::of(&error),
         ..Kept::default()
     })
 }
@@ -173,8 +179,7 @@ impl NodeFiles {
             return Err(refused(
                 path,
                 format!(
-                    "its SHA-256 checksum is {digest}, not the required one: either the checksum that you passed is not that of this \
-                     backup's certificate and configuration bundle, or somebody has replaced the bundle"
+                    "its SHA-256 checksum is {digest}, not the required one. Either the checksum that you passed does not belong to this backup's certificate and configuration bundle, or somebody has replaced the bundle"
                 ),
             ));
         }

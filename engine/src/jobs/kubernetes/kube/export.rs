@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Options, Restoring, decode, namespace};
 use crate::{
-    base::os,
+    base::os::{self, FlattenedError, SystemFault},
     base::parallel,
     base::progress::{Progress, Step},
     base::staging::{IoError, Stage},
@@ -224,10 +224,7 @@ impl Tree {
             None => return Ok(()),
             Some(Ok(stage)) => stage.path(),
             Some(Err(error)) => {
-                return Err(io::Error::new(
-                    error.source.kind(),
-                    format!("{error}: {}", error.source),
-                ));
+                return Err(with_context(&error.to_string(), &error.source));
             }
         };
         let mut names = HashSet::with_capacity(waiting.len());
@@ -273,10 +270,14 @@ fn create(path: &Path, text: &str) -> io::Result<bool> {
     match open(path).and_then(|mut file| file.write_all(text.as_bytes())) {
         Ok(()) => Ok(true),
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(false),
-        Err(error) => {
-            Err(io::Error::new(error.kind(), format!("cannot write {}: {error}", path.display())))
-        }
+        Err(error) => Err(with_context(&format!("cannot write {}", path.display()), &error)),
     }
+}
+
+/// Returns a copy of `error` whose message begins with `context`.
+fn with_context(context: &str, error: &io::Error) -> io::Error {
+    let flattened = FlattenedError::new(format!("{context}: {error}"), SystemFault::of(error));
+    io::Error::new(error.kind(), flattened)
 }
 
 /// Creates a file, and its directory if necessary. Objects can contain secrets, so only the owner may read the file.

@@ -105,6 +105,8 @@ pub struct Got<S> {
     /// Reasons why objects could not be read, each with the number of objects. The text has only their names, or
     /// nothing.
     pub unreadable: BTreeMap<String, u64>,
+    /// How many of these objects could not be read because an API server encrypted them.
+    pub encrypted: usize,
     /// What is left out and what else is needed, if the text brings a whole namespace back.
     pub restoring: Option<Restoring>,
     /// The objects on which an API server would fail. Except in a table, the text has as much of them as can be decoded.
@@ -242,6 +244,7 @@ impl Question<'_> {
         let mut printer = Printer::new(BufWriter::new(Text(sink)), &format, is_single);
         let (mut missing, mut unreadable) = (Vec::new(), BTreeMap::new());
         let (mut flaws, mut skimmed) = (Flaws::default(), false);
+        let mut encrypted = 0;
         let mut has_namespace = false;
         for (position, (one, runs)) in asked.into_iter().enumerate() {
             let served = one.served();
@@ -256,7 +259,8 @@ impl Question<'_> {
             }
             let mut print = |shown| match shown {
                 Shown::Piece(piece) => printer.print(piece).map_err(refused),
-                Shown::Not(why, piece) => {
+                Shown::Not { why, is_encrypted, piece } => {
+                    encrypted += usize::from(is_encrypted);
                     *unreadable.entry(why).or_default() += 1;
                     piece.map_or(Ok(()), |piece| printer.print(piece).map_err(refused))
                 }
@@ -271,7 +275,7 @@ impl Question<'_> {
         }
         let (text, shown) = printer.finish().map_err(refused)?;
         let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;
-        Ok(Got { text, shown, missing, unreadable, restoring, flaws, skimmed })
+        Ok(Got { text, shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
     }
 
     fn format(&self, has_several: bool) -> Result<Format, Error> {

@@ -1,6 +1,7 @@
 //! Derives a node from the files of a systemd service.
 
 use std::{
+    cell::Cell,
     fs, io,
     path::{Path, PathBuf},
 };
@@ -8,6 +9,7 @@ use std::{
 use super::{Given, NO_WAL_DIR, Node, Site, refused, systemd};
 use crate::{
     base::edited::Wanted,
+    base::os::SystemFault,
     base::staging::{IoError, is_mount_point},
     error::Error,
     jobs::reading::text::small_text,
@@ -136,14 +138,19 @@ fn parse(
     unit: Option<&str>,
 ) -> Result<Service, Error> {
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
-    let machine = Machine {
-        host: host.trim(),
-        program,
-        unit,
-        root: systemd::root_of(path),
-        read: &read_named,
+    // The parser keeps only the message of a failed read.
+    let fault = Cell::new(None);
+    let read = |path: &Path| {
+        read_named(path).inspect_err(|error| fault.set(SystemFault::of(error).or(fault.get())))
     };
-    Service::parse(kind, path, text, &machine).map_err(|error| refused(error.to_string()))
+    let machine =
+        Machine { host: host.trim(), program, unit, root: systemd::root_of(path), read: &read };
+    Service::parse(kind, path, text, &machine).map_err(|error| match &error {
+        manifest::Error::Named { problem, .. } if !problem.is_empty() => {
+            refused(error.to_string()).with_fault(fault.get())
+        }
+        _ => refused(error.to_string()),
+    })
 }
 
 /// Reads the file at `path`, or else all files that match it as a pattern, in the order of their names.

@@ -37,9 +37,9 @@ impl Judgement {
 
     /// Returns the verdict on several inputs together.
     pub fn together(answer: &Answer) -> Self {
-        let class = match answer.verdict {
-            "healthy" if answer.sound => "good",
-            "healthy" | "recoverable" | "empty" => "warn",
+        let class = match answer.typed_verdict {
+            Verdict::Healthy if answer.sound => "good",
+            Verdict::Healthy | Verdict::Recoverable | Verdict::Empty => "warn",
             _ => "bad",
         };
         let mut sentence = match (&answer.recover_from, &answer.reason) {

@@ -119,6 +119,9 @@ pub struct Unopened {
     /// The file or folder, if all of it was left out. It counts as one value.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
+    /// Whether an API server encrypted any of the values.
+    #[serde(skip)]
+    pub is_encrypted: bool,
 }
 
 /// The result of a search. Without a match, the text is only absent if nothing is unopened, and the state has no
@@ -186,7 +189,7 @@ pub fn find<T, S: Sink<T>>(
             && damage.is_none()
         {
             let message = format!(
-                "no namespace is called {name:?}; if it was deleted, search past versions too"
+                "there is no namespace {name:?}. If it was deleted, search past versions too"
             );
             return Err(Error::new(Cause::Option(message.into())).at(path));
         }
@@ -195,7 +198,7 @@ pub fn find<T, S: Sink<T>>(
     ask(path, &finder.reading(&options.reading), progress, |input| match search(input, true) {
         Err(error) if options.past && options.revision == 0 => {
             let consequence =
-                "the files were searched as they are, and no match is known to be current";
+                "the raw files were searched instead, so it is unknown whether a match is still current";
             let finding = unusable_db(input, &error, consequence).ok_or(error)?;
             Ok((search(input, false)?.0, Some(finding)))
         }

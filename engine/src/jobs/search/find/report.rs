@@ -28,7 +28,7 @@ pub(in crate::jobs) struct Report<'r> {
     push: &'r mut dyn FnMut(Match) -> io::Result<()>,
     /// The keys with a match, if only the first one counts.
     listed: Option<BTreeSet<KeyName>>,
-    unopened: BTreeMap<String, (u64, Option<KeyName>)>,
+    unopened: BTreeMap<String, Unopened>,
     skipped: Vec<Unopened>,
     /// The keys that were not searched completely.
     pub unknown: BTreeSet<KeyName>,
@@ -62,7 +62,9 @@ impl<'r> Report<'r> {
         self.lacks_namespace &= key.is_none();
         if let Some(reason) = searched.unopened {
             self.unknown.extend(key.clone());
-            self.leave(&reason, 1, key.clone());
+            let group = self.group(&reason, key.clone());
+            group.values += 1;
+            group.is_encrypted |= searched.is_encrypted;
         }
         for Hit { field, text, offset } in searched.hits {
             if let Some((listed, key)) = self.listed.as_mut().zip(key.as_ref())
@@ -84,19 +86,29 @@ impl<'r> Report<'r> {
 
     /// Counts `values` that were not searched.
     pub(super) fn leave(&mut self, reason: &str, values: u64, first: Option<KeyName>) {
+        self.group(reason, first).values += values;
+    }
+
+    /// Returns the values that were not searched for `reason`. A new group begins with the key `first`.
+    fn group(&mut self, reason: &str, first: Option<KeyName>) -> &mut Unopened {
         let has_room = self.unopened.len() < MOST_REASONS || self.unopened.contains_key(reason);
         let reason = if has_room { reason } else { "other reasons" };
-        self.unopened.entry(reason.to_owned()).or_insert((0, first)).0 += values;
+        self.unopened.entry(reason.to_owned()).or_insert_with(|| Unopened {
+            reason: reason.to_owned(),
+            values: 0,
+            first,
+            file: None,
+            is_encrypted: false,
+        })
     }
 
     /// Names a file or folder that was not searched.
     pub(super) fn skip(&mut self, entry: &Entry) {
         let (reason, file) = (strays::reason(entry), Some(entry.path.display().to_string()));
-        self.skipped.push(Unopened { reason, values: 1, first: None, file });
+        self.skipped.push(Unopened { reason, values: 1, first: None, file, is_encrypted: false });
     }
 
     pub fn unopened(self) -> Vec<Unopened> {
-        let one = |(reason, (values, first))| Unopened { reason, values, first, file: None };
-        self.unopened.into_iter().map(one).chain(self.skipped).collect()
+        self.unopened.into_values().chain(self.skipped).collect()
     }
 }

@@ -8,6 +8,7 @@ use std::{
 use super::{Backup, Onset, Shelf, Trace, Traced, Version, lineage::Lineages};
 use crate::{
     base::collections::CollectTree,
+    base::os::{FlattenedError, SystemFault},
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
     input::member::may_share_members,
@@ -128,12 +129,12 @@ struct Follower<'f, V, T> {
     describe: Describe<'f, V, T>,
     /// The members of each backup that is no gap.
     members: BTreeMap<usize, BTreeSet<MemberId>>,
-    gaps: BTreeMap<usize, String>,
+    gaps: BTreeMap<usize, Gap>,
     /// The backups whose SHA-256 needs no further check.
     checked: BTreeSet<usize>,
     checks_all: bool,
     /// The data beside the members in tar and zip archives, and why it is not read. The shelf lists that in directories.
-    strays: BTreeMap<PathBuf, String>,
+    strays: BTreeMap<PathBuf, Gap>,
 }
 
 impl<V: Content, T> Follower<'_, V, T> {
@@ -156,7 +157,7 @@ impl<V: Content, T> Follower<'_, V, T> {
                     }
                     answered => answered,
                 };
-                match whole(answered.and_then(|it| self.check(at, it, cluster)))? {
+                match whole(path, answered.and_then(|it| self.check(at, it, cluster)))? {
                     Ok(mut state) => {
                         (backup.revision, backup.cluster) = (Some(state.revision), Some(number));
                         backup.goes_back = state.revision < cluster.revision;
@@ -170,14 +171,17 @@ impl<V: Content, T> Follower<'_, V, T> {
                     Err(why) => self.add_gap(at, why),
                 }
             }
-            backup.gap = self.gaps.get(&at).cloned();
-            if backup.gap.is_some() {
+            if let Some(gap) = self.gaps.get(&at) {
+                backup = backup.with_gap(gap.clone());
                 clusters.values_mut().for_each(|cluster| cluster.unknown = None);
             }
             backups.push(backup);
         }
-        let unread = shelf.unread.iter().map(|(path, why)| (path.clone(), (*why).to_owned()));
-        let gap = |(path, why)| Backup { gap: Some(why), ..Backup::unread(path, None) };
+        let unread = shelf
+            .unread
+            .iter()
+            .map(|(path, why)| (path.clone(), Gap::new((*why).to_owned(), None)));
+        let gap = |(path, why)| Backup::unread(path, None).with_gap(why);
         backups.extend(unread.chain(self.strays.clone()).map(gap));
         let lives = clusters.into_values().flat_map(|cluster| cluster.lives.into_values());
         let traces = lives.map(|life| life.trace).filter(|it| !it.versions.is_empty()).collect();
@@ -185,7 +189,7 @@ impl<V: Content, T> Follower<'_, V, T> {
         Ok(Traced { final_states_only: !shelf.options.past, backups, companions, traces })
     }
 
-    fn add_gap(&mut self, backup: usize, why: String) {
+    fn add_gap(&mut self, backup: usize, why: Gap) {
         self.members.remove(&backup);
         self.gaps.insert(backup, why);
     }
@@ -206,7 +210,8 @@ impl<V: Content, T> Follower<'_, V, T> {
         if input.is_packed_member() {
             let entries = strays::of(&input, true, self.progress)?;
             let entries = entries.iter().filter(|it| !it.is_left_by_server());
-            self.strays.extend(entries.map(|it| (it.path.clone(), strays::reason(it))));
+            self.strays
+                .extend(entries.map(|it| (it.path.clone(), Gap::new(strays::reason(it), None))));
         }
         let state = &read.answer;
         let is_due =
@@ -228,9 +233,11 @@ impl<V: Content, T> Follower<'_, V, T> {
             let Some((_, item)) = unchecked else { continue };
             let reading = item.reading(&shelf.options.reading).needing(Unpack::Records);
             let digest = |input: &Input| Ok(((), input.digest_damage(progress)?));
-            if let Err(why) =
-                whole(ask(&item.file.path, &reading, progress, digest).map(Answered::remarked))?
-            {
+            let path = &item.deltas().last().unwrap_or(&item.file).path;
+            if let Err(why) = whole(
+                path,
+                ask(&item.file.path, &reading, progress, digest).map(Answered::remarked),
+            )? {
                 self.add_gap(version.last, why);
                 return Ok(false);
             }
@@ -239,29 +246,50 @@ impl<V: Content, T> Follower<'_, V, T> {
     }
 }
 
-/// The text of an error. That of damage only counts its findings, so the first one is added.
-fn reason(error: &Error) -> String {
-    let first = match error.cause() {
-        Cause::Snapshot(snapshot::Error::Damaged { findings }) => findings.first(),
-        _ => None,
-    };
-    first.map_or_else(|| format!("{error:?}"), |first| format!("{error:?}: {}", first.message))
+/// Why a backup was not read.
+#[derive(Clone)]
+struct Gap {
+    message: String,
+    /// The same without the path of the backup.
+    cause: FlattenedError,
+}
+
+impl Gap {
+    fn new(message: String, fault: Option<SystemFault>) -> Self {
+        Self { cause: FlattenedError::new(message.clone(), fault), message }
+    }
+
+    fn of_error(backup: &Path, error: &Error) -> Self {
+        // The message about a damaged snapshot only counts its findings, so the first one is added.
+        let finding = match error.cause() {
+            Cause::Snapshot(snapshot::Error::Damaged { findings }) => findings.first(),
+            _ => None,
+        };
+        let detail = finding.map(|finding| format!(": {}", finding.message)).unwrap_or_default();
+        let cause =
+            FlattenedError::new(error.message_without(backup) + &detail, SystemFault::of(error));
+        Self { message: format!("{error:?}{detail}"), cause }
+    }
 }
 
 /// Returns the state, or why the backup is a gap. A state that lacks its end could lack any key.
-fn whole<S>(read: Result<Answered<S>, Error>) -> Result<Result<S, String>, Error> {
+fn whole<S>(backup: &Path, read: Result<Answered<S>, Error>) -> Result<Result<S, Gap>, Error> {
     match read {
         Err(error) if error.kind() == ErrorKind::Interrupted => Err(error),
-        Err(error) => Ok(Err(reason(&error))),
+        Err(error) => Ok(Err(Gap::of_error(backup, &error))),
         Ok(Answered { answer, state, .. }) => {
             let damage = state.remarks.into_iter().find(|it| it.severity == Severity::Damage);
             let why = state.lacking.map(|it| it.to_string()).or(damage.map(|it| it.message));
-            Ok(why.map_or(Ok(answer), Err))
+            Ok(why.map_or(Ok(answer), |why| Err(Gap::new(why, None))))
         }
     }
 }
 
 impl Backup {
+    fn with_gap(self, gap: Gap) -> Self {
+        Self { gap: Some(gap.message), gap_cause: Some(gap.cause), ..self }
+    }
+
     fn unread(path: PathBuf, time: Option<Time>) -> Self {
         let (revision, cluster, gap, unopened) = Default::default();
         Self {
@@ -272,6 +300,7 @@ impl Backup {
             has_new_members: false,
             goes_back: false,
             gap,
+            gap_cause: None,
             unopened,
             lacks_namespace: false,
         }

@@ -21,6 +21,7 @@ pub use objects::{ObjectChange, objects};
 pub use shelf::Shelf;
 
 use crate::{
+    base::os::FlattenedError,
     base::time::Time,
     input::member,
     jobs::{KeyName, find::Unopened, kube_history::ObjectName, list::Companion, reading::json},
@@ -76,6 +77,9 @@ pub struct Backup {
     pub goes_back: bool,
     /// Why it could not be read. It then says nothing about any key.
     pub gap: Option<String>,
+    /// The same reason without the leading path of the backup, and with the problem of the machine behind it.
+    #[serde(skip)]
+    pub gap_cause: Option<FlattenedError>,
     /// The values that a search could not open. It says nothing about their keys.
     pub unopened: Vec<Unopened>,
     /// Whether a search of one namespace met no key of it.

@@ -219,7 +219,7 @@ impl<'a> Selection<'a> {
     fn check(&self, stored: &kube_read::Stored<'_>) -> Result<Checked, Error> {
         let ObjectKey { namespace, name, .. } = stored.key;
         let mut chosen = self.choose(stored)?;
-        let is_shown = !matches!(chosen, None | Some(Chosen::Shown(Shown::Not(..))));
+        let is_shown = !matches!(chosen, None | Some(Chosen::Shown(Shown::Not { .. })));
         // An API server fails before it looks at labels.
         if (self.skims && is_shown) || !self.question.fields.may_match(namespace, name) {
             return Ok(Checked { chosen, flawed: None });
@@ -248,13 +248,15 @@ impl<'a> Selection<'a> {
             Ok(object) => object,
             Err(_) if !fields.may_match(namespace, name) => return Ok(None),
             Err(error) => {
-                let word = match error {
-                    kube::Error::Refused(Refused::Changed { .. }) => "<damaged>",
-                    kube::Error::Encrypted { .. } | kube::Error::Refused(_) => "<encrypted>",
-                    _ => "<damaged>",
+                let is_encrypted = match error {
+                    kube::Error::Refused(Refused::Changed { .. }) => false,
+                    kube::Error::Encrypted { .. } | kube::Error::Refused(_) => true,
+                    _ => false,
                 };
+                let word = if is_encrypted { "<encrypted>" } else { "<damaged>" };
                 let piece = self.form.unreadable(namespace, name, word);
-                return Ok(Some(Chosen::Shown(Shown::Not(error.to_string(), piece))));
+                let why = error.to_string();
+                return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted, piece })));
             }
         };
         let version = object.api_version().rsplit('/').next();
@@ -267,8 +269,10 @@ impl<'a> Selection<'a> {
             return Ok(None);
         }
         if let Some(version) = other_version {
-            let why = format!("stored as {version}, and only an API server converts versions");
-            return Ok(Some(Chosen::Shown(Shown::Not(why, None))));
+            let why = format!(
+                "stored as {version}, and only an API server can convert it to another version"
+            );
+            return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted: false, piece: None })));
         }
         if options.clean {
             object.clean();
@@ -297,5 +301,9 @@ enum Chosen {
 pub(super) enum Shown {
     Piece(Piece),
     /// The reason why the object cannot be read, and what to print instead, if anything.
-    Not(String, Option<Piece>),
+    Not {
+        why: String,
+        is_encrypted: bool,
+        piece: Option<Piece>,
+    },
 }
