@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 use crate::{
     args::Global,
     exit::{Exit, say},
-    output,
+    output::{self, Message},
     ui::Ui,
 };
 
@@ -53,7 +53,7 @@ impl Context {
 
     /// Reports which WAL entries the state contains, and whether a running server may change it.
     pub fn say_state(&self, state: &StateRead) {
-        self.say_state_as(state, str::to_owned);
+        self.say_state_as(state, None);
     }
 
     /// Reports the states of a comparison. If they come from different inputs, each line names its input.
@@ -61,22 +61,23 @@ impl Context {
         for state in states {
             let is_alone = states.iter().all(|other| other.path == state.path);
             let name = output::escape(&state.path.display().to_string());
-            self.say_state_as(state, |line| match line.split_once(": ") {
-                Some((severity, text)) if !is_alone => format!("{severity}: {name}: {text}"),
-                _ => line.to_owned(),
-            });
+            self.say_state_as(state, if is_alone { None } else { Some(&name) });
         }
     }
 
-    fn say_state_as(&self, state: &StateRead, named: impl Fn(&str) -> String) {
+    /// Reports one state. With the name of an `input`, each line has that name after its label.
+    fn say_state_as(&self, state: &StateRead, input: Option<&str>) {
         if state.running {
             self.warn(&format!("warning: {}: {}", state.path.display(), diagnose::RUNNING));
         }
-        output::replayed(state).iter().for_each(|line| self.warn(&named(line)));
+        output::replayed(state).iter().for_each(|message| self.warn(&message.line(input)));
         let judges_logs = self.judges_logs.load(Ordering::Relaxed);
         let uncertain = output::uncertain(state, judges_logs);
-        uncertain.iter().for_each(|line| say(&named(&output::for_terminal(line.as_bytes()))));
-        state.archive_damage.iter().for_each(|damage| say(&named(&output::finding(damage))));
+        uncertain.iter().for_each(|message| say(&output::escape(&message.line(input))));
+        state
+            .archive_damage
+            .iter()
+            .for_each(|damage| say(&output::finding_message(damage).line(input)));
         if state.losses.as_ref().is_some_and(|losses| !losses.complete) {
             self.has_holes.store(true, Ordering::Relaxed);
         }
@@ -90,9 +91,9 @@ impl Context {
             is_damaged |= remark.severity == Severity::Damage;
             match remark.severity {
                 Severity::Note => {
-                    self.warn(&named(&format!("note: {}", output::escape(&remark.message))))
+                    self.warn(&Message::note(output::escape(&remark.message)).line(input))
                 }
-                _ => say(&named(&output::finding(remark))),
+                _ => say(&output::finding_message(remark).line(input)),
             }
         }
         if is_damaged || (state.lacking.is_some() && !judges_logs) {

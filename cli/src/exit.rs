@@ -7,7 +7,7 @@ use std::{
     sync::{Arc, atomic::AtomicBool},
 };
 
-use etcdsnap_engine::{Cause, Error, ErrorKind, snapshot};
+use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, SystemFault, snapshot};
 use signal_hook::{consts::SIGABRT, flag::register_conditional_shutdown};
 
 use crate::{
@@ -122,24 +122,35 @@ pub fn say_error(error: &anyhow::Error) {
 
 /// Describes the error and what to do next in one sentence.
 pub fn sentence(error: &anyhow::Error) -> String {
-    with_hint(format!("{error:#}"), of_engine(error))
+    with_hint(
+        format!("{error:#}"),
+        SystemFault::of(error.as_ref()),
+        of_engine(error).and_then(Error::next),
+    )
 }
 
 /// Like [`sentence`], for an error of the engine.
 pub fn engine_sentence(error: &Error) -> String {
     // The debug text has all causes.
-    with_hint(format!("{error:?}"), Some(error))
+    with_hint(format!("{error:?}"), SystemFault::of(error), error.next())
 }
 
-/// Adds what to do next to the `text` of an error.
-pub fn with_hint(text: String, error: Option<&Error>) -> String {
-    match hint::of_system(&text).map(str::to_owned).or_else(|| error?.next().map(hint::said)) {
-        Some(hint) => format!("{text}; {hint}"),
-        None if text.contains("changed while it was read") => {
-            text + "; stop the process that writes to it"
-        }
+/// Adds what to do next to the `text` of an error. A `fault` of the machine must be fixed before the engine's `next` step can work.
+pub fn with_hint(text: String, fault: Option<SystemFault>, next: Option<Hint>) -> String {
+    let advice = match (fault, next) {
+        // The engine's advice about a changing file is more specific.
+        (None | Some(SystemFault::FileChanged), Some(next)) => Some(hint::said(next)),
+        _ => fault.and_then(hint::of_fault).map(str::to_owned),
+    };
+    match advice {
+        Some(advice) => format!("{text}; {advice}"),
         None => text,
     }
+}
+
+/// Whether the disk, the memory or the permissions of a file caused `error`.
+pub fn is_system_failure(error: &anyhow::Error) -> bool {
+    SystemFault::of(error.as_ref()).is_some_and(|fault| fault != SystemFault::FileChanged)
 }
 
 fn of_engine(error: &anyhow::Error) -> Option<&Error> {
@@ -211,5 +222,21 @@ fn shortage(text: &str, os_error: io::ErrorKind) -> Option<String> {
         Some(format!("out of memory: {text}; {}", hint::MEMORY))
     } else {
         None
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_advice_follows_the_cause_and_not_the_name_of_the_file() {
+        let failed = |errno: rustix::io::Errno, path: &'static str| {
+            sentence(&anyhow::Error::new(io::Error::from(errno)).context(path))
+        };
+        assert!(failed(rustix::io::Errno::NOSPC, "a.db").contains("; free some space"));
+        for path in ["out of memory: a.db", "changed while it was read"] {
+            assert!(!failed(rustix::io::Errno::NOENT, path).contains(';'), "{path}");
+        }
     }
 }

@@ -1,10 +1,9 @@
 //! Translates the engine's hints into commands and flags of this program.
 
 use etcdsnap_engine::{
-    Hint, diagnose,
+    Hint, SystemFault, diagnose,
     finding::{Action, Code},
 };
-use nix::errno::Errno;
 
 const SALVAGE: &str = "`etcdsnap salvage` saves what can still be read";
 
@@ -19,7 +18,7 @@ pub fn said(hint: Hint) -> String {
         Hint::CheckAndSalvage => format!("see `etcdsnap check`; {SALVAGE}"),
         Hint::VerifyAndSalvage => format!("see `etcdsnap verify`; {SALVAGE}"),
         Hint::WrongDigest => "use another backup, or add --skip-hash-check and review the objects before you apply them".to_owned(),
-        Hint::DiskImage => "if this is the image of a disk, `etcdsnap salvage IMAGE --output NEW.db` saves the keys in it".to_owned(),
+        Hint::DiskImage => "if this is a disk image, `etcdsnap salvage IMAGE --output NEW.db` saves the keys in it".to_owned(),
         Hint::Doctor => "run `etcdsnap doctor` on the data dir for the next step".to_owned(),
         Hint::Verify => "see `etcdsnap verify`".to_owned(),
         Hint::DbAlone => "--no-wal reads only the db".to_owned(),
@@ -33,7 +32,7 @@ pub fn said(hint: Hint) -> String {
         Hint::Unit => "pass the name of the systemd unit with --unit".to_owned(),
         Hint::SnapshotForManager => "`etcdsnap recover PATH --output SNAPSHOT` writes a snapshot that you can restore that way".to_owned(),
         Hint::ForRelease => "add --for-etcd with the node's etcd version".to_owned(),
-        Hint::AllowPath => "if you expect that, add --allow-path for each path or its directory".to_owned(),
+        Hint::AllowPath => "if this is intended, add --allow-path for each path or its directory".to_owned(),
         Hint::FilesOnly => "add --files-only, and then restore the data separately".to_owned(),
         Hint::FewerKeys => "or leave keys out with --drop-prefix".to_owned(),
         Hint::Past => "with --past, `history`, `log`, `get`, `kube history` and `kube get` also read older changes from the WAL".to_owned(),
@@ -70,28 +69,17 @@ pub const MEMORY: &str =
 /// What to do if the system refuses another thread. It does not say which limit was reached.
 pub const THREADS: &str = "raise the limit on memory or on processes, or pass --threads 1";
 
-/// Returns what to do about a failed system call. It reads the message, because some errors arrive only as text.
-pub fn of_system(text: &str) -> Option<&'static str> {
-    const DISK: &str = "the disk may be failing: see `dmesg`, and work on another disk";
-    const SPACE: &str = "free some space, or write to another disk";
-    // The check of the free space and a mapped page fail without an error number.
-    if text.ends_with(" are free") {
-        return Some(SPACE);
-    }
-    if text.ends_with("the disk failed or the file was cut short") {
-        return Some(DISK);
-    }
-    if text.contains("out of memory: ") || text.ends_with("out of memory") {
-        return Some(MEMORY);
-    }
-    match Errno::from_raw(text.strip_suffix(')')?.rsplit_once("(os error ")?.1.parse().ok()?) {
-        Errno::ENOMEM => Some(MEMORY),
-        Errno::EIO => Some(DISK),
-        Errno::EROFS => Some("write to another disk; `dmesg` shows whether this one has failed"),
-        Errno::ENOSPC | Errno::EDQUOT => Some(SPACE),
-        Errno::EACCES => Some("check the owner and mode of the file and its directory"),
-        _ => None,
-    }
+/// Returns what to do about a problem of the machine.
+pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
+    Some(match fault {
+        SystemFault::NoSpace => "free some space, or write to another disk",
+        SystemFault::DiskError => "the disk may be failing: see `dmesg`, and work on another disk",
+        SystemFault::ReadOnly => "write to another disk; `dmesg` shows whether this one has failed",
+        SystemFault::PermissionDenied => "check the owner and mode of the file and its directory",
+        SystemFault::OutOfMemory => MEMORY,
+        SystemFault::FileChanged => "stop the process that writes to it",
+        _ => return None,
+    })
 }
 
 /// Returns the flags or commands for what a finding's message suggests, if anything.

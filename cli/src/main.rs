@@ -84,7 +84,7 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     // The parser cannot tell a path from a key, so some mistakes only show when the command fails.
     let may_be_mistake = next.is_none()
         && exit::fail_code(error) == Exit::CouldNot
-        && hint::of_system(&format!("{error:#}")).is_none();
+        && !exit::is_system_failure(error);
     let mistake = may_be_mistake.then(args::mistake).flatten();
     if let Some(mistake) = mistake.as_ref().filter(|mistake| !mistake.is_guess) {
         return say_mistake(mistake, "error");

@@ -89,6 +89,9 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     } else {
         Exit::of_search(found.count > 0, found.unopened.is_empty() && !lacks)
     };
+    if found.count == 0 && exit == Exit::Damage {
+        super::no_match::say_no_text(context, args);
+    }
     Ok(Answer::long(found.sink.finish(&tail, true)?, exit))
 }
 
@@ -135,7 +138,7 @@ fn say_unopened(input: &str, Unopened { reason, values, first, file, .. }: &Unop
 /// Also with `--quiet`, because a misspelt namespace has no match either.
 fn say_namespace(args: &Find, is_lacking: bool) {
     if let Some(name) = args.namespace.as_ref().filter(|_| is_lacking) {
-        say(&format!("warning: no namespace is called {name:?} in the revisions that were read"));
+        say(&format!("warning: there is no namespace {name:?} in the revisions that were read"));
     }
 }
 
@@ -146,7 +149,7 @@ fn say_flags<'u>(
     hides: bool,
     mut unopened: impl Iterator<Item = &'u Unopened>,
 ) {
-    if args.encryption_config.is_none() && unopened.any(|it| it.reason.starts_with("encrypted")) {
+    if args.encryption_config.is_none() && unopened.any(|it| it.is_encrypted) {
         context
             .warn("note: to read objects that an API server encrypted, pass --encryption-config");
     }

@@ -3,14 +3,13 @@
 //! Many jobs go on without a file that they cannot read, and then find that data is missing. That is right for a broken
 //! file, but not for one that only did not fit into memory.
 
-use anyhow::{Error, Result, anyhow};
-use etcdsnap_engine::{ErrorKind, source::memory_shortage};
+use anyhow::{Error, Result};
+use etcdsnap_engine::{ErrorKind, FlattenedError, SystemFault, source::memory_shortage};
 
 use super::Context;
 use crate::{
     args::Command,
     exit::{self, Answer, Exit},
-    hint,
 };
 
 /// What a command does after a file could not be read for lack of memory.
@@ -40,7 +39,9 @@ impl Policy {
         }
         // With exit code 2, the command has already said what it could not read.
         if answer.exit != Exit::CouldNot {
-            context.warn(&format!("warning: a file was not read for lack of memory: {shortage}"));
+            context.warn(&format!(
+                "warning: a file was not read because there is not enough memory: {shortage}"
+            ));
         }
         Ok(answer)
     }
@@ -49,12 +50,12 @@ impl Policy {
     pub(super) fn cause(self, failure: Error) -> Error {
         let Some(shortage) = memory_shortage() else { return failure };
         // A failed system call has its own advice, and a failed step on a node says how to go on.
-        let is_independent = hint::of_system(&format!("{failure:#}")).is_some()
+        let is_independent = exit::is_system_failure(&failure)
             || (self.has_effects && matches!(exit::kind(&failure), None | Some(ErrorKind::Cannot)));
         if is_independent { failure } else { error(shortage) }
     }
 }
 
 fn error(shortage: &str) -> Error {
-    anyhow!("out of memory: {shortage}")
+    FlattenedError::new(format!("out of memory: {shortage}"), Some(SystemFault::OutOfMemory)).into()
 }

@@ -1,22 +1,23 @@
 //! What `save --node-files` says.
 
-use anyhow::{Result, bail};
-use etcdsnap_engine::jobs::save::Saved;
+use anyhow::Result;
+use etcdsnap_engine::{FlattenedError, jobs::save::Saved};
 
 use crate::output::escape;
 
 /// Fails the run if the snapshot has not got its node files.
 pub(super) fn require(saved: &Saved) -> Result<()> {
-    match saved.node_files.as_ref().and_then(|kept| kept.problem.as_ref()) {
-        Some(problem) if saved.output.dry_run => {
-            bail!("the certificates and configuration cannot be saved: {problem}")
-        }
-        Some(problem) => bail!(
+    let Some(kept) = &saved.node_files else { return Ok(()) };
+    let Some(problem) = &kept.problem else { return Ok(()) };
+    let message = if saved.output.dry_run {
+        format!("the certificates and configuration cannot be saved: {problem}")
+    } else {
+        format!(
             "{} was saved without the certificates and configuration, and nothing was pruned: {problem}",
             saved.output.path.display()
-        ),
-        None => Ok(()),
-    }
+        )
+    };
+    Err(FlattenedError::new(message, kept.fault).into())
 }
 
 /// Lists the files, and the digest of their tar.

@@ -62,7 +62,7 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     let found = find(paths, &options, &context.ui, &Told(context))?;
     let Some(recovery) = &found.answer.recovery else {
         say(&format!("error: nothing was written: {}", escape(&found.answer.summary)));
-        let text = doctor::render(context.global.format, &found.answer, output::is_verbose())?;
+        let text = doctor::render(context.global.format, &found.answer)?;
         return Ok(Answer::new(text, Exit::Damage));
     };
     let mut warnings = found.warnings(output::is_verbose());
@@ -124,7 +124,7 @@ pub(super) fn origin(recovery: &Recovery) -> String {
 }
 
 /// Says what a joined state took from where, and what no input had.
-fn joined(recovery: &Recovery) -> Vec<String> {
+fn joined(recovery: &Recovery) -> Vec<Detail> {
     let mut lines = Vec::new();
     for taken in &recovery.taken {
         let counts =
@@ -135,22 +135,42 @@ fn joined(recovery: &Recovery) -> Vec<String> {
             .map(|(count, one, several)| counted(count, one, several));
         let parts =
             Vec::from_iter(counts.chain(taken.others.iter().map(|name| format!("the {name}"))));
-        lines.push(escape(&format!("taken: from {}: {}", taken.path, parts.join(", "))));
+        let text = escape(&format!("from {}: {}", taken.path, parts.join(", ")));
+        lines.push(Detail::Labelled("taken", text));
     }
     if recovery.records_from_logs > 0 {
         let records = counted(recovery.records_from_logs, "record", "records");
-        lines.push(format!("taken: from the WALs: {records} with no intact copy in any db"));
+        let text = format!("from the WALs: {records} with no intact copy in any db");
+        lines.push(Detail::Labelled("taken", text));
     }
     let holes = recovery.holes.iter();
-    lines.extend(holes.map(|hole| format!("hole: {}", output::coded(&hole.message, hole.code))));
+    lines.extend(
+        holes.map(|hole| Detail::Labelled("hole", output::coded(&hole.message, hole.code))),
+    );
     lines
 }
 
-/// Formats a line that begins with a label or a severity for standard output.
-fn labelled(line: &str) -> String {
-    match line.split_once(": ") {
-        None | Some(("damage" | "warning" | "note", _)) => finding_line("", line),
-        Some((label, text)) => wrapped(&format!("{label}: "), text),
+/// A line about a repair, a loss or a warning.
+enum Detail {
+    /// A label, such as `repaired`, and its text.
+    Labelled(&'static str, String),
+    /// The whole line of a finding.
+    Finding(String),
+}
+
+impl Detail {
+    fn for_stdout(&self) -> String {
+        match self {
+            Self::Labelled(label, text) => wrapped(&format!("{label}: "), text),
+            Self::Finding(line) => finding_line("", line),
+        }
+    }
+
+    fn for_stderr(&self) -> String {
+        match self {
+            Self::Labelled(label, text) => format!("{label}: {text}"),
+            Self::Finding(line) => line.clone(),
+        }
     }
 }
 
@@ -367,27 +387,30 @@ impl Recovering<'_> {
     }
 
     /// Lists each repair, loss and warning.
-    fn findings(&self) -> Vec<String> {
+    fn findings(&self) -> Vec<Detail> {
         let Self { found, recovery, .. } = *self;
         let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
-        let mut lines = Vec::from_iter(found.rebuilt().map(|it| escape(&format!("rebuilt: {it}"))));
+        let mut lines = Vec::from_iter(
+            found.rebuilt().map(|it| Detail::Labelled("rebuilt", escape(&it.to_string()))),
+        );
         lines.extend(joined(recovery));
         for repair in &recovery.repairs {
-            lines.push(format!("repaired: {}", escape(&output::cause(repair).message)));
+            lines.push(Detail::Labelled("repaired", escape(&output::cause(repair).message)));
         }
-        lines.extend(recovery.unsettled.iter().map(|it| format!("unresolved: {}", coded(it))));
-        lines.extend(found.losses().map(|loss| escape(&loss.message)));
+        lines.extend(recovery.unsettled.iter().map(|it| Detail::Labelled("unresolved", coded(it))));
+        lines.extend(found.losses().map(|loss| Detail::Finding(escape(&loss.message))));
         if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage {
             let keys = counted(*keys, "key", "keys");
-            lines.push(format!(
-                "note: --salvage writes revision {revision} with {keys} instead, but that data has holes, which `etcdsnap doctor` lists"
-            ));
+            lines.push(Detail::Labelled("note", format!(
+                "--salvage writes revision {revision} with {keys} instead, but that data has holes, which `etcdsnap doctor` lists"
+            )));
         }
         for line in recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_open()) {
-            lines.push(format!("per-file summary: {}", escape(&line.in_words())));
+            lines.push(Detail::Labelled("per-file summary", escape(&line.in_words())));
         }
         for finding in &self.warnings {
-            lines.push(format!("{}: {}", finding.severity, coded(&output::cause(finding))));
+            let text = coded(&output::cause(finding));
+            lines.push(Detail::Finding(format!("{}: {text}", finding.severity)));
         }
         lines
     }
@@ -398,7 +421,7 @@ impl Recovering<'_> {
     }
 
     fn details(&self) -> String {
-        String::from_iter(self.findings().iter().map(|line| labelled(line))) + &self.resolution()
+        String::from_iter(self.findings().iter().map(Detail::for_stdout)) + &self.resolution()
     }
 
     /// Reports what people must know if standard output is for a program.
@@ -407,7 +430,7 @@ impl Recovering<'_> {
             let ((word, what), origin) = (self.verdict(), origin(self.recovery));
             self.context.warn(&format!("{word}: revision {} from {origin}, {what}", self.revision));
         }
-        self.findings().iter().for_each(|line| self.context.warn(line));
+        self.findings().iter().for_each(|detail| self.context.warn(&detail.for_stderr()));
         self.resolution().lines().for_each(|line| self.context.warn(line));
     }
 }

@@ -110,8 +110,7 @@ impl Words for Spoken {
 
     fn refused(&self, path: &Path, error: &Error) {
         let sentence = engine_sentence(error);
-        let named = sentence.contains(&path.display().to_string());
-        let line = match named {
+        let line = match error.names_input(path) {
             true => format!("error: {sentence}"),
             false => format!("error: {}: {sentence}", path.display()),
         };

@@ -95,8 +95,6 @@ fn write(
         #[cfg(feature = "live")]
         (None, Some(connection)) => {
             crate::live::save(context, args, connection, &options, |received, source| {
-                let source = source.lines().filter_map(|line| line.split_once(": "));
-                let source = source.map(|(label, value)| (label, value.to_owned())).collect();
                 finish(context, (args, &options), &received.saved, received, source, kept)
             })
         }

@@ -89,7 +89,7 @@ pub fn say_falls(falls: &[prune::Fall]) {
     for prune::Fall { before, from, after, to, .. } in falls {
         let (before, after) = (before.display(), after.display());
         say(&escape(&format!(
-            "warning: the revision went backwards from {from} to {to} in {after}: the cluster was emptied or restored, a member lags, or a clock is wrong. {before} is kept until you remove it"
+            "warning: the revision went backwards from {from} to {to} in {after}: the cluster was emptied or restored, a member is lagging, or a clock is wrong. {before} is kept until you remove it"
         )));
     }
 }
@@ -145,10 +145,9 @@ fn say_problems<'b>(
     unreadable: impl Fn(&Backup) -> Exit,
 ) -> Exit {
     backups.fold(Exit::Sound, |exit, backup| {
-        backup
-            .problem
-            .iter()
-            .for_each(|why| context.warn(&with_hint(format!("warning: {why}"), None)));
+        if let Some(why) = &backup.problem {
+            context.warn(&with_hint(format!("warning: {why}"), backup.fault, None));
+        }
         let own = backup.problem.as_ref().map_or(Exit::Sound, |_| unreadable(backup));
         exit.max(if backup.damaged { Exit::Damage } else { own })
     })

@@ -51,10 +51,9 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
     say_skipped(context, &traced.companions);
     for backup in &traced.backups {
         let name = name(backup);
-        if let Some(why) = &backup.gap {
-            let why = for_terminal(why.as_bytes());
-            let why = why.strip_prefix(&format!("{name}: ")).unwrap_or(&why);
-            say(&with_hint(format!("warning: gap: {name} was not read: {why}"), None));
+        if let Some(cause) = &backup.gap_cause {
+            let why = for_terminal(cause.message.as_bytes());
+            say(&with_hint(format!("warning: gap: {name} was not read: {why}"), cause.fault, None));
         } else if backup.goes_back {
             context.warn(&format!(
                 "warning: {name} has a lower revision than the backup before it: the cluster was restored, or the times of the files are wrong"
@@ -62,18 +61,18 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
         }
         if backup.has_new_members {
             context.warn(&format!(
-                "note: {name} has different members than the backups before it; etcdsnap assumes that it is the same cluster after a recovery"
+                "note: {name} has different members than the backups before it. etcdsnap assumes that it is the same cluster after a recovery"
             ));
         }
     }
     let read = traced.backups.iter().filter(|it| it.gap.is_none()).count();
     let backups = counted(read as u64, "backup", "backups");
     context.warn(&match traced.final_states_only {
-        true => format!("note: compared the latest revision of {backups}, so changes that were undone or overwritten between two backups are not shown; pass --past to include the old revisions in each backup"),
+        true => format!("note: compared the latest revision of {backups}, so changes that were undone or overwritten between two backups are not shown. Pass --past to include the old revisions in each backup"),
         false => format!("note: compared {backups} with their old revisions; changes that were compacted between two backups are not shown"),
     });
     if let Some(clusters @ 2..) = traced.backups.iter().filter_map(|it| it.cluster).max() {
-        context.warn(&format!("note: the backups come from {clusters} clusters without a common member; each cluster is followed separately"));
+        context.warn(&format!("note: the backups come from {clusters} clusters that have no member in common, so each cluster is tracked separately"));
     }
     read < traced.backups.len()
 }

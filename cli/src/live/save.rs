@@ -4,6 +4,7 @@ use std::{path::Path, sync::Arc, time::Duration};
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use etcdsnap_engine::{
+    FlattenedError, SystemFault,
     jobs::{
         node_files::NodeFiles,
         receive::{Disagreement, Received, Receiver, Sender, Transfer},
@@ -34,13 +35,13 @@ const ATTEMPTS: u64 = 3;
 /// How often to look for Ctrl-C while a member is silent.
 const POLL: Duration = Duration::from_millis(50);
 
-/// Saves the snapshot of a running member. `answer` gets it with a line about the member.
+/// Saves the snapshot of a running member. `answer` gets it with labelled facts about the member.
 pub fn save(
     context: &Context,
     args: &Save,
     connection: &Connection,
     options: &Options,
-    answer: impl FnOnce(&Received, &str) -> Result<Answer>,
+    answer: impl FnOnce(&Received, Vec<(&'static str, String)>) -> Result<Answer>,
 ) -> Result<Answer> {
     let receiver = Receiver::new(args.out(), options, &context.ui)?;
     let settings = Arc::new(Settings::new(connection, |line| context.warn(line))?);
@@ -61,26 +62,32 @@ pub fn save(
             files.paths().for_each(|path| context.warn(&format!("would keep: {}", path.display())));
         }
         if !args.keep.policy().is_empty() {
-            context.warn("note: a real run also prunes; `etcdsnap prune --dry-run` shows what the rules keep");
+            context.warn("note: a real run also prunes old backups. To see which ones would be kept, run `etcdsnap prune --dry-run`");
         }
         return Ok(Answer::sound(match context.global.format {
             Format::Json => output::json(&expected)?,
-            _ => output::planned(&expected.planned) + &source(&expected.sender, None) + DRY_RUN,
+            _ => {
+                let mut text = output::planned(&expected.planned);
+                for (label, value) in source_facts(&expected.sender, None) {
+                    text += &format!("{label}: {value}\n");
+                }
+                text + DRY_RUN
+            }
         }));
     }
     let received = cluster.run(cluster.receive(&receiver))?.finish()?;
     for error in &received.sender.errors {
         context.warn(&format!("warning: the member reports: {error}"));
     }
-    answer(&received, &source(&received.sender, received.member_name.as_deref()))
+    answer(&received, source_facts(&received.sender, received.member_name.as_deref()))
 }
 
-/// Formats the lines about the member.
-fn source(sender: &Sender, name: Option<&str>) -> String {
+/// Describes the member that sends the snapshot, as labels with values.
+fn source_facts(sender: &Sender, name: Option<&str>) -> Vec<(&'static str, String)> {
     let Sender { member_id, cluster_id, endpoint, etcd_version, .. } = sender;
     let name = name.map(|name| format!(" ({name})")).unwrap_or_default();
     let member = escape(&format!("{member_id}{name} at {endpoint}, etcd {etcd_version}"));
-    format!("member: {member}\ncluster: {cluster_id}\n")
+    vec![("member", member), ("cluster", cluster_id.to_string())]
 }
 
 /// The members that the user named.
@@ -134,7 +141,10 @@ impl Cluster<'_> {
             if !is_broken && (attempt == 1 || error.is::<etcdsnap_engine::Error>()) {
                 return Err(error);
             }
-            ensure!(attempt < ATTEMPTS, "nothing was written after {ATTEMPTS} attempts: {error:#}");
+            if attempt == ATTEMPTS {
+                let message = format!("nothing was written after {ATTEMPTS} attempts: {error:#}");
+                return Err(FlattenedError::new(message, SystemFault::of(error.as_ref())).into());
+            }
             self.context
                 .warn(&format!("warning: attempt {attempt} of {ATTEMPTS} failed: {error:#}"));
             sleep(Duration::from_millis(500 * attempt)).await;

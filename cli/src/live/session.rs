@@ -8,6 +8,7 @@ use std::{
 
 use anyhow::{Context as _, Result, anyhow, ensure};
 use etcdsnap_engine::{
+    FlattenedError, SystemFault,
     jobs::{archive::Member, put_back::Target},
     pb::{
         kvpb::RangeRequest,
@@ -32,8 +33,8 @@ use crate::{args::Connection, context::Context};
 /// How long a call may go on after a signal, and how long a member may take to show that it is current.
 const SHORT: Duration = Duration::from_secs(3);
 
-const ARCHIVING: &str = "the archiver needs a user with the role root";
-const WRITING: &str = "this needs a user who may read and write the keys";
+const ARCHIVING: &str = "the archiver requires a user with the root role";
+const WRITING: &str = "this operation requires a user with permission to read and write the keys";
 
 /// The members that the user named.
 pub struct Session<'s> {
@@ -73,7 +74,10 @@ impl<'s> Session<'s> {
                 () = stopped => Err(anyhow!("interrupted")),
             }
         });
-        done.map_err(|error| io::Error::other(format!("{error:#}")))
+        done.map_err(|error| {
+            let fault = SystemFault::of(error.as_ref());
+            io::Error::other(FlattenedError::new(format!("{error:#}"), fault))
+        })
     }
 
     async fn connect(&self, endpoint: &Endpoint) -> Result<Client> {

@@ -10,7 +10,7 @@ use std::{
 
 use etcdsnap_engine::finding::{self, Cause, Code, Finding, Place};
 
-use super::{escape, is_verbose};
+use super::{Message, escape, is_verbose};
 use crate::hint;
 
 /// Whether a finding was printed with its code. This is global because many functions print findings.
@@ -47,27 +47,23 @@ pub fn explanation() -> Option<String> {
         .then(|| "To learn what a [code] means, run `etcdsnap explain CODE`.".to_owned())
 }
 
-/// Formats a finding as one line. Omits the place if the message already contains it.
+/// Formats a finding as one line.
 pub fn finding(finding: &Finding) -> String {
-    let message = coded(&finding.message, finding.code);
-    if has_place(&finding.message, &finding.place) {
-        return format!("{}: {message}", finding.severity);
-    }
-    format!("{}: {}: {message}", finding.severity, escape(&finding.place.to_string()))
+    finding_message(finding).line(None)
 }
 
-/// A finding without the entries that one damaged log lacks. Another input may have them, and otherwise the ledger names them.
-pub fn cause(finding: &Finding) -> Finding {
-    let mut cause = finding.clone();
-    if finding.code == Code::WalDamaged {
-        let clauses = finding.message.split("; ");
-        let clauses = clauses.map(|it| {
-            it.split_once(" are good, ")
-                .map_or(it.to_owned(), |(good, _)| format!("{good} are good"))
-        });
-        cause.message = Vec::from_iter(clauses).join("; ");
+/// Describes a finding, with its severity as the label. Omits the place if the message already contains it.
+pub fn finding_message(finding: &Finding) -> Message {
+    let mut text = coded(&finding.message, finding.code);
+    if !has_place(&finding.message, &finding.place) {
+        text = format!("{}: {text}", escape(&finding.place.to_string()));
     }
-    cause
+    Message::new(finding.severity, text)
+}
+
+/// Returns a finding as a recovery reports it: with the damage, but without the loss that other inputs may prevent.
+pub fn cause(finding: &Finding) -> Finding {
+    finding.without_loss()
 }
 
 fn has_place(message: &str, place: &Place) -> bool {

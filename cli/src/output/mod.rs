@@ -4,6 +4,7 @@ mod argument;
 mod findings;
 mod guarded;
 mod layout;
+mod message;
 mod planned;
 mod spool;
 mod state;
@@ -14,11 +15,12 @@ mod wrap;
 
 pub use argument::{NO_COMMAND, is_argument, is_operand};
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
-pub use findings::{cause, coded, explanation, finding, findings, unnamed};
+pub use findings::{cause, coded, explanation, finding, finding_message, findings, unnamed};
 pub use guarded::Guarded;
 pub use layout::{
     command_line, error_command_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line,
 };
+pub use message::Message;
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
 pub use state::{replayed, uncertain};

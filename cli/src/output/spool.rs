@@ -6,6 +6,7 @@ use std::{
 };
 
 use etcdsnap_engine::{
+    FlattenedError, SystemFault,
     archive::{self, Unpacking},
     jobs::Sink,
 };
@@ -43,7 +44,7 @@ impl Spool {
                 Ok(archive::Error::Spool { directory, source }) => {
                     let place = directory.display();
                     let what = format!("write the output to a temporary file in {place} (set TMPDIR to use another directory): {source}");
-                    io::Error::new(source.kind(), what)
+                    io::Error::new(source.kind(), FlattenedError::new(what, SystemFault::of(&source)))
                 }
                 Ok(error) => error.into(),
                 Err(error) => error,

@@ -6,10 +6,10 @@ use etcdsnap_engine::{
     member::{Base, Commit, Lacking, LogEnd},
 };
 
-use super::{escape, is_verbose};
+use super::{Message, escape, is_verbose};
 
 /// Returns messages for stderr that `--quiet` suppresses. There are none if the db already contained all entries.
-pub fn replayed(state: &StateRead) -> Vec<String> {
+pub fn replayed(state: &StateRead) -> Vec<Message> {
     let mut lines = Vec::new();
     let Some(report) = &state.report else { return lines };
     let target = &report.target;
@@ -28,43 +28,43 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
             Base::Empty => "an empty db",
             Base::Db | Base::Received(_) => "the db",
         };
-        lines.push(format!(
-            "note: applied {} ({indexes}) to {to} in memory, as etcd {} would{refused}",
+        lines.push(Message::note(format!(
+            "applied {} ({indexes}) to {to} in memory, as etcd {} would{refused}",
             counted(report.applied, "WAL entry", "WAL entries"),
             report.line
-        ));
+        )));
     }
     if report.target.commit == Commit::Known && report.left_out() > 0 && target.to.is_none() {
         lines.push(match target.known.saturating_add(1) {
             first if first == target.last => {
-                format!("note: left out entry {first}, which is possibly uncommitted")
+                Message::note(format!("left out entry {first}, which is possibly uncommitted"))
             }
-            first => format!(
-                "note: left out entries {first} to {}, which are possibly uncommitted",
+            first => Message::note(format!(
+                "left out entries {first} to {}, which are possibly uncommitted",
                 target.last
-            ),
+            )),
         });
     }
     if let Some(to) = target.to {
-        lines.push(format!(
-            "note: the WAL was applied up to entry {to} of {}, as requested with --to",
+        lines.push(Message::note(format!(
+            "the WAL was applied up to entry {to} of {}, as requested with --to",
             target.last
-        ));
+        )));
     }
     if let Some(index) = report.removed_self {
-        lines.push(format!(
-            "warning: entry {index} removes this member from its cluster; no entry after it was applied"
-        ));
+        lines.push(Message::warning(format!(
+            "entry {index} removes this member from its cluster; no entry after it was applied"
+        )));
     }
     if let LogEnd::Torn(at) = &report.end
         && report.unsynced == 0
     {
         let what = if state.may_be_cut {
-            "is incomplete. The file is shorter than etcd creates it, so later writes may be missing"
+            "is incomplete. The file is shorter than the size that etcd allocates, so later writes may be missing"
         } else {
             "was torn by the crash; it was never acknowledged"
         };
-        lines.push(format!("note: the last WAL record, at {at}, {what}"));
+        lines.push(Message::note(format!("the last WAL record, at {at}, {what}")));
     }
     if !report.resalted.is_empty() {
         const NAMED: usize = 20;
@@ -82,25 +82,26 @@ pub fn replayed(state: &StateRead) -> Vec<String> {
                 report.resalted.len()
             ),
         };
-        lines.push(format!(
-            "note: the WAL has the passwords of these users in clear text. The passwords still work, but their hashes differ from the member's{cost}: {}",
+        lines.push(Message::note(format!(
+            "the WAL has the passwords of these users in clear text. The passwords still work, but their hashes differ from the member's{cost}: {}",
             names.join(", ")
-        ));
+        )));
     }
     lines
 }
 
 /// Returns messages for stderr that are printed even with `--quiet`, because the answer may not be the one that the
 /// user needs. A command that `judges_logs` has no `--commit`, and itself reports their damage and what it has rebuilt.
-pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<String> {
+pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
     let rebuilt = state.rebuilt.iter().filter(|_| !judges_logs);
-    let mut lines = Vec::from_iter(rebuilt.map(|rebuilt| format!("rebuilt: {rebuilt}")));
+    let mut lines =
+        Vec::from_iter(rebuilt.map(|rebuilt| Message::new("rebuilt", rebuilt.to_string())));
     let Some(report) = &state.report else { return lines };
     if let Some(sentence) = report.uncommitted() {
         let them = if report.entries_uncommitted() == 1 { "it" } else { "them" };
         lines.push(match judges_logs {
-            false => format!("warning: {sentence}; --commit known leaves {them} out"),
-            true => format!("warning: {sentence}"),
+            false => Message::warning(format!("{sentence}; --commit known leaves {them} out")),
+            true => Message::warning(sentence),
         });
     }
     if let Some(count) = state.without_restored {
@@ -115,21 +116,21 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<String> {
                 )
             ),
         };
-        lines.push(format!(
-            "warning: a restore created this WAL, so everything from before that restore is missing from the data{dependent}"
-        ));
+        lines.push(Message::warning(format!(
+            "a restore created this WAL, so everything from before that restore is missing from the data{dependent}"
+        )));
     }
-    lines.extend(report.notable.iter().map(|notable| format!("warning: {notable}")));
+    lines.extend(report.notable.iter().map(|notable| Message::warning(notable.to_string())));
     if report.unsynced > 0 {
         let them = if report.unsynced == 1 { "it" } else { "them" };
-        lines.push(format!(
-            "warning: {} left out, because the WAL has a sector of zeros before {them}. If a power cut caused this, the member \
+        lines.push(Message::warning(format!(
+            "{} left out, because the WAL has a sector of zeros before {them}. If a power cut caused this, the member \
              never acknowledged {them}, but the WAL does not prove that",
             counted(report.unsynced, "entry is", "entries are")
-        ));
+        )));
     }
     if let Some(broken) = report.broken.as_ref().filter(|_| !judges_logs) {
-        lines.push(format!("damage: {}", Lacking(broken.clone())));
+        lines.push(Message::new("damage", Lacking(broken.clone()).to_string()));
     }
     lines
 }

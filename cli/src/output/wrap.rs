@@ -30,6 +30,8 @@ fn parts(line: &str) -> (&str, Tone, &str) {
         ("warning: ", Tone::Uneasy),
         ("note: ", Tone::Plain),
         ("rebuilt: ", Tone::Plain),
+        ("left out: ", Tone::Plain),
+        ("possible data loss: ", Tone::Plain),
         ("  ", Tone::Plain),
     ];
     let found = leads.into_iter().find(|(lead, _)| line.starts_with(lead));

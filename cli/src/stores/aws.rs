@@ -9,6 +9,7 @@ use std::{
 };
 
 use configparser::ini::Ini;
+use etcdsnap_engine::{FlattenedError, SystemFault};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue};
 use object_store::{
     Certificate, ClientConfigKey, ClientOptions,
@@ -70,7 +71,7 @@ pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
             .is_some_and(|value| value != "false");
         if endpoint.starts_with("http://") && !allows_http {
             return Err(io::Error::other(format!(
-                "the endpoint {endpoint} has no TLS: set AWS_ALLOW_HTTP=true to use it"
+                "the endpoint {endpoint} does not use TLS: set AWS_ALLOW_HTTP=true to use it"
             )));
         } else if !endpoint.contains("://") {
             return Err(io::Error::other(format!(
@@ -81,8 +82,10 @@ pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
     }
     if let Some(bundle) = variable("AWS_CA_BUNDLE").or_else(|| profile.get("ca_bundle")) {
         let read = crate::tls::certificates(Path::new(&bundle));
-        let read = read
-            .map_err(|error| io::Error::other(format!("AWS_CA_BUNDLE or ca_bundle: {error:#}")))?;
+        let read = read.map_err(|error| {
+            let message = format!("AWS_CA_BUNDLE or ca_bundle: {error:#}");
+            io::Error::other(FlattenedError::new(message, SystemFault::of(error.as_ref())))
+        })?;
         link.authorities =
             read.iter().map(|one| Certificate::from_der(one)).collect::<Result<_, _>>()?;
     }
@@ -195,21 +198,22 @@ fn sections(
     path: &Path,
     is_wanted: impl Fn(&[&str]) -> bool,
 ) -> io::Result<Vec<HashMap<String, Option<String>>>> {
-    let named =
-        |why: &dyn std::fmt::Display| io::Error::other(format!("{}: {why}", path.display()));
+    let named = |why: String, fault| {
+        io::Error::other(FlattenedError::new(format!("{}: {why}", path.display()), fault))
+    };
     let text = match fs::read_to_string(path) {
         Err(error)
             if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) =>
         {
             return Ok(Vec::new());
         }
-        text => text.map_err(|error| named(&error))?,
+        text => text.map_err(|error| named(error.to_string(), SystemFault::of(&error)))?,
     };
     let mut ini = Ini::new_cs();
     // A secret may contain `#` and `;`.
     ini.set_inline_comment_symbols(Some(&[]));
     let all =
-        ini.read(text.trim_start_matches('\u{feff}').to_owned()).map_err(|why| named(&why))?;
+        ini.read(text.trim_start_matches('\u{feff}').to_owned()).map_err(|why| named(why, None))?;
     let wanted =
         all.into_iter().filter(|(title, _)| is_wanted(&Vec::from_iter(title.split_whitespace())));
     Ok(wanted

@@ -7,7 +7,7 @@ use std::{
     time::Duration,
 };
 
-use etcdsnap_engine::progress::Interrupted;
+use etcdsnap_engine::{FlattenedError, SystemFault, progress::Interrupted};
 use object_store::{
     GetOptions, GetResult, ObjectStore, aws::AmazonS3Builder, client::HttpError,
     gcp::GoogleCloudStorageBuilder, local::LocalFileSystem, path::Path as Key,
@@ -128,15 +128,20 @@ impl Bucket {
         }
         let advice = match &self.kind {
             Kind::S3(_) if root.contains("UnknownIssuer") => {
-                "; pass the CA of the store with AWS_CA_BUNDLE"
+                "; pass the object store's CA certificate with AWS_CA_BUNDLE"
             }
-            _ if root.contains("UnknownIssuer") => "; pass the CA of the store with SSL_CERT_FILE",
+            _ if root.contains("UnknownIssuer") => {
+                "; pass the object store's CA certificate with SSL_CERT_FILE"
+            }
             Kind::S3(_) if text.contains("/latest/api/token") => aws::NO_CREDENTIALS,
-            _ if is_unanswered => "; check the endpoint, and that this machine reaches it",
+            _ if is_unanswered => "; check the endpoint, and that this machine can reach it",
             _ => "",
         };
         let is_missing = matches!(error, object_store::Error::NotFound { .. });
         let kind = if is_missing { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
-        io::Error::new(kind, text.replace("UnknownIssuer", "unknown issuer") + advice)
+        // A failed connection has its own advice.
+        let fault = if advice.is_empty() { SystemFault::of(error) } else { None };
+        let message = text.replace("UnknownIssuer", "unknown issuer") + advice;
+        io::Error::new(kind, FlattenedError::new(message, fault))
     }
 }

@@ -42,7 +42,8 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     options.objects.skip_hash_check = args.skip_hash_check;
     let escapes = io::stdout().is_terminal();
     let begin = || Text { spool: Spool::default(), escapes };
-    let got = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?).answer;
+    let answered = objects::told(context, get(&args.input.path, &options, &context.ui, begin)?);
+    let got = answered.answer;
     for name in &got.missing {
         let (name, part) = (for_terminal(name.as_bytes()), context.in_readable_part());
         context.warn(&format!("warning: {name} not found{part}"));
@@ -53,12 +54,11 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         let reason = for_terminal(reason.as_bytes());
         context.warn(&format!("warning: {objects} not shown in full: {reason}"));
     }
-    let encrypted = got.unreadable.keys().filter(|reason| reason.starts_with("encrypted"));
-    objects::offer_key(context, &args.input, encrypted.count());
+    objects::offer_key(context, &args.input, got.encrypted);
     got.restoring.iter().for_each(|notes| restoring::say(context, notes));
     check::say_flaws(context, &args.input, &got.flaws);
     if got.skimmed {
-        context.warn("note: there are so many Pods that only the fields in the table were read; run `kube check` to find damage in other fields");
+        context.warn("note: there are so many Pods that only the fields shown in the table were read. Run `kube check` to find damage in other fields");
     }
     let is_whole =
         got.flaws.broken.is_empty() && got.missing.is_empty() && got.unreadable.is_empty();
@@ -70,6 +70,10 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
             }
             None => "note: nothing found".to_owned(),
         });
+    }
+    if got.shown == 0 {
+        objects::no_match(context, &args.input, &options.objects, &answered.state)
+            .suggest_objects(&args.asked, options.namespace.as_deref());
     }
     Ok(Answer::long(got.text.spool, if is_whole { Exit::Sound } else { Exit::Damage }))
 }

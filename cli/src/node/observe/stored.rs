@@ -27,7 +27,36 @@ use crate::{
 };
 
 /// The diagnosis of the node's files, or why there is none.
-pub struct Diagnosis(pub Result<Answer, String>);
+pub struct Diagnosis(pub Result<Answer, Unchecked>);
+
+/// Why the node's files have no diagnosis.
+pub enum Unchecked {
+    NoFiles,
+    /// etcd changed the files during every attempt to read them.
+    Changing,
+    /// The error, with its advice.
+    Failed(String),
+}
+
+impl Unchecked {
+    fn reason(&self) -> &str {
+        match self {
+            Self::NoFiles => "there are none",
+            Self::Changing => "etcd keeps writing",
+            Self::Failed(error) => error,
+        }
+    }
+}
+
+/// The text that takes the place of a verdict on the files.
+impl std::fmt::Display for Unchecked {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Changing => write!(f, "not checked, because {}", self.reason()),
+            Self::NoFiles | Self::Failed(_) => f.write_str(self.reason()),
+        }
+    }
+}
 
 impl Diagnosis {
     pub fn new(host: &Host<'_>, mut options: Options, words: &dyn Words) -> Result<Self> {
@@ -41,11 +70,9 @@ impl Diagnosis {
         Ok(Self(
             match retry(|| doctor_with(&paths, &options, &host.context.ui, words), Error::has_moved)
             {
-                Err(_) if !data.has_db && !data.has_log => Err("there are none".to_owned()),
-                Err(error) if error.has_moved() => {
-                    Err("not checked, because etcd keeps writing".to_owned())
-                }
-                answer => answer.map_err(|error| engine_sentence(&error)),
+                Err(_) if !data.has_db && !data.has_log => Err(Unchecked::NoFiles),
+                Err(error) if error.has_moved() => Err(Unchecked::Changing),
+                answer => answer.map_err(|error| Unchecked::Failed(engine_sentence(&error))),
             },
         ))
     }
@@ -66,7 +93,7 @@ impl Diagnosis {
         };
         let damage = self.findings().find(|it| it.severity == Severity::Damage || hinders(it));
         match &self.0 {
-            Err(why) => Probed::Unknown(why.clone()),
+            Err(why) => Probed::Unknown(why.reason().to_owned()),
             Ok(answer) => Probed::Known(Files {
                 damage: damage.map(|it| crate::output::cause(it).message),
                 are_sound: self.findings().all(|it| it.severity != Severity::Damage),

@@ -57,7 +57,7 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "data-dir",
-        claim: "etcd uses the data dir that is in its settings",
+        claim: "etcd is using its configured data dir",
         test: Test::OfServing(|it, local| it.check_data_dir(local)),
     },
     Item {
@@ -72,7 +72,7 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "founded",
-        claim: "etcd has not started empty after a loss of its data",
+        claim: "etcd has not restarted empty after losing its data",
         test: Test::OfServing(|it, _| it.check_founding()),
     },
     Item {
@@ -97,7 +97,7 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "control-plane",
-        claim: "the control plane runs, and the API server is not ahead of etcd",
+        claim: "the control plane is running, and the API server is not ahead of etcd",
         test: Test::OfServing(|it, _| it.check_control_plane()),
     },
     Item {
@@ -193,14 +193,14 @@ impl Adviser<'_> {
         } else if data.cluster.is_some_and(|cluster| cluster != local.cluster) {
             (
                 State::Down,
-                format!("the etcd that answers does not serve {named}"),
+                format!("the etcd instance that responds is not using {named}"),
                 "another etcd is using the port, or this etcd is still running with earlier settings: stop that process if you do not need its data".to_owned(),
             )
         } else if data.is_running {
             return Outcome::Passed;
         } else {
             return Outcome::NotChecked(format!(
-                "the kernel lists no lock on the files in {named}"
+                "the kernel reports no lock on the files in {named}"
             ));
         };
         Outcome::Failed(Advice::new(state, cause, Step::Person(task)))
@@ -210,9 +210,7 @@ impl Adviser<'_> {
         match (self.seen.damage(), &self.seen.files) {
             (Some(damage), _) => Outcome::Failed(self.replace(State::Damaged, damage)),
             (None, Probed::Known(_)) => Outcome::Passed,
-            (None, Probed::Unknown(why)) => {
-                Outcome::NotChecked(why.trim_start_matches("not checked, because ").to_owned())
-            }
+            (None, Probed::Unknown(why)) => Outcome::NotChecked(why.clone()),
             (None, Probed::Skipped) => Outcome::NotChecked("the files were not read".to_owned()),
         }
     }
@@ -220,7 +218,8 @@ impl Adviser<'_> {
     fn check_alarms(&self, local: &MemberStatus) -> Outcome {
         if local.details.is_none() {
             return Outcome::NotChecked(
-                "this user is not allowed to see that. Add --user root".to_owned(),
+                "this etcd user does not have permission to run the check. Add --user root"
+                    .to_owned(),
             );
         }
         self.of_alarms(local).into()
@@ -239,7 +238,8 @@ impl Adviser<'_> {
         if !self.seen.is_held && !self.seen.has_waiting_clients {
             return Outcome::Passed;
         }
-        let cause = "etcd serves, but a stop or a start of this node has not finished";
+        let cause =
+            "etcd is serving requests, but an attempt to stop or start this node has not finished";
         Outcome::Failed(self.start(State::Stopped, cause))
     }
 
@@ -265,13 +265,13 @@ impl Adviser<'_> {
         }
         if let Some(time) = seen.restore_unseen_by_kubelet() {
             let cause = format!(
-                "etcd was restored at {time} without a revision bump, so the running kubelet misses new Pods. Restart the kubelet of each other node too"
+                "etcd was restored at {time} without a revision bump, so the running kubelet misses new Pods. Restart the kubelet on every other node too"
             );
             return Outcome::Failed(self.start(State::ApiServer, &cause));
         }
         match &seen.restore_after_kubelet {
             Probed::Known(Some(restore)) if restore.is_bumped.is_none() => Outcome::NotChecked(
-                "etcd was restored after the kubelet's start, and its db could not be read. If the restore had no bump, restart the kubelet".to_owned(),
+                "etcd was restored after the kubelet started, and its db could not be read. If the restore did not bump the revision, restart the kubelet".to_owned(),
             ),
             Probed::Known(_) => Outcome::Passed,
             Probed::Unknown(why) => Outcome::NotChecked(why.clone()),

@@ -1,5 +1,5 @@
 //! Guards against modules that depend on each other in a circle, and against file formats in commands that should
-//! only call the engine.
+//! only call the engine. Also guards against decisions that depend on the wording of a message.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -80,4 +80,39 @@ fn only_commands_that_show_file_formats_use_them() {
     }
     found.retain(|module| !SHOW_FORMATS.contains(&module.as_str()));
     assert!(found.is_empty(), "{found:?} use the formats of the engine");
+}
+
+#[test]
+fn no_decision_reads_the_text_of_a_message() {
+    /// Modules that recognise the messages of etcd and of the kubelet.
+    const READ_OTHER_PROGRAMS: [&str; 3] =
+        ["live::client", "node::observe", "node::observe::faults"];
+    let texts = ["message", "reason", "sentence", "summary", "why", "problem", "error.to_string()"];
+    let methods =
+        ["contains(", "starts_with(", "ends_with(", "split", "strip_", "trim_start_matches("];
+    for (module, path) in sources() {
+        let name = module.join("::");
+        if READ_OTHER_PROGRAMS.contains(&name.as_str()) || name.contains("tests") {
+            continue;
+        }
+        let source = fs::read_to_string(path).unwrap();
+        let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
+        let code = String::from_iter(code.split_whitespace());
+        for text in texts {
+            for method in methods {
+                assert!(!code.contains(&format!("{text}.{method}")), "{name} has {text}.{method}");
+            }
+        }
+    }
+}
+
+#[test]
+fn only_one_module_reads_the_verbose_flag() {
+    let mut readers = Vec::new();
+    for (module, path) in sources() {
+        if fs::read_to_string(path).unwrap().contains("global.verbose") {
+            readers.push(module.join("::"));
+        }
+    }
+    assert_eq!(readers, ["commands::run"], "all other modules call `output::is_verbose`");
 }
