@@ -5,6 +5,7 @@
 use std::{collections::BTreeSet, path::Path};
 
 use super::entry::{Entry, EntryKind, Needs, is_server_copy, is_standalone};
+use crate::base::os::FlattenedError;
 use crate::input::{
     archive::{Holds, Stored},
     shelf::{
@@ -23,7 +24,7 @@ const LARGEST_KEYS: u64 = 1 << 20;
 pub(super) struct ReadFile {
     pub stored: Stored,
     /// What its beginning shows, or the error of reading it.
-    pub content: Result<Holds, String>,
+    pub content: Result<Holds, FlattenedError>,
 }
 
 /// Decides what each of the `files` below `top` is. The first pass collects the name patterns, without dates and numbers, of those that are
@@ -49,7 +50,7 @@ pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
 }
 
 /// The kind of a folder or a link that could not be read because of `error`.
-pub(super) fn kind_of_unread_folder(path: &Path, error: String) -> EntryKind {
+pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> EntryKind {
     // Only root may list `lost+found`.
     if path.ends_with("lost+found") {
         return EntryKind::UnreadCompanion { error, may_hold_data: false };
@@ -173,7 +174,7 @@ mod tests {
     const KEY: EntryKind = Locked(Needs::Key);
 
     /// Classifies a file that lies beside the backup `night-20261229`.
-    fn kind(name: &str, bytes: u64, content: Result<Holds, String>) -> EntryKind {
+    fn kind(name: &str, bytes: u64, content: Result<Holds, FlattenedError>) -> EntryKind {
         let file = |name: &str, bytes, content| ReadFile {
             stored: Stored { path: name.into(), bytes, modified: Time::from_seconds(0) },
             content,
@@ -240,7 +241,10 @@ mod tests {
         for (name, bytes, expected) in
             [("server.key", 1675, false), ("copy", 1 << 20, true), ("a.db", 100, true)]
         {
-            let entry = Entry::new(name.into(), kind(name, bytes, Err("denied".into())));
+            let entry = Entry::new(
+                name.into(),
+                kind(name, bytes, Err(FlattenedError::new("denied", None))),
+            );
             assert_eq!(entry.may_hold_data(), expected, "{name}");
         }
     }

@@ -2,7 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::{base::time::Time, input::shelf::Link};
+use crate::{
+    base::os::{FlattenedError, SystemFault},
+    base::time::Time,
+    input::shelf::Link,
+};
 
 /// What a file or folder is. `classify` decides that once, and no later step looks at its content or its name again.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -36,9 +40,9 @@ pub(crate) enum EntryKind {
     /// A file without etcd's data, such as a checksum or the log of a job.
     Companion,
     /// A file or folder that may hold backups and could not be read, with the error.
-    Unread(String),
+    Unread(FlattenedError),
     /// A file or folder that could not be read, and whose name suggests no backup.
-    UnreadCompanion { error: String, may_hold_data: bool },
+    UnreadCompanion { error: FlattenedError, may_hold_data: bool },
 }
 
 /// What it takes to open a file.
@@ -121,7 +125,17 @@ impl Entry {
     /// The error with which reading this entry failed.
     pub fn read_error(&self) -> Option<&str> {
         match &self.kind {
-            EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => Some(error),
+            EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => {
+                Some(&error.message)
+            }
+            _ => None,
+        }
+    }
+
+    /// The problem of the machine, such as a missing permission, because of which reading this entry failed.
+    pub fn read_fault(&self) -> Option<SystemFault> {
+        match &self.kind {
+            EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => error.fault,
             _ => None,
         }
     }

@@ -12,6 +12,7 @@ use super::{
 };
 use crate::{
     base::collections::{SharedSort, set_of},
+    base::os::FlattenedError,
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
     input::archive::{Error, Folder, Holds, Stored, Unpacking, is_local, real_path},
@@ -176,7 +177,8 @@ impl<'i> Inventory<'i> {
         } else if Run::format_of(&dir).is_some() {
             EntryKind::Run
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {
-            kind_of_unread_folder(&dir, format!("the search stops after {FOLDERS} directories"))
+            let message = format!("the search stops after {FOLDERS} directories");
+            kind_of_unread_folder(&dir, FlattenedError::new(message, None))
         } else if self.unpacking.is_member(&dir) {
             self.snap_dirs.insert(dir.join("snap"));
             self.wal_dirs.insert(dir.join("wal"));
@@ -198,7 +200,7 @@ impl<'i> Inventory<'i> {
             self.unpacking.holds(&stored.path, self.progress)
         };
         if !content.as_ref().is_err_and(is_absent) {
-            let content = content.map_err(|error| innermost_message(&error));
+            let content = content.map_err(|error| flatten_error(&error));
             self.files.push(ReadFile { stored, content });
         }
     }
@@ -235,8 +237,8 @@ impl<'i> Inventory<'i> {
     }
 
     /// Adds the entry for a folder or a link that could not be read because of `error`.
-    fn add_unread_folder(&mut self, path: PathBuf, error: &dyn std::error::Error) {
-        let kind = kind_of_unread_folder(&path, innermost_message(error));
+    fn add_unread_folder(&mut self, path: PathBuf, error: &(dyn std::error::Error + 'static)) {
+        let kind = kind_of_unread_folder(&path, flatten_error(error));
         self.entries.push(Entry::new(path, kind));
     }
 }
@@ -246,10 +248,11 @@ fn is_absent(error: &Error) -> bool {
     error.is_gone() || matches!(error, Error::Io(it) if it.kind() == io::ErrorKind::NotADirectory)
 }
 
-/// The message of the innermost cause of `error`. The outer ones only repeat the path.
-fn innermost_message(mut error: &dyn std::error::Error) -> String {
+/// Keeps the system fault behind `error`, and the message of its innermost cause. The outer messages only repeat the path.
+fn flatten_error(mut error: &(dyn std::error::Error + 'static)) -> FlattenedError {
+    let fault = Error::fault_of(error);
     while let Some(cause) = error.source() {
         error = cause;
     }
-    error.to_string()
+    FlattenedError::new(error.to_string(), fault)
 }

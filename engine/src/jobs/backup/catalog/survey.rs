@@ -12,6 +12,7 @@ use serde::Serialize;
 use super::sieve::{SPECIAL, Sieve, Sifted, UNFINISHED};
 use crate::{
     base::collections::{SharedSort, set_of},
+    base::os::FlattenedError,
     base::progress::Progress,
     base::staging::IoError,
     base::time::Time,
@@ -239,6 +240,7 @@ impl Survey<'_> {
             (_, Some(_)) if is_local(path) => self.add_directory(path, Role::Corrupt)?,
             // An object store that fails to list one prefix has failed as a whole.
             (_, Some(error)) => {
+                let error = FlattenedError::new(error, entry.read_fault());
                 return Err(IoError::at("list", path)(io::Error::other(error)).into());
             }
             (_, None) => self.add_companion(path, SPECIAL, false),
