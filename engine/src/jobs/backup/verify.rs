@@ -14,6 +14,7 @@ use crate::input::{archive::is_url, shelf};
 use crate::{
     base::finding::{self, Code, Finding, Severity},
     base::limits::Limits,
+    base::os::FlattenedError,
     base::progress::Progress,
     base::staging::IoError,
     error::Error,
@@ -207,7 +208,8 @@ fn of_strays(
     }
     let entries = input.inventory(progress).map_err(member::Error::from)?;
     let unread = entries.iter().filter(|entry| entry.may_hold_data()).find_map(|entry| {
-        Some(IoError::at("read", &entry.path)(io::Error::other(entry.read_error()?)))
+        let error = FlattenedError::new(entry.read_error()?, entry.read_fault());
+        Some(IoError::at("read", &entry.path)(io::Error::other(error)))
     });
     match unread {
         None => verification.add(

@@ -210,8 +210,9 @@ impl<V: Content, T> Follower<'_, V, T> {
         if input.is_packed_member() {
             let entries = strays::of(&input, true, self.progress)?;
             let entries = entries.iter().filter(|it| !it.is_left_by_server());
-            self.strays
-                .extend(entries.map(|it| (it.path.clone(), Gap::new(strays::reason(it), None))));
+            self.strays.extend(
+                entries.map(|it| (it.path.clone(), Gap::new(strays::reason(it), it.read_fault()))),
+            );
         }
         let state = &read.answer;
         let is_due =
