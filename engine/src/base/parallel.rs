@@ -5,7 +5,10 @@
 
 use std::{
     ops::Range,
-    sync::{Mutex, PoisonError},
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicUsize, Ordering::Relaxed},
+    },
 };
 
 use rayon::prelude::*;
@@ -117,7 +120,7 @@ pub(crate) fn filter_map<'a, I: Sync, T: Send>(
     })
 }
 
-/// Like [`map`], for a function that can fail.
+/// Like [`map`], for a function that can fail. Once an item has failed, no later item is started.
 ///
 /// # Errors
 /// The error of the first item that fails, whatever the number of threads is.
@@ -125,10 +128,21 @@ pub(crate) fn try_map<'a, I: Sync, T: Send, E: Send>(
     items: &'a [I],
     each: impl Fn(&'a I) -> Result<T, E> + Sync,
 ) -> Result<Vec<T>, E> {
+    let first_failed = AtomicUsize::new(usize::MAX);
     let lists = map_ranges(0..items.len(), &|range| {
         let mut results = Vec::with_capacity(range.len());
-        for item in &items[range] {
-            results.push(each(item)?);
+        for at in range {
+            // This list stays incomplete, but the error of the earlier item is returned instead of it.
+            if at > first_failed.load(Relaxed) {
+                break;
+            }
+            match each(&items[at]) {
+                Ok(result) => results.push(result),
+                Err(error) => {
+                    first_failed.fetch_min(at, Relaxed);
+                    return Err(error);
+                }
+            }
         }
         Ok(results)
     });
@@ -159,5 +173,18 @@ mod tests {
                 assert_eq!(join(|| threads, || len), (threads, len));
             });
         }
+    }
+
+    #[test]
+    fn no_later_item_is_started_after_an_error() {
+        let items = Vec::from_iter(0..1000);
+        let started = AtomicUsize::new(0);
+        let checked = |item: &usize| {
+            started.fetch_add(1, Relaxed);
+            if *item == 20 { Err(*item) } else { Ok(()) }
+        };
+        let pool = rayon::ThreadPoolBuilder::new().num_threads(1).build().unwrap();
+        assert_eq!(pool.install(|| try_map(&items, checked)), Err(20));
+        assert_eq!(started.into_inner(), 21);
     }
 }
