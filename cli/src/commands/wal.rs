@@ -1,6 +1,6 @@
 //! `wal`: lists the records of a member's WAL.
 
-use std::os::unix::ffi::OsStrExt as _;
+use std::{os::unix::ffi::OsStrExt as _, sync::OnceLock};
 
 use anyhow::Result;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
@@ -34,19 +34,31 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     let listing =
         Listing::on_terminal().filter(|_| matches!(format, Format::Simple | Format::Table));
     let columns = listing.and_then(|_| output::columns());
-    let render = |of: Line| match (format, of, listing) {
+    let piece = |of: Line| match (format, of, listing) {
         (Format::Json, of, _) => Piece::json(&of),
         (Format::Fields, Line::Record(record), _) => Piece::text(fields(&record) + "\n"),
         (_, Line::Record(record), Some(listing)) => Piece::text(terminal_row(listing, &record)),
         (_, Line::Record(record), None) => Piece::text(line(&record) + "\n"),
         (_, Line::Mark(of), _) => Piece::text(output::within("", &mark(&of), columns)),
     };
+    let any_record = OnceLock::new();
+    let render = |of: Line| {
+        if matches!(of, Line::Record(_)) {
+            any_record.get_or_init(|| ());
+        }
+        piece(of)
+    };
     let header = padded(["INDEX", "TERM", Listing::TIME, "OUTCOME", "OP"]);
     let begin = || LongText::after(listing.map(|it| it.row(&header, "KEY")).unwrap_or_default());
     let listed = wal_with(&args.path, &context.unpacking, &options, render, begin)?;
+    if any_record.get().is_none() && args.key_prefix.is_some() && args.tail != Some(0) {
+        context.warn(
+            "note: no WAL entry matches; --key-prefix must match a key from its first character, such as /registry/pods/",
+        );
+    }
     if listed.head.contradicts_db {
         say(
-            "warning: the db cannot be the result of this WAL, so some outcomes are unknown; run `etcdsnap verify` to compare the two",
+            "warning: the db does not match this WAL, so some outcomes are unknown. Run `etcdsnap verify` to compare the two",
         );
     }
     if let Some(reason) = &listed.head.unused_db {
@@ -97,7 +109,7 @@ fn fields(record: &Record) -> String {
         ("Proposer", record.proposer.map(|member| member.to_string()).unwrap_or_default()),
         ("ProposerStart", record.proposer_start.map(|time| time.to_string()).unwrap_or_default()),
         ("Written", record.written.as_ref().map(short_interval).unwrap_or_default()),
-        ("Request", for_terminal(json_text(&readable(&record.request)).as_bytes())),
+        ("Request", for_terminal(json_text(&readable(&record.request, usize::MAX)).as_bytes())),
     ])
 }
 
@@ -155,9 +167,9 @@ fn terminal_row(listing: Listing, record: &Record) -> String {
 fn summary(record: &Record) -> Vec<String> {
     let field = |(name, value): (String, Value)| {
         let value = value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-        format!("{name}={}", cut(for_terminal(value.as_bytes()), SHOWN))
+        format!("{name}={}", cut(&for_terminal(value.as_bytes()), SHOWN))
     };
-    let fields = readable(&record.request).into_iter();
+    let fields = readable(&record.request, SHOWN).into_iter();
     fields
         .filter(|(name, _)| !matches!(name.as_str(), "username" | "requestId"))
         .map(field)
@@ -177,7 +189,7 @@ fn proposer(record: &Record) -> Option<String> {
 
 /// Formats the beginning of the request as JSON text.
 fn request(record: &Record) -> String {
-    cut(for_terminal(changes_first(record).as_bytes()), SHOWN)
+    cut(&for_terminal(changes_first(record).as_bytes()), SHOWN)
 }
 
 /// Describes a record, beginning with what matters most.
@@ -205,31 +217,32 @@ fn changes_first(record: &Record) -> String {
         Some(Branch::Failure) => "failure",
         _ => "compare",
     };
-    let mut fields = Vec::from_iter(readable(&record.request));
+    let mut fields = Vec::from_iter(readable(&record.request, SHOWN));
     fields.sort_by_key(|(name, _)| name != first);
     let fields = fields.iter().map(|(name, value)| format!("{}:{value}", json_text(name)));
     format!("{{{}}}", Vec::from_iter(fields).join(","))
 }
 
-/// Replaces base64 by text. A value that is binary or belongs to a Secret is replaced by its length. The engine limits the
-/// nesting of transactions, and with it this recursion.
-fn readable(fields: &Map<String, Value>) -> Map<String, Value> {
+/// Replaces base64 by text. A value that is binary or belongs to a Secret is replaced by its length, and any other is cut after
+/// `most_chars` characters. The engine limits the nesting of transactions, and with it this recursion.
+fn readable(fields: &Map<String, Value>, most_chars: usize) -> Map<String, Value> {
     let is_secret =
         fields.get("key").and_then(Value::as_str).is_some_and(|key| key.contains("/secrets/"));
     let mut readable = Map::new();
     for (name, value) in fields {
         let (Some(name), Some(encoded)) = (name.strip_suffix("Base64"), value.as_str()) else {
-            readable.insert(name.clone(), readable_value(value));
+            readable.insert(name.clone(), readable_value(value, most_chars));
             continue;
         };
         let bytes = STANDARD.decode(encoded).unwrap_or_default();
-        let is_binary = |text: &str| text.chars().any(|it| it.is_control() && !it.is_whitespace());
         let (name, value) = match str::from_utf8(&bytes) {
             Ok(text) if matches!(name, "key" | "rangeEnd") => (name.to_owned(), text.into()),
             Err(_) if matches!(name, "key" | "rangeEnd") => {
                 (name.to_owned(), for_terminal(&bytes).into())
             }
-            Ok(text) if !is_secret && !is_binary(text) => (name.to_owned(), text.into()),
+            Ok(text) if !is_secret && !is_binary(text) => {
+                (name.to_owned(), cut(text, most_chars).into())
+            }
             _ => (format!("{name}Bytes"), bytes.len().into()),
         };
         readable.insert(name, value);
@@ -237,24 +250,56 @@ fn readable(fields: &Map<String, Value>) -> Map<String, Value> {
     readable
 }
 
-fn readable_value(value: &Value) -> Value {
+fn readable_value(value: &Value, most_chars: usize) -> Value {
     match value {
-        Value::Object(fields) => readable(fields).into(),
-        Value::Array(items) => items.iter().map(readable_value).collect(),
+        Value::Object(fields) => readable(fields, most_chars).into(),
+        Value::Array(items) => items.iter().map(|item| readable_value(item, most_chars)).collect(),
         other => other.clone(),
     }
 }
 
 /// Cuts `text` after `most` characters, and marks the cut.
-fn cut(mut text: String, most: usize) -> String {
-    if let Some((end, _)) = text.char_indices().nth(most) {
-        text.truncate(end);
-        text.push('…');
+fn cut(text: &str, most: usize) -> String {
+    // `Chars` skips whole blocks of text, which `CharIndices` does not.
+    let mut rest = text.chars();
+    match rest.nth(most) {
+        Some(next) => [&text[..text.len() - rest.as_str().len() - next.len_utf8()], "…"].concat(),
+        None => text.to_owned(),
     }
-    text
+}
+
+/// Whether `text` contains a control character other than white space.
+fn is_binary(text: &str) -> bool {
+    // The compiler uses vector instructions for a block of fixed size, so most text needs no decoding.
+    let is_usual = |byte: u8| (b' '..=b'~').contains(&byte) | (byte == b'\n');
+    let is_usual_block =
+        |block: &&[u8; 32]| block.iter().fold(true, |all, byte| all & is_usual(*byte));
+    let usual_blocks = text.as_bytes().as_chunks().0.iter().take_while(is_usual_block).count();
+    text[usual_blocks * 32..].chars().any(|c| c.is_control() && !c.is_whitespace())
 }
 
 /// Formats a name as JSON text, which cannot fail.
 fn json_text(of: &impl Serialize) -> String {
     serde_json::to_string(of).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_control_character_is_found_at_any_position() {
+        for before in 0..100 {
+            let with = |middle: &str| "a".repeat(before) + middle + &"b".repeat(40);
+            assert!(
+                ["\0", "\x7f", "\u{9b}", "é\x1b"].iter().all(|middle| is_binary(&with(middle)))
+            );
+            assert!(!is_binary(&with("\n\té")));
+        }
+    }
+
+    #[test]
+    fn text_is_cut_between_characters() {
+        assert_eq!([1, 2, 3, usize::MAX].map(|most| cut("aéü", most)), ["a…", "aé…", "aéü", "aéü"]);
+    }
 }

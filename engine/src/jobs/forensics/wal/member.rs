@@ -31,7 +31,7 @@ pub(super) fn open(
     if own.is_some_and(|own| own.segments == log.segments && own.metadata == log.metadata) {
         Ok(opened)
     } else {
-        Err("the db belongs to other WAL segments than those that are listed".to_owned())
+        Err("the db does not belong to the listed WAL segments".to_owned())
     }
 }
 
