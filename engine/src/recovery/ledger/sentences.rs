@@ -12,7 +12,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
     use Reason::*;
     const SET_BACK: &str = "as happens when etcd starts empty or a machine is rolled back";
     const WHICH_IS_WANTED: &str = "it is unknown which timeline you want";
-    const WHICH_IS_LATER: &str = "the times of the files do not show which one is later";
+    const WHICH_IS_LATER: &str = "the file timestamps do not show which one is later";
     let text: &str = match reason {
         NoEvidence => "there is no evidence that the recovered data contains its writes",
         HasNoWrites => "it contains no writes",
@@ -52,8 +52,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "its revisions were compacted in the recovered data, so there is no evidence left that both are on the same timeline"
         }
         CompactedAcrossRestore => {
-            "a restore or a start with etcd's force-new-cluster flag may have followed it, and the revisions that would show its last writes were \
-             compacted in the recovered data"
+            "the cluster may later have been restored or started with force-new-cluster, and the revisions that would show its last writes were compacted in the recovered data"
         }
         EntriesGiveOtherKeys => {
             "after the later WAL entries are applied to it, these keys differ from the recovered data"
@@ -71,8 +70,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "these differ from the recovered data, and there is no evidence that the recovered data has the newer ones"
         }
         RecordDiffersFromMostFiles { revision } => &format!(
-            "the recovered data has a different record at revision {revision}: most files agree with the recovered data, but that is no \
-             proof, because backups do not count towards a quorum"
+            "the recovered data has a different record at revision {revision}. Most files agree with the recovered data, but that is not conclusive, because backups do not count towards a quorum"
         ),
         RecordDiffers { revision } => &format!(
             "the recovered data has a different record at revision {revision}, and it is unknown which of the two is damaged"
@@ -132,14 +130,13 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "the db has writes from after its consistent index, so the replay may have applied those entries twice"
         }
         OverriddenButContained => {
-            "a start with etcd's force-new-cluster flag overrode some entries, but the recovered data contains their writes"
+            "starting etcd with force-new-cluster discarded some entries, but the recovered data contains their writes"
         }
         OverriddenByForcedStart => {
-            "a start with etcd's force-new-cluster flag overrode them, and they may have been acknowledged"
+            "starting etcd with force-new-cluster discarded these entries, and they may have been acknowledged"
         }
         OverriddenAndCompacted => {
-            "a start with etcd's force-new-cluster flag overrode them, and the revisions that would show whether the db had them were compacted in \
-             the recovered data"
+            "starting etcd with force-new-cluster discarded these entries, and the revisions that would show whether the db had them were compacted in the recovered data"
         }
         SegmentContradictsDb => {
             "the db contradicts this WAL segment, and may have lost writes. Do not move the segment away. Copy the data dir, and restore \
@@ -249,7 +246,9 @@ fn skip_cause(cause: SkipCause) -> &'static str {
         SkipCause::BeforeRestore => {
             "it was not read, because the next backup follows a restore and has the same or a higher revision"
         }
-        SkipCause::OlderByTime => "it was not compared, because its time shows that it is older",
+        SkipCause::OlderByTime => {
+            "it was not compared, because its timestamp shows that it is older"
+        }
     }
 }
 

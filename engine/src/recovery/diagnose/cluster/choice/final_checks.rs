@@ -283,9 +283,7 @@ fn wrong_restore_finding(origin: Origin) -> Option<Finding> {
     }
     let Origin { doubts, explained, .. } = origin;
     let message = format!(
-        "{doubts} of the revisions that the transactions in the WAL compare do not match the backup, and {explained} do. If the \
-         cluster was restored \
-         from another backup, these writes are lost"
+        "{doubts} of the revisions used in the WAL's transaction conditions do not match the backup, while {explained} do. If the cluster was restored from another backup, these writes are lost"
     );
     (doubts > explained.max(2)).then(|| Finding::damage(Code::RestoreUnknown, Place::File, message))
 }
