@@ -477,7 +477,7 @@ mod tests {
         let (segment, _) = wal::Encoder::new(7).finish();
         let padded = [&segment[..], &[0; 4096]].concat();
         for segment in [segment, padded] {
-            assert_eq!(name(&segment), Some(SEGMENT));
+            assert_eq!(name(&segment), Some("a WAL segment"));
         }
         let snapfile = include_bytes!("../../../tests/it/golden/restored-three-3.6.snap");
         let found = foreign(snapfile).unwrap();
