@@ -6,7 +6,7 @@ use super::super::{line::Line, summary};
 
 /// Returns the examples of the command in `line`, each on one line. Those that share the most flags with `line` come first.
 /// An example that replaces the data of this node is left out, unless the user has asked for that.
-pub(in crate::args) fn nearest_examples(line: &Line<'_>) -> Vec<String> {
+pub fn nearest_examples(line: &Line<'_>) -> Vec<String> {
     let on_one_line = |example: &String| {
         Vec::from_iter(example.split_whitespace().filter(|word| *word != "\\")).join(" ")
     };
