@@ -53,6 +53,7 @@ pub struct Options {
 }
 
 impl Options {
+    /// Fails if the retention policy has no rule, because such a policy would keep no backup.
     fn require_rule(&self) -> Result<(), Error> {
         match self.policy.is_empty() {
             true => Err(Cause::Option(
@@ -85,12 +86,17 @@ pub struct Pruned {
 }
 
 impl Pruned {
-    /// The backups of a nightly job that stay and count for no rule, so that somebody must look at them.
+    /// Returns the kept backups that count towards no retention rule, so that somebody must look at them. They are
+    /// damaged, unreadable, of unknown revision, dated in the future, or from a member that had no leader or a CORRUPT
+    /// alarm.
     pub fn uncounted(&self) -> impl Iterator<Item = &Decided> {
-        let soon = Time::from(SystemTime::now()).plus(OVERLAP);
+        let latest_plausible_time = Time::from(SystemTime::now()).plus(OVERLAP);
         self.backups.iter().filter(move |Decided { backup, removed, .. }| {
             let is_unread = backup.damaged || backup.problem.is_some() || backup.revision.is_none();
-            !removed && (is_unread || backup.time > soon || Suspect::of(&backup.path).is_some())
+            !removed
+                && (is_unread
+                    || backup.time > latest_plausible_time
+                    || Suspect::of(&backup.path).is_some())
         })
     }
 }
@@ -108,6 +114,7 @@ pub struct Decided {
     pub reasons: Vec<&'static str>,
 }
 
+/// Serializes `paths` as a sequence, each in the form that `json::path` gives a single path.
 fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
     struct One<'p>(#[serde(serialize_with = "json::path")] &'p PathBuf);
@@ -115,9 +122,10 @@ fn paths<S: serde::Serializer>(paths: &[PathBuf], serializer: S) -> Result<S::Ok
 }
 
 /// Deletes compressed snapshots directly in `dir` by the times in their manifests; with [`Options::by_file_time`], other backups
-/// too. It never deletes the newest sound backup of a cluster. A backup only goes with all its deltas and its node files.
+/// too. It never deletes the newest intact backup of a cluster. A backup is deleted together with its deltas and its node files
+/// (the bundle of certificates and configuration).
 ///
-/// A damaged backup must not take the place of a sound one, so the job verifies the newest backup of each cluster. It
+/// A damaged backup must not be kept instead of an intact one, so the job verifies the newest backup of each cluster. It
 /// compares the other compressed snapshots that a rule keeps with their checksums, unless they are in an object store.
 ///
 /// # Errors
@@ -129,14 +137,16 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
         Shelf::only(&|path| !is_node_files(path), dir, Depth::Top, reading, progress)?.items;
     let listing = Listing::of(dir, &reading.unpacking)?;
     let judged = items.iter().map(|item| Judged::new(item, options, progress));
-    let mut all: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
-    all.shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
-    let of_series = options.by_file_time.then(|| numbered_series(&all, reading, progress));
+    let mut backups: Vec<Judged<'_>> = judged.collect::<Result<_, _>>()?;
+    backups
+        .shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.item.file.modified));
+    let series_by_position =
+        options.by_file_time.then(|| numbered_series(&backups, reading, progress));
     progress.go_on()?;
     let mut groups: BTreeMap<_, Vec<&mut Judged<'_>>> = BTreeMap::new();
-    for (place, one) in all.iter_mut().enumerate().rev() {
-        let group = match &of_series {
-            Some(numbers) => numbers.get(&place).map(|InSeries { number, revision }| {
+    for (position, one) in backups.iter_mut().enumerate().rev() {
+        let group = match &series_by_position {
+            Some(numbers) => numbers.get(&position).map(|InSeries { number, revision }| {
                 one.backup.revision = *revision;
                 Group::Series(*number)
             }),
@@ -144,32 +154,48 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
         };
         match group {
             Some(group) => groups.entry(group).or_default().push(one),
-            None => one.leave(),
+            None => one.keep_uncounted(),
         }
     }
     let mut pruned = Pruned { dry_run: options.dry_run, ..Pruned::default() };
     for group in groups.into_values() {
-        decide(group, (&listing, SystemTime::now().into()), &mut pruned, options, progress)?;
+        apply_retention_policy(
+            group,
+            (&listing, SystemTime::now().into()),
+            &mut pruned,
+            options,
+            progress,
+        )?;
     }
     let orphans = listing.orphans().map(|(_, file)| file).collect();
-    carry_out((dir, &listing), all, orphans, pruned, reading, progress)
+    delete_marked_backups((dir, &listing), backups, orphans, pruned, reading, progress)
 }
 
-/// Finds the falls of the revision in the folder of `saved`, by the names alone.
+/// Returns each point at which the revision drops from an earlier backup to a later one, among the backups of the same
+/// cluster in the directory of `saved`. etcd's revision never decreases, so a drop suggests a restore or a start with
+/// an empty data dir. Either can change the cluster id, so if `saved` is the first backup of its cluster, it is also
+/// compared with the preceding backup of another cluster.
+///
+/// No backup is opened: the time, cluster id and revision come from the file names. The result is empty if the name of
+/// `saved` does not contain them.
 ///
 /// # Errors
 /// If the folder cannot be listed.
 pub fn falls_beside(saved: &Saved, reading: &member::Options) -> Result<Vec<Fall>, Error> {
     let path = &saved.output.path;
-    let Some((new, dir)) = Name::of(path).zip(path.parent()) else { return Ok(Vec::new()) };
+    let Some((saved_name, dir)) = Name::of(path).zip(path.parent()) else { return Ok(Vec::new()) };
     let listing = Listing::of(dir, &reading.unpacking)?;
-    Ok(listing.falls(new).into_iter().chain(listing.fall_to_new_cluster(new)).collect())
+    let drops_within_cluster = listing.falls(saved_name);
+    let drop_from_other_cluster = listing.fall_to_new_cluster(saved_name);
+    Ok(drops_within_cluster.into_iter().chain(drop_from_other_cluster).collect())
 }
 
-/// Prunes the shelf on which `saved` got its name, after reading that backup again. It only removes backups with such a name and of
-/// the same cluster, and never `saved`. It needs no key: the name of an encrypted backup has its time and revision.
+/// Applies the retention policy to the directory of the new backup `saved`, after reading that backup back, and returns
+/// the decision on each backup. It only removes backups whose file names contain a time, a revision and the cluster id
+/// of `saved`, and never `saved` itself. Those names make a decryption key unnecessary.
 ///
-/// Several runs may do this at once. The answer lacks `saved` if another run has already pruned it for a better backup.
+/// Several runs may do this at once. The result lacks `saved` if another run has already pruned it in favour of a newer
+/// backup.
 ///
 /// # Errors
 /// If `saved` has another kind of name, is [`Suspect`] or is not stored as it was written, and as [`prune`].
@@ -180,46 +206,49 @@ pub fn prune_beside(
 ) -> Result<Pruned, Error> {
     options.require_rule()?;
     let (path, reading) = (&saved.output.path, &options.reading);
-    let refused = |why: &str| {
+    let refusal = |why: &str| {
         Error::new(Cause::Option(format!("{why}, so nothing was removed").into())).at(path)
     };
     let (new, dir) = Name::of(path).zip(path.parent()).ok_or_else(|| {
-        refused("the name of the backup does not contain a time, a cluster and a revision")
+        refusal("the name of the backup does not contain a time, a cluster and a revision")
     })?;
     if let Some(suspect) = new.suspect {
-        return Err(refused(&format!("the new backup is {}", suspect.as_str())));
+        return Err(refusal(&format!("the new backup is {}", suspect.as_str())));
     }
     #[cfg(feature = "kube")]
     if saved.node_files.as_ref().is_some_and(|kept| kept.problem.is_some()) {
-        return Err(refused("the new backup is missing its certificate and configuration bundle"));
+        return Err(refusal("the new backup is missing its certificate and configuration bundle"));
     }
-    let read_back =
-        if saved.output.dry_run { Ok(true) } else { is_stored(saved, reading, progress) };
+    let read_back = if saved.output.dry_run {
+        Ok(true)
+    } else {
+        matches_written_digest(saved, reading, progress)
+    };
     let listing = Listing::of(dir, &reading.unpacking)?;
     let is_superseded = !matches!(read_back, Ok(true)) && listing.supersedes(new);
     if !is_superseded && !read_back? {
-        return Err(refused("the new backup differs from what was written"));
+        return Err(refusal("the new backup differs from what was written"));
     }
-    let is_own = |other: &Path| {
+    let is_other_backup_of_cluster = |other: &Path| {
         Name::of(other).is_some_and(|name| name.cluster == new.cluster && name != new)
-// Of a backup that has just arrived, the listing does not know the node files.
-&& listing.get(other).is_some()
+            // Skip a backup that arrived after the listing, because its node files are unknown.
+            && listing.get(other).is_some()
     };
-    let items = Shelf::only(&is_own, dir, Depth::Top, reading, progress)?.items;
+    let items = Shelf::only(&is_other_backup_of_cluster, dir, Depth::Top, reading, progress)?.items;
     let now = Time::from(SystemTime::now());
     let modified = listing.get(path).map_or(now, |file| file.modified);
     let file = Stored { path: path.clone(), bytes: saved.bytes, modified };
     let item = Item { file, role: Role::Backup, shape: String::new(), chain: None };
-    let mut all = Vec::new();
+    let mut backups = Vec::new();
     if !is_superseded {
         let mut own = Judged { is_new: true, ..Judged::by_name(&item, new) };
         if !new.is_encrypted && !saved.output.dry_run {
             own.backup.facts = Backup::by_manifest(&item, reading, progress)?.facts;
         }
-        all.push(own);
+        backups.push(own);
     }
     for item in &items {
-        all.push(
+        backups.push(
             match Name::of(&item.file.path)
                 .filter(|name| name.is_encrypted && item.role == Role::Backup)
             {
@@ -229,29 +258,31 @@ pub fn prune_beside(
         );
     }
     // A name has no fraction of a second.
-    all.iter_mut().for_each(|one| one.backup.time = one.backup.time.whole());
-    all.shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
+    backups.iter_mut().for_each(|one| one.backup.time = one.backup.time.whole());
+    backups
+        .shared_sort_by_key(|one| (one.backup.time, one.backup.revision, one.backup.path.clone()));
     let (group, others): (Vec<_>, Vec<_>) =
-        all.iter_mut().rev().partition(|one| one.backup.cluster_id == Some(new.cluster));
-    others.into_iter().for_each(Judged::leave);
+        backups.iter_mut().rev().partition(|one| one.backup.cluster_id == Some(new.cluster));
+    others.into_iter().for_each(Judged::keep_uncounted);
     // What is dated after the new backup comes from a wrong clock, this one or that one, and stays.
     let now = new.time.min(now.plus(SKEW));
     let mut pruned =
         Pruned { dry_run: options.dry_run || saved.output.dry_run, ..Pruned::default() };
-    decide(group, (&listing, now), &mut pruned, options, progress)?;
+    apply_retention_policy(group, (&listing, now), &mut pruned, options, progress)?;
     pruned.falls.extend(listing.fall_to_new_cluster(new));
     if is_superseded {
         // Only a run that has read its own backup again removes others.
-        for one in all.iter_mut().filter(|one| one.removed) {
+        for one in backups.iter_mut().filter(|one| one.removed) {
             (one.removed, one.reasons) = (false, vec!["left to another run"]);
         }
     }
     let leftovers = listing.orphans().chain(listing.abandoned());
     let own = leftovers.filter(|(name, _)| name.cluster == new.cluster).map(|(_, file)| file);
-    carry_out((dir, &listing), all, own.collect(), pruned, reading, progress)
+    delete_marked_backups((dir, &listing), backups, own.collect(), pruned, reading, progress)
 }
 
-fn is_stored(
+/// Reads the file of `saved` back, and returns whether its SHA-256 digest is the one recorded when it was written.
+fn matches_written_digest(
     saved: &Saved,
     reading: &member::Options,
     progress: &dyn Progress,
@@ -271,47 +302,47 @@ fn is_stored(
     Ok(Some(hashed.digest()) == saved.file_digest)
 }
 
-/// Removes the backups that were decided to go, then their node files and the `leftovers`.
-fn carry_out<'l>(
+/// Deletes the backups marked as `removed` with their deltas, then the `leftovers` and the certificate and
+/// configuration bundles of those backups. Returns `pruned` with the decisions and the other deleted files filled in. A
+/// dry run deletes nothing.
+fn delete_marked_backups<'l>(
     (dir, listing): (&Path, &'l Listing),
-    mut all: Vec<Judged<'_>>,
+    mut judged_backups: Vec<Judged<'_>>,
     mut leftovers: Vec<&'l Stored>,
     pruned: Pruned,
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Pruned, Error> {
     // What another run has removed meanwhile is not damaged.
-    all.retain(|Judged { backup, .. }| {
+    judged_backups.retain(|Judged { backup, .. }| {
         let is_read = backup.problem.is_none() && !backup.damaged && backup.revision.is_some();
         is_read
             || Name::of(&backup.path).is_none()
             || !matches!(reading.unpacking.stored(&backup.path), Ok(None))
     });
-    let going = || all.iter().filter(|one| one.removed);
-    leftovers.extend(going().filter_map(|one| listing.node_files(&one.backup.path)));
-    for one in going().filter(|_| !pruned.dry_run) {
+    let backups_to_delete = || judged_backups.iter().filter(|one| one.removed);
+    leftovers.extend(backups_to_delete().filter_map(|one| listing.node_files(&one.backup.path)));
+    for one in backups_to_delete().filter(|_| !pruned.dry_run) {
         progress.go_on()?;
-        // In this order, whatever a kill leaves is the beginning of a chain.
+        // Delete the newest delta first, so that a killed run leaves a snapshot with no gap in its deltas.
         one.item
             .deltas()
             .iter()
             .rev()
             .chain([&one.item.file])
-            .try_for_each(|file| remove(file, reading))?;
+            .try_for_each(|file| delete_file(file, reading))?;
     }
-    if !pruned.dry_run && !is_url(dir) && all.iter().any(|one| one.removed) {
+    if !pruned.dry_run && !is_url(dir) && judged_backups.iter().any(|one| one.removed) {
         sync_directory(dir)?;
     }
     for file in leftovers.iter().filter(|_| !pruned.dry_run) {
         progress.go_on()?;
-        remove(file, reading)?;
+        delete_file(file, reading)?;
     }
     let also_removed = leftovers.iter().map(|file| file.path.clone()).collect();
-    let backups = all.into_iter().map(|Judged { backup, removed, reasons, .. }| Decided {
-        backup,
-        removed,
-        reasons,
-    });
+    let backups = judged_backups
+        .into_iter()
+        .map(|Judged { backup, removed, reasons, .. }| Decided { backup, removed, reasons });
     Ok(Pruned { backups: backups.collect(), also_removed, ..pruned })
 }
 
@@ -325,6 +356,7 @@ enum Group {
 }
 
 impl Group {
+    /// Returns the group for a backup's manifest: its cluster id or, if it has none, its member ids.
     fn of(facts: &Facts) -> Self {
         facts.cluster_id.map_or_else(|| Self::Members(facts.members.clone()), Self::Cluster)
     }
@@ -336,7 +368,8 @@ struct InSeries {
     revision: Option<i64>,
 }
 
-/// Groups the intact backups among `all` into series, and returns the series for the position of each.
+/// Groups the backups in `all` that had no read error into series: by cluster id, or else by backup job and members.
+/// Returns the series of each, keyed by its index in `all`.
 fn numbered_series(
     all: &[Judged<'_>],
     reading: &member::Options,
@@ -349,41 +382,46 @@ fn numbered_series(
         describe_items(intact.iter().map(|position| all[*position].item), reading, progress);
     let newest_first = Vec::from_iter(oldest_first(&facts).into_iter().rev());
     let sorted = Vec::from_iter(newest_first.iter().map(|position| &facts[*position]));
-    let mut found = BTreeMap::new();
+    let mut series_by_position = BTreeMap::new();
     let series = group_into_series(&sorted, Grouping::ClusterIdOrElseJobAndMembers);
     for (number, ranks) in series.into_iter().enumerate() {
         for rank in ranks {
             let revision = sorted[rank].revision;
-            found.insert(intact[newest_first[rank]], InSeries { number, revision });
+            series_by_position.insert(intact[newest_first[rank]], InSeries { number, revision });
         }
     }
-    found
+    series_by_position
 }
 
-/// Applies the policy to one group, which is sorted with the newest first. Notes in `pruned` what the caller must hear of.
-fn decide(
+/// Marks each of the `backups` of one cluster or series, sorted newest first, as kept or removed. It deletes nothing.
+///
+/// A damaged backup must not be kept instead of an intact one. If a kept backup fails its check, it therefore stays
+/// without counting, and the policy is applied again to the rest. Adds to `pruned` each drop of the revision, and the
+/// newest backup if encryption left the group without a verified one.
+fn apply_retention_policy(
     mut backups: Vec<&mut Judged<'_>>,
     (listing, now): (&Listing, Time),
     pruned: &mut Pruned,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
-    let mut has_sound = backups.iter().any(|one| one.is_new);
+    let mut has_verified_backup = backups.iter().any(|one| one.is_new);
     let falls = 'again: loop {
         let candidates = Vec::from_iter(backups.iter().map(|one| one.candidate(listing)));
         let Plan { reasons, falls } = Plan::new(&candidates, &options.policy, now);
         for (one, reasons) in backups.iter_mut().zip(reasons) {
             (one.removed, one.reasons) = (reasons.is_empty(), reasons);
         }
-        for (at, one) in backups.iter_mut().enumerate() {
-            let has_sums = one.backup.facts.is_some() && !is_url(&one.backup.path);
-            let counts = !one.removed && Suspect::of(&one.backup.path).is_none();
-            if counts && !one.is_locked && !one.is_checked && (has_sums || !has_sound) {
-                if !one.check(!has_sound, &options.reading, progress)? {
-                    backups.remove(at).leave();
+        for (position, one) in backups.iter_mut().enumerate() {
+            let has_local_checksums = one.backup.facts.is_some() && !is_url(&one.backup.path);
+            let counts_for_retention = !one.removed && Suspect::of(&one.backup.path).is_none();
+            let awaits_check = counts_for_retention && !one.is_locked && !one.is_checked;
+            if awaits_check && (has_local_checksums || !has_verified_backup) {
+                if !one.check(!has_verified_backup, &options.reading, progress)? {
+                    backups.remove(position).keep_uncounted();
                     continue 'again;
                 }
-                has_sound |= one.backup.time <= now;
+                has_verified_backup |= one.backup.time <= now;
             }
         }
         break falls;
@@ -393,50 +431,53 @@ fn decide(
         let (from, to) = (before.revision?, after.revision?);
         Some(Fall { before: before.path.clone(), from, after: after.path.clone(), to })
     }));
-    // The rules may keep only backups that nobody here can check.
+    // If the rules keep only backups that cannot be decrypted, also keep the newest one that passes verification.
     let has_locked = backups.iter().any(|one| one.is_locked);
     for one in backups.iter_mut().filter(|one| has_locked && one.removed && !one.is_locked) {
-        if has_sound {
+        if has_verified_backup {
             break;
         } else if one.check(true, &options.reading, progress)? {
-            (one.removed, one.reasons, has_sound) = (false, vec!["newest verified"], true);
+            (one.removed, one.reasons, has_verified_backup) =
+                (false, vec!["newest verified"], true);
         } else {
-            one.leave();
+            one.keep_uncounted();
         }
     }
-    keep_strangers(&mut backups, &options.reading, progress)?;
-    let unverified = backups.first().filter(|_| has_locked && !has_sound);
+    keep_backups_of_other_origins(&mut backups, &options.reading, progress)?;
+    let unverified = backups.first().filter(|_| has_locked && !has_verified_backup);
     pruned.unverified.extend(unverified.map(|one| one.backup.path.clone()));
     Ok(())
 }
 
-/// Opens each backup without a manifest before it goes, because only its name may have put it into this series. It stays unless
-/// it has the origin of a backup that stays.
-fn keep_strangers(
+/// Cancels the removal of each backup without a manifest that is unreadable, or that no kept backup can replace because
+/// it comes from another cluster or from another member's data dir. Only its file name may have put it into this
+/// series, so it is opened to compare the members. Backups that cannot be decrypted are skipped.
+fn keep_backups_of_other_origins(
     backups: &mut [&mut Judged<'_>],
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<(), Error> {
-    let (going, staying): (Vec<_>, Vec<_>) =
+    let (backups_to_delete, kept_backups): (Vec<_>, Vec<_>) =
         backups.iter_mut().filter(|one| !one.is_locked).partition(|one| one.removed);
-    let mut unread = staying.iter().filter_map(|one| read_item(one.item, reading, progress).ok());
-    let mut origins: Vec<BackupFacts> = Vec::new();
-    for one in going.into_iter().filter(|one| one.backup.facts.is_none()) {
+    let mut remaining_kept_origins =
+        kept_backups.iter().filter_map(|one| read_item(one.item, reading, progress).ok());
+    let mut kept_origins: Vec<BackupFacts> = Vec::new();
+    for one in backups_to_delete.into_iter().filter(|one| one.backup.facts.is_none()) {
         match read_item(one.item, reading, progress) {
-            Ok(own) => {
-                while !origins.iter().any(|other| other.may_replace(&own))
-                    && let Some(next) = unread.next()
+            Ok(origin) => {
+                while !kept_origins.iter().any(|other| other.may_replace(&origin))
+                    && let Some(next) = remaining_kept_origins.next()
                 {
-                    origins.push(next);
+                    kept_origins.push(next);
                 }
-                if !origins.iter().any(|other| other.may_replace(&own)) {
+                if !kept_origins.iter().any(|other| other.may_replace(&origin)) {
                     (one.removed, one.reasons) = (false, vec!["newest of its cluster"]);
-                    origins.push(own);
+                    kept_origins.push(origin);
                 }
             }
             Err(error) => {
                 one.backup.note(error)?;
-                one.leave();
+                one.keep_uncounted();
             }
         }
     }
@@ -457,6 +498,8 @@ struct Judged<'i> {
 }
 
 impl<'i> Judged<'i> {
+    /// Returns `item` as an undecided backup, described by its manifest. The manifest is not read if `by_file_time` is
+    /// set and the file cannot be decrypted, or if it is not set and the file is encrypted in ASCII armour.
     fn new(item: &'i Item, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         let (path, reading) = (&item.file.path, &options.reading);
         let head = || reading.unpacking.head(path, 64, progress).unwrap_or_default();
@@ -484,6 +527,8 @@ impl<'i> Judged<'i> {
         })
     }
 
+    /// Returns `item` as an undecided backup with the cluster id and revision from its file name. It is marked as
+    /// locked, so the policy counts it without opening it.
     fn by_name(item: &'i Item, name: Name) -> Self {
         let mut backup = Backup::unread(item);
         (backup.cluster_id, backup.revision) = (Some(name.cluster), Some(name.revision));
@@ -498,6 +543,7 @@ impl<'i> Judged<'i> {
         }
     }
 
+    /// Returns what the retention policy needs to know about this backup.
     fn candidate(&self, listing: &Listing) -> Candidate {
         let Backup { path, time, revision, facts, .. } = &self.backup;
         Candidate {
@@ -511,7 +557,8 @@ impl<'i> Judged<'i> {
         }
     }
 
-    /// Returns whether the backup is sound. Unless it is to be verified `completely`, its checksums decide.
+    /// Returns whether this backup is intact, and records any damage or read error in it. With `completely`, the backup
+    /// is verified in full. Otherwise only the checksums of the compressed snapshot are compared.
     fn check(
         &mut self,
         completely: bool,
@@ -520,7 +567,7 @@ impl<'i> Judged<'i> {
     ) -> Result<bool, Error> {
         self.is_checked = true;
         let backup = &mut self.backup;
-        let is_sound = if completely {
+        let is_intact = if completely {
             let options =
                 verify::Options { reading: self.item.reading(reading), against_log: false };
             verify::verify(&backup.path, &options, progress).map(|verified| verified.answer.sound)
@@ -530,15 +577,15 @@ impl<'i> Judged<'i> {
             });
             sound.map(|sound| sound.is_some())
         };
-        match is_sound {
-            Ok(is_sound) => backup.damaged = !is_sound,
+        match is_intact {
+            Ok(is_intact) => backup.damaged = !is_intact,
             Err(error) => backup.note(error)?,
         }
         Ok(!backup.damaged && backup.problem.is_none())
     }
 
-    /// Keeps a backup that counts for no rule.
-    fn leave(&mut self) {
+    /// Marks this backup as kept without counting towards a retention rule, and records why it cannot count.
+    fn keep_uncounted(&mut self) {
         let reason = match self.backup {
             Backup { damaged: true, .. } => "damaged",
             Backup { withheld: true, .. } => "withheld by the store",
@@ -549,19 +596,21 @@ impl<'i> Judged<'i> {
     }
 }
 
-/// Another run may have been faster.
+/// Treats "not found" as a successful deletion, because a concurrent run may have deleted the file first.
 fn ignore_missing(error: io::Error) -> io::Result<()> {
     if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) }
 }
 
-fn remove(file: &Stored, reading: &member::Options) -> Result<(), Error> {
+/// Deletes `file` from its object store or directory. Fails instead if it is a local file that etcdsnap did not name
+/// and that has changed since it was listed, because it may now hold a new backup.
+fn delete_file(file: &Stored, reading: &member::Options) -> Result<(), Error> {
     let path = &file.path;
     if let Some(stores) = reading.unpacking.stores_for(path)? {
         return stores.delete(path).or_else(ignore_missing).map_err(of_archive(path));
     }
     // Scripts that name backups by the weekday replace the oldest one with the newest. Our own names stand for their content.
-    let is_own = Name::of(backup_of(path).as_ref().unwrap_or(path)).is_some();
-    if !is_own
+    let has_generated_name = Name::of(backup_of(path).as_ref().unwrap_or(path)).is_some();
+    if !has_generated_name
         && reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file)
     {
         let message = "the file was replaced after its metadata was read, so it was not removed";

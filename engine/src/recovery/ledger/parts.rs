@@ -92,26 +92,34 @@ impl<'a> DbAndLog<'a> {
         Ok(parts)
     }
 
-    /// Fills in all about the db of `opened`. If that `is_intact`, its records can be compared. Otherwise only its bytes are kept, to
-    /// be scanned page by page. A db that has lost a bbolt meta page gets both treatments.
+    /// Records the db of `opened` in `self`, to check later whether a recovery contains its writes. If the WAL replay
+    /// applied entries that may be uncommitted, it also records the last committed index and revision.
+    ///
+    /// An intact db goes into `self.db`, to be compared record by record. Bytes that may hold further writes go into
+    /// `self.damaged_db`, to be scanned page by page: a db file that was set aside on opening, a damaged db, or a
+    /// member's db that has lost a bbolt meta page and had no WAL replayed onto it.
     fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), Error> {
         self.is_replayed = opened.entries_applied().is_some();
         if let Some(report) = opened.report() {
             self.is_rebuilt_from_wal = report.base == Base::Empty;
             if report.entries_uncommitted() > 0 {
-                let (index, revision) = (report.target.known, report.revision_committed);
-                self.committed = Some(Point { index, revision });
+                let last_committed_index = report.target.known;
+                self.committed = Some(Point {
+                    index: last_committed_index,
+                    revision: report.revision_committed,
+                });
             }
         }
         let mut may_hide_writes = true;
         if is_intact && let Ok(db) = opened.database() {
             let stored = Stored::of(opened)?;
             // Keep the raw pages of a member's db, to tell later whether a differing value was overwritten by another page. That is
-            // needless for a snapshot, which has a checksum, and impossible if the keys are inline in the root page, or only an
-            // outline was read.
+            // needless for a snapshot, which has a checksum, and impossible if the keys are inline in the root page, or if a
+            // compressed snapshot was opened without unpacking all of it.
             let root = stored.space.bucket().map(|keys| keys.root());
+            let is_fully_unpacked = opened.outline().is_none();
             let has_own_pages =
-                matches!(root, Some(bolt::bucket::Root::Page(_))) && opened.outline().is_none();
+                matches!(root, Some(bolt::bucket::Root::Page(_))) && is_fully_unpacked;
             if has_own_pages && !opened.is_snapshot() {
                 self.pages = Some(opened.bytes());
             }
@@ -121,6 +129,8 @@ impl<'a> DbAndLog<'a> {
             may_hide_writes = lacks_meta_page && !self.is_replayed && !opened.is_snapshot();
         }
         if !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank)) {
+            // If the state was rebuilt, or read from a snapshot db that the leader sent, the member's original db file was set
+            // aside. That file may still hold writes that its replacement lacks.
             self.damaged_db = opened.replaced_db();
             if self.damaged_db.is_none() && may_hide_writes {
                 self.damaged_db = Some(opened.bytes());

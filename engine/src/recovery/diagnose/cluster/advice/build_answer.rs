@@ -35,7 +35,8 @@ use crate::{
     recovery::start_command::DEFAULT_QUOTA,
 };
 
-/// Creates the answer, without a check of the chosen state against the inputs: only `gathered` shows what it lacks.
+/// Returns the diagnosis of all inputs from `gathered` alone. The state chosen for recovery is not checked against each
+/// input for missing writes, and the default quota and revision bump are assumed.
 pub fn judge(gathered: &Gathered<'_>) -> Answer {
     let recovery =
         gathered.chosen().and_then(|one| Some((one, one.state.as_ref()?))).map(|(one, state)| {
@@ -57,15 +58,20 @@ pub fn judge(gathered: &Gathered<'_>) -> Answer {
     judge_checked(gathered, &checked, &Given::default(), &[])
 }
 
-/// Creates the answer about a checked state. `logged` are members that only the logs may name.
+/// Returns the diagnosis of all inputs: the verdict, the findings and the next steps. `checked` is the result of
+/// checking the state chosen for recovery against the inputs, `given` is what the user passed, and `logged` are members
+/// that only the WALs may name.
 pub(crate) fn judge_checked(
     gathered: &Gathered<'_>,
     checked: &Checked,
     given: &Given,
     logged: &[Member],
 ) -> Answer {
-    let mut found: Vec<Finding> =
-        given.unread.iter().filter_map(|place| unreadable(gathered, *place)).collect();
+    let mut findings: Vec<Finding> = given
+        .unread
+        .iter()
+        .filter_map(|place| unreadable_input_finding(gathered, *place))
+        .collect();
     match &gathered.survey.kinship {
         Kinship::Clusters(clusters) => {
             let groups: Vec<String> = clusters
@@ -77,33 +83,33 @@ pub(crate) fn judge_checked(
                 clusters.len(),
                 groups.join("; ")
             );
-            found.push(Finding::damage(Code::SeveralClusters, Place::File, message));
+            findings.push(Finding::damage(Code::SeveralClusters, Place::File, message));
         }
-        Kinship::Histories { .. } => histories(gathered, &mut found),
+        Kinship::Histories { .. } => add_timeline_findings(gathered, &mut findings),
         Kinship::One => {
-            found.extend(mismatch(gathered));
+            findings.extend(mismatch(gathered));
             if let Some(divergence) = &checked.divergence {
-                found.extend(divergence_findings::findings(gathered, divergence));
+                findings.extend(divergence_findings::findings(gathered, divergence));
             }
             if let Some(quorum) = &gathered.survey.quorum {
-                votes(gathered, checked, quorum, &mut found);
+                add_quorum_findings(gathered, checked, quorum, &mut findings);
             }
         }
     }
-    each(gathered, &mut found);
-    checks(gathered, (checked, given), &mut found);
-    found.extend(losses(gathered, checked));
+    add_input_findings(gathered, &mut findings);
+    add_recovery_findings(gathered, (checked, given), &mut findings);
+    findings.extend(losses(gathered, checked));
     if checked.recovery.as_ref().is_none_or(|it| it.ledger.is_empty()) {
-        alone(gathered, checked, &mut found);
+        add_missing_entry_findings(gathered, checked, &mut findings);
     }
-    files(gathered, checked, &mut found);
-    let alone_path = gathered.facts.len() == 1;
-    let subject = gathered.chosen().or(gathered.facts.first().filter(|_| alone_path));
+    add_snapshot_findings(gathered, checked, &mut findings);
+    let is_single_input = gathered.facts.len() == 1;
+    let subject = gathered.chosen().or(gathered.facts.first().filter(|_| is_single_input));
     if let Some(Ok(judged)) = subject.map(|subject| &subject.judged) {
-        found.extend(judged.findings.iter().cloned());
+        findings.extend(judged.findings.iter().cloned());
     }
     let mut seen = Vec::new();
-    found.retain(|finding| {
+    findings.retain(|finding| {
         let new = !seen.contains(finding);
         seen.push(finding.clone());
         new
@@ -113,8 +119,8 @@ pub(crate) fn judge_checked(
         verdict = verdict.max(Verdict::Recoverable);
     }
     let sound = verdict != Verdict::RecoverableWithLoss
-        && gathered.facts.iter().all(|one| is_sound(one, alone_path))
-        && !found.iter().any(|finding| finding.severity == Severity::Damage);
+        && gathered.facts.iter().all(|one| is_undamaged_input(one, is_single_input))
+        && !findings.iter().any(|finding| finding.severity == Severity::Damage);
     let state = subject.and_then(|subject| subject.state.as_ref());
     let mut summary = summary(gathered, checked);
     if let Some(divergence) = &checked.divergence {
@@ -125,10 +131,11 @@ pub(crate) fn judge_checked(
         summary += ". Another path needs attention";
     }
     // One backup stands for a folder that has nothing else to give.
-    let is_plain = alone_path && checked.recovery.as_ref().is_some_and(Recovery::is_whole);
+    let is_complete_single_input =
+        is_single_input && checked.recovery.as_ref().is_some_and(Recovery::is_whole);
     let command = &|task: &_| (gathered.command)(&given.with_own_paths(task, gathered.facts));
     let next = next_steps::next(
-        &if is_plain { *gathered } else { Gathered { command, ..*gathered } },
+        &if is_complete_single_input { *gathered } else { Gathered { command, ..*gathered } },
         checked,
         given,
         logged,
@@ -151,37 +158,51 @@ pub(crate) fn judge_checked(
         salvage: checked.salvage.clone(),
         recover_from: gathered.survey.chosen.map(|chosen| gathered.path(chosen)),
         db_from: gathered.survey.pair.map(|pair| gathered.path(pair.db)),
-        reason: reason(gathered, checked),
-        quorum: gathered.survey.quorum.as_ref().map(|it| quorum(it, gathered.damaged(&it.intact))),
-        findings: found,
+        reason: reason_for_choice(gathered, checked),
+        quorum: gathered
+            .survey
+            .quorum
+            .as_ref()
+            .map(|it| quorum_answer(it, gathered.damaged(&it.intact))),
+        findings,
         next_short: with_replacements(&next.steps, |step| step.short.as_deref()),
         next_for_copy: next_steps::for_copy(&Gathered { command, ..*gathered }, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINERS),
         next: next.steps,
-        members: members(gathered, checked),
-        differences: differences(gathered, checked),
+        members: member_answers(gathered, checked),
+        differences: difference_answers(gathered, checked),
         entries_uncommitted: state.map_or(0, |state| state.entries_uncommitted),
         revision_committed: state.and_then(|state| state.revision_committed),
-        lacking: lacking(gathered, checked),
+        lacking: missing_write_answers(gathered, checked),
         sound,
     }
 }
 
-fn is_sound(one: &Facts, alone: bool) -> bool {
-    let damaged = |judged: &Diagnosis| {
+/// Returns whether `input` is healthy or recoverable without loss, and has no finding of damage. An empty data dir
+/// passes only if it is the single input.
+fn is_undamaged_input(input: &Facts, is_single_input: bool) -> bool {
+    let has_damage = |judged: &Diagnosis| {
         judged.findings.iter().any(|finding| finding.severity == Severity::Damage)
     };
-    match one.verdict() {
-        Some(Verdict::Healthy | Verdict::Recoverable) => !one.judged.as_ref().is_ok_and(damaged),
+    match input.verdict() {
+        Some(Verdict::Healthy | Verdict::Recoverable) => {
+            !input.judged.as_ref().is_ok_and(has_damage)
+        }
         // An empty data dir alone is fine. Next to others, it means that a member is missing.
-        Some(Verdict::Empty) => alone,
+        Some(Verdict::Empty) => is_single_input,
         Some(_) => false,
         None => false,
     }
 }
 
-/// Adds the findings of the check.
-fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: &mut Vec<Finding>) {
+/// Adds findings about the state chosen for recovery: it is empty, it exceeds the backend quota, or its WAL began with
+/// a restore whose backup or revision bump is unproven. A WAL does not record which backup was restored, and replaying
+/// it onto another one gives wrong data.
+fn add_recovery_findings(
+    gathered: &Gathered<'_>,
+    (checked, given): (&Checked, &Given),
+    findings: &mut Vec<Finding>,
+) {
     let chosen = gathered.survey.chosen.map(|place| gathered.path(place)).unwrap_or_default();
     match &checked.obstacle {
         Some(Obstacle::Unsure(place, why)) => {
@@ -189,13 +210,13 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
                 "the WAL of {} was created by a restore, and was not applied: {why}",
                 gathered.path(*place)
             );
-            found.push(Finding::damage(Code::RestoreUnknown, Place::File, message));
+            findings.push(Finding::damage(Code::RestoreUnknown, Place::File, message));
         }
         Some(Obstacle::Empty) if gathered.chosen().is_some_and(|one| !one.has_nothing()) => {
             let message = format!(
                 "no key was ever written to {chosen}, so a new cluster from it would be empty"
             );
-            found.push(Finding::warning(Code::EmptyStore, Place::File, message));
+            findings.push(Finding::warning(Code::EmptyStore, Place::File, message));
         }
         _ => {}
     }
@@ -207,7 +228,7 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
              they will refuse writes",
             recovery.db_bytes, recovery.quota_bytes
         );
-        found.push(Finding::warning(Code::OverQuota, Place::File, message));
+        findings.push(Finding::warning(Code::OverQuota, Place::File, message));
     }
     let Some(origin) = checked.origin.filter(|it| !given.is_source_proven() || it.bump.is_none())
     else {
@@ -235,10 +256,12 @@ fn checks(gathered: &Gathered<'_>, (checked, given): (&Checked, &Given), found: 
             counted(origin.doubts as u64, "failed comparison expects", "failed comparisons expect")
         );
     }
-    found.push(Finding::warning(Code::RestoreUnknown, Place::File, message));
+    findings.push(Finding::warning(Code::RestoreUnknown, Place::File, message));
 }
 
-fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+/// Returns the sentence that explains why the chosen input is the one to recover from. Returns `None` if none was
+/// chosen, if a single data dir left no choice, or if the last raft entry of the chosen data dir is unknown.
+fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let chosen = gathered.chosen()?;
     if let Some(joined) = checked.recovery.as_ref().filter(|it| it.is_joined()) {
         let paths = Vec::from_iter(joined.taken.iter().map(|it| it.path.clone()));
@@ -251,9 +274,11 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
         return Some(reason);
     }
     if chosen.is_file {
-        let beside = gathered.files.iter().find(|file| Some(file.place) == gathered.survey.chosen);
-        let more = beside.and_then(|file| Some((file.ahead.as_ref()?, gathered.path(file.beside))));
-        return Some(match more {
+        let file_comparison =
+            gathered.files.iter().find(|file| Some(file.place) == gathered.survey.chosen);
+        let lead_over_dir = file_comparison
+            .and_then(|file| Some((file.ahead.as_ref()?, gathered.path(file.beside))));
+        return Some(match lead_over_dir {
             Some((ahead, dir)) => format!(
                 "it is on the same timeline as {dir}, and is {} ahead",
                 counted(ahead.entries, "revision", "revisions")
@@ -273,9 +298,9 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
             gathered.path(pair.db)
         ));
     }
-    let by_db =
+    let ends_in_db =
         chosen.log.as_ref().is_none_or(|log| log.last().index < position.index || log.from_db);
-    if by_db {
+    if ends_in_db {
         return Some(format!(
             "its db contains every entry up to {}, all of them committed, and no WAL here continues from there",
             position.index
@@ -287,7 +312,9 @@ fn reason(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     ))
 }
 
-fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
+/// Adds a finding for each pair of diverged timelines that share a cluster id. If their modification times are known
+/// and differ, a note also names the timeline that was written last.
+fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
     let Kinship::Histories { groups, partings } = &gathered.survey.kinship else { return };
     let is_restored = |place: usize| {
         gathered.facts.get(place).and_then(|one| one.log.as_ref()?.restored).is_some()
@@ -320,19 +347,20 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             "{one} and {other} have the same cluster id, but {how}. Their timelines have diverged, for example after \
              --force-new-cluster, a restore with the old token, or a start on an older copy of a data dir"
         );
-        found.push(Finding::damage(Code::TwoHistories, Place::File, message));
+        findings.push(Finding::damage(Code::TwoHistories, Place::File, message));
     }
     // A log that belongs to several histories does not show which of them continued.
-    let holders = |place: &usize| groups.iter().filter(|group| group.contains(place)).count();
-    let alone = |group: &Vec<usize>| -> Vec<usize> {
-        group.iter().copied().filter(|place| holders(place) == 1).collect()
+    let timeline_count =
+        |place: &usize| groups.iter().filter(|group| group.contains(place)).count();
+    let exclusive_inputs = |group: &Vec<usize>| -> Vec<usize> {
+        group.iter().copied().filter(|place| timeline_count(place) == 1).collect()
     };
-    let groups: Vec<Vec<usize>> = groups.iter().map(alone).collect();
-    let written = |group: &Vec<usize>| {
+    let groups: Vec<Vec<usize>> = groups.iter().map(exclusive_inputs).collect();
+    let last_modified = |group: &Vec<usize>| {
         group.iter().filter_map(|place| gathered.facts.get(*place)?.modified).max()
     };
-    let mut times: Vec<Option<u64>> = groups.iter().map(written).collect();
-    let last = groups.iter().max_by_key(|group| written(group));
+    let mut times: Vec<Option<u64>> = groups.iter().map(last_modified).collect();
+    let last = groups.iter().max_by_key(|group| last_modified(group));
     times.sort_unstable();
     times.dedup();
     if let Some(last) = last.filter(|_| times.len() > 1 && !times.contains(&None)) {
@@ -340,25 +368,32 @@ fn histories(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             "the files of {} were modified last, but that does not prove that they are the right ones",
             gathered.paths(last)
         );
-        found.push(Finding::note(Code::WrittenLast, Place::File, message));
+        findings.push(Finding::note(Code::WrittenLast, Place::File, message));
     }
 }
 
-/// Adds findings about the voters.
-fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mut Vec<Finding>) {
+/// Adds findings about a membership change that may be uncommitted, and about too few intact voters for quorum. The
+/// latter is only a note if a member is running or the inputs have every acknowledged write. Otherwise it is a warning,
+/// because the absent voters may have had later writes.
+fn add_quorum_findings(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    quorum: &Quorum,
+    findings: &mut Vec<Finding>,
+) {
     let (voters, intact) = (quorum.conf.voters.len(), quorum.intact.len());
     if let Some((index, before)) = &quorum.pending {
         let message = format!(
             "entry {index} changes the membership and is possibly uncommitted. Before that entry, the voters were {}",
-            ids(&before.voters)
+            member_id_list(&before.voters)
         );
-        found.push(Finding::warning(Code::MembershipPending, Place::File, message));
+        findings.push(Finding::warning(Code::MembershipPending, Place::File, message));
     } else if let Some((index, before)) = quorum.outvoted.as_ref().filter(|_| intact > 0) {
         let message = format!(
             "entry {index} changes the membership, but none of these WALs shows that it is committed. etcd would start with the earlier voters ({}), and too few of them are among the inputs to elect a leader",
-            ids(&before.voters)
+            member_id_list(&before.voters)
         );
-        found.push(Finding::warning(Code::MembershipPending, Place::File, message));
+        findings.push(Finding::warning(Code::MembershipPending, Place::File, message));
     }
     // For a single voter, the diagnosis of its own dir is sufficient.
     if quorum.majority || voters == 0 || (voters == 1 && !quorum.here.is_empty()) {
@@ -372,40 +407,43 @@ fn votes(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum, found: &mu
     if gathered.runs() {
         let message =
             format!("{here}. The other members are not among the inputs, and may be running too");
-        found.push(Finding::note(Code::NoMajority, Place::File, message));
+        findings.push(Finding::note(Code::NoMajority, Place::File, message));
     } else if gathered.is_complete() && checked.is_whole() {
         let message = format!(
             "{here}. Even so, the most up-to-date WAL contains every acknowledged write, provided that {NEWEST}"
         );
-        found.push(Finding::note(Code::NoMajority, Place::File, message));
+        findings.push(Finding::note(Code::NoMajority, Place::File, message));
     } else {
         let message =
             format!("{here}. The other members may have had writes that are not in these files");
-        found.push(Finding::warning(Code::NoMajority, Place::File, message));
+        findings.push(Finding::warning(Code::NoMajority, Place::File, message));
     }
 }
 
-fn unreadable(gathered: &Gathered<'_>, place: usize) -> Option<Finding> {
-    let problem = gathered.facts.get(place)?.judged.as_ref().err()?;
-    Some(Finding::unreadable(format!("{} cannot be read: {problem}", gathered.path(place))))
+/// Returns the finding that the input at `input_index` cannot be read, or `None` if it was read.
+fn unreadable_input_finding(gathered: &Gathered<'_>, input_index: usize) -> Option<Finding> {
+    let problem = gathered.facts.get(input_index)?.judged.as_ref().err()?;
+    Some(Finding::unreadable(format!("{} cannot be read: {problem}", gathered.path(input_index))))
 }
 
-/// Adds findings about each path.
-fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
+/// Adds the findings that concern one input each: it is unreadable, is from another cluster, has no WAL, was started
+/// with `--force-new-cluster`, may be an outdated copy, has entries that a later leader discarded, or is behind the
+/// chosen input.
+fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
     let quorum = gathered.survey.quorum.as_ref();
-    for (place, (one, standing)) in
+    for (input_index, (input, standing)) in
         gathered.facts.iter().zip(&gathered.survey.standings).enumerate()
     {
-        let path = gathered.path(place);
-        found.extend(unreadable(gathered, place));
-        if one.stranger {
+        let path = gathered.path(input_index);
+        findings.extend(unreadable_input_finding(gathered, input_index));
+        if input.stranger {
             let message = format!(
                 "{path} has no WAL, and its db lists none of the members that the other data dirs list. It belongs to another \
                  cluster, and was not compared"
             );
-            found.push(Finding::damage(Code::Stranger, Place::File, message));
-        } else if one.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
-            let whose = match one.member {
+            findings.push(Finding::damage(Code::Stranger, Place::File, message));
+        } else if input.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
+            let whose = match input.member {
                 Some(id) => format!(
                     "its db lists {} as the only member whose data dir was not passed. The db either belongs to that member, or is a \
                      copy of another member's db",
@@ -414,51 +452,51 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
                 None => "its db does not show which member it belongs to".to_owned(),
             };
             let message = format!("{path} has no WAL, and {whose}");
-            found.push(Finding::note(Code::DbOnly, Place::File, message));
+            findings.push(Finding::note(Code::DbOnly, Place::File, message));
         }
-        if let Some(at) = one.log.as_ref().and_then(|log| log.forced) {
+        if let Some(at) = input.log.as_ref().and_then(|log| log.forced) {
             let message = format!(
                 "{path} was started with --force-new-cluster at entry {at}, so it is missing any writes that had reached only the \
                  other members by then. If their data dirs still exist, pass them too"
             );
-            found.push(Finding::warning(Code::ForcedNewCluster, Place::File, message));
+            findings.push(Finding::warning(Code::ForcedNewCluster, Place::File, message));
         }
-        let member = one.member.map(|id| id.to_string()).unwrap_or_default();
+        let member = input.member.map(|id| id.to_string()).unwrap_or_default();
         match standing.discount {
             Some(Discount::Older(newer)) if gathered.survey.kinship == Kinship::One => {
                 let message = format!(
                     "{path} and {} are data dirs of the same member ({member}). {path} is not newer, so it is ignored",
                     gathered.path(newer)
                 );
-                found.push(Finding::note(Code::OlderCopy, Place::File, message));
+                findings.push(Finding::note(Code::OlderCopy, Place::File, message));
             }
             Some(Discount::Doubtful(other)) => {
                 let message = format!(
                     "{path} is ignored, because {} is a damaged data dir of the same member ({member}) and may be newer",
                     gathered.path(other)
                 );
-                found.push(Finding::warning(Code::OlderCopy, Place::File, message));
+                findings.push(Finding::warning(Code::OlderCopy, Place::File, message));
             }
             Some(Discount::Forgetful) => {
                 let message = format!(
                     "{path} is missing votes or entries that this member ({member}) once had, according to the other WALs. Either it is an older copy, or etcd was once started with an empty data dir. Do not start it: it could help to elect a leader that is missing acknowledged writes"
                 );
-                found.push(Finding::damage(Code::RolledBack, Place::File, message));
+                findings.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
             Some(Discount::RolledBack) => {
-                let last = one.log.as_ref().map(|log| log.last().index).unwrap_or_default();
+                let last = input.log.as_ref().map(|log| log.last().index).unwrap_or_default();
                 let committed = quorum.map(|quorum| quorum.committed).unwrap_or_default();
                 let message = format!(
                     "{path} ends at entry {last}, but a quorum had entry {committed}, and too few of the other members can have that \
                      entry. This data dir, or another one that ends earlier, is an older copy or has lost the end of its WAL. Do not \
                      start it"
                 );
-                found.push(Finding::damage(Code::RolledBack, Place::File, message));
+                findings.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
             _ => {}
         }
         if let Some((from, to)) = standing.overruled {
-            let held = gathered.alone.iter().find(|(alone, _)| alone.place == place);
+            let held = gathered.alone.iter().find(|(alone, _)| alone.place == input_index);
             let keys = held.map(|(_, held)| key_list(held.count, &held.keys)).unwrap_or_default();
             let message = format!(
                 "{path}: the leader of a later term discarded {}{keys}. Unless a member lost its data before that election, {} never \
@@ -466,23 +504,23 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
                 range("entry", "entries", from, to),
                 if from == to { "it was" } else { "they were" },
             );
-            found.push(Finding::note(Code::Overruled, Place::File, message));
+            findings.push(Finding::note(Code::Overruled, Place::File, message));
         }
-        if gathered.survey.chosen == Some(place) || one.is_file {
+        if gathered.survey.chosen == Some(input_index) || input.is_file {
             continue;
         }
         if let Some(behind) = standing.behind.filter(|behind| *behind > 0) {
-            let revisions = revisions_behind(gathered, place)
+            let revisions = revisions_behind(gathered, input_index)
                 .filter(|revisions| *revisions > 0)
                 .map(|revisions| {
                     format!(" and {}", counted(revisions.unsigned_abs(), "revision", "revisions"))
                 })
                 .unwrap_or_default();
-            let starts = quorum.is_some_and(|quorum| quorum.majority)
+            let can_catch_up = quorum.is_some_and(|quorum| quorum.majority)
                 && matches!(standing.role, Role::Voter | Role::Learner)
                 && standing.discount.is_none()
-                && one.starts.is_some();
-            let then = if starts {
+                && input.starts.is_some();
+            let then = if can_catch_up {
                 ". It catches up once it is started. If these files are an older copy of the data dir, do not start etcd on them: it \
                  would stop with \"tocommit is out of range\", or elect a leader that is missing acknowledged writes. Replace such a \
                  member as if it were lost"
@@ -491,27 +529,36 @@ fn each(gathered: &Gathered<'_>, found: &mut Vec<Finding>) {
             };
             let behind = counted(behind, "entry", "entries");
             let message = format!("{path} is behind by {behind}{revisions}{then}");
-            found.push(Finding::note(Code::Behind, Place::File, message));
+            findings.push(Finding::note(Code::Behind, Place::File, message));
         }
     }
 }
 
-/// How many revisions of the chosen state a member lacks.
-fn revisions_behind(gathered: &Gathered<'_>, place: usize) -> Option<i64> {
-    let standing = gathered.survey.standings.get(place)?;
-    let own = gathered.facts.get(place)?.usable()?;
-    let overruled = standing.diverged.is_some();
+/// Returns how many revisions the input at `input_index` is behind the state chosen for recovery. Returns `None` if
+/// that is unknown, or if the input has entries that a later leader did not have, which makes the revisions
+/// incomparable.
+fn revisions_behind(gathered: &Gathered<'_>, input_index: usize) -> Option<i64> {
+    let standing = gathered.survey.standings.get(input_index)?;
+    let input_state = gathered.facts.get(input_index)?.usable()?;
+    let has_diverged = standing.diverged.is_some();
     let chosen = gathered.chosen()?.usable()?;
-    (!overruled && standing.behind.is_some())
-        .then(|| chosen.revision.saturating_sub(own.revision).max(0))
+    (!has_diverged && standing.behind.is_some())
+        .then(|| chosen.revision.saturating_sub(input_state.revision).max(0))
 }
 
-/// Adds findings about data that the chosen path lacks, unless a later term overruled it. A ledger takes their place.
-fn alone(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
+/// Adds a finding for each range of raft entries that one input has and another lacks, or that a WAL has and its own db
+/// lacks. Uncommitted entries that a later leader discarded are skipped. The caller omits these findings if the
+/// recovery has its own report on each input's writes.
+fn add_missing_entry_findings(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    findings: &mut Vec<Finding>,
+) {
     for (alone, held) in gathered.alone.iter().filter(|(alone, _)| !is_overruled(gathered, alone)) {
-        let histories = gathered.survey.kinship != Kinship::One;
+        let has_several_timelines = gathered.survey.kinship != Kinship::One;
         let standing = gathered.survey.standings.get(alone.place);
-        let diverged = standing.is_some_and(|standing| standing.diverged.is_some()) && !histories;
+        let diverged =
+            standing.is_some_and(|standing| standing.diverged.is_some()) && !has_several_timelines;
         let path = gathered.path(alone.place);
         let (holds, lacks) = if alone.place == alone.lacking {
             (format!("the WAL of {path}"), "its db".to_owned())
@@ -530,25 +577,31 @@ fn alone(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
             },
         );
         // With a recovery, the check has found that these are no acknowledged writes that it lacks.
-        let severity = if histories || checked.recovery.is_some() {
+        let severity = if has_several_timelines || checked.recovery.is_some() {
             Severity::Note
         } else {
             Severity::Warning
         };
-        found.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
+        findings.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
     }
 }
 
-fn is_overruled(gathered: &Gathered<'_>, alone: &Alone) -> bool {
-    let standing = gathered.survey.standings.get(alone.place);
+/// Returns whether the input that holds `entries` has entries that the leader of a later term discarded before they
+/// were committed. Terms show this only if all inputs are on one timeline.
+fn is_overruled(gathered: &Gathered<'_>, entries: &Alone) -> bool {
+    let standing = gathered.survey.standings.get(entries.place);
     gathered.survey.kinship == Kinship::One
         && standing.is_some_and(|standing| standing.overruled.is_some())
 }
 
-fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
-    let lines = || checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    let is_told = |place: usize| lines().any(|line| line.place == place && line.is_open());
-    for file in gathered.files.iter().filter(|file| !is_told(file.place)) {
+/// Adds findings on how each snapshot file relates to the input that it was compared with: unrelated, newer, older or
+/// different. A file is skipped if the findings about missing writes or diverged members already cover it.
+fn add_snapshot_findings(gathered: &Gathered<'_>, checked: &Checked, findings: &mut Vec<Finding>) {
+    let input_reports = || checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    let has_reported_loss = |input_index: usize| {
+        input_reports().any(|line| line.place == input_index && line.is_open())
+    };
+    for file in gathered.files.iter().filter(|file| !has_reported_loss(file.place)) {
         if have_diverged(checked, file.place, file.beside) {
             continue;
         }
@@ -561,7 +614,7 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
                 key_list(held.count, &held.keys)
             )
         };
-        let same = file.has_same_history();
+        let is_same_timeline = file.has_same_history();
         if file.unrelated && file.differing.is_none() && checked.recovery.is_none() {
             let message = format!(
                 "{path} and {chosen} are from different clusters, or the cluster was restored between them. A compaction has removed \
@@ -572,16 +625,16 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
                 Some(_) => Severity::Warning,
                 None => Severity::Damage,
             };
-            found.push(Finding::new(severity, Code::SnapshotUnrelated, Place::File, message));
+            findings.push(Finding::new(severity, Code::SnapshotUnrelated, Place::File, message));
         }
-        if let Some(ahead) = file.ahead.as_ref().filter(|_| same) {
+        if let Some(ahead) = file.ahead.as_ref().filter(|_| is_same_timeline) {
             let message =
                 format!("{path} is newer than {chosen}, which is missing {}", held(ahead));
-            found.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
+            findings.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
         }
-        if let Some(behind) = file.behind.as_ref().filter(|_| same) {
+        if let Some(behind) = file.behind.as_ref().filter(|_| is_same_timeline) {
             let message = format!("{path} is older than {chosen}, and is missing {}", held(behind));
-            found.push(Finding::note(Code::SnapshotOlder, Place::File, message));
+            findings.push(Finding::note(Code::SnapshotOlder, Place::File, message));
         }
         if let Some(Differing { difference, .. }) = &file.differing {
             let keys = key_list(difference.count, &difference.keys);
@@ -596,7 +649,7 @@ fn files(gathered: &Gathered<'_>, checked: &Checked, found: &mut Vec<Finding>) {
                     counted(difference.count, "key differs", "keys differ"),
                 )
             };
-            found.push(Finding::damage(Code::SnapshotDiffers, Place::File, message));
+            findings.push(Finding::damage(Code::SnapshotDiffers, Place::File, message));
         }
     }
 }
@@ -606,7 +659,9 @@ fn have_diverged(checked: &Checked, one: usize, other: usize) -> bool {
     checked.divergence.as_ref().is_some_and(|found| found.contents.between(one, other).is_some())
 }
 
-fn quorum(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
+/// Returns the quorum section of the answer. `damaged` counts the voters that can start although they have damaged
+/// files.
+fn quorum_answer(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
     let voters = || quorum.conf.voters.iter().map(|id| MemberId(*id));
     QuorumAnswer {
         voters: quorum.conf.voters.len(),
@@ -628,32 +683,34 @@ fn quorum(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
     }
 }
 
-fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
+/// Returns one row of the answer for each input, snapshot files included. A row's verdict can be worse than that of the
+/// input's own files, because the other inputs may show that the member has lost writes or must not be started.
+fn member_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
     let standings = gathered.survey.standings.iter();
     let suspects = checked.divergence.as_ref().map(Divergence::suspects).unwrap_or_default();
-    let one = |(place, (one, standing)): (usize, (&Facts, _))| {
+    let member_answer = |(input_index, (one, standing)): (usize, (&Facts, _))| {
         let standing: &Standing = standing;
         let log = one.log.as_ref();
-        let known = log.map(|log| log.committed(one.member));
+        let commit_index = log.map(|log| log.committed(one.member));
         MemberAnswer {
-            path: gathered.path(place),
+            path: gathered.path(input_index),
             verdict: match (one.verdict(), standing.discount) {
                 (None, _) => "unreadable",
                 // Its log counts with the db of another path.
-                _ if gathered.survey.pair.is_some_and(|pair| pair.log == place) => gathered
+                _ if gathered.survey.pair.is_some_and(|pair| pair.log == input_index) => gathered
                     .chosen()
                     .and_then(Facts::verdict)
                     .unwrap_or(Verdict::Recoverable)
                     .as_str(),
-                // Its files are sound, but lack acknowledged writes.
+                // Its files are intact, but lack acknowledged writes.
                 (Some(verdict), Some(Discount::RolledBack | Discount::Forgetful)) => {
                     verdict.max(Verdict::RecoverableWithLoss).as_str()
                 }
-                // Its files are sound, but it must not start.
+                // Its files are intact, but it must not start.
                 (Some(verdict), _)
-                    if checked.apart.contains(&place)
-                        || suspects.contains(&place)
-                        || checked.is_unsafe_to_start(place, one) =>
+                    if checked.apart.contains(&input_index)
+                        || suspects.contains(&input_index)
+                        || checked.is_unsafe_to_start(input_index, one) =>
                 {
                     verdict.max(Verdict::Recoverable).as_str()
                 }
@@ -666,7 +723,7 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
             version: None,
             kubernetes: false,
             refused_by: Vec::new(),
-            start: checked.starts.get(place).cloned().flatten(),
+            start: checked.starts.get(input_index).cloned().flatten(),
             rebuilt: None,
             role: match standing.role {
                 _ if one.is_file => "snapshot",
@@ -681,43 +738,48 @@ fn members(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
             keys: one.state.as_ref().and_then(|state| state.keys),
             last_index: log.filter(|log| !log.from_db).map(|log| log.last().index),
             last_term: log.filter(|log| !log.from_db).map(|log| log.last().term),
-            known_index: known,
+            known_index: commit_index,
             entries_uncommitted: one.state.as_ref().map(|state| state.entries_uncommitted),
             revision_committed: one.state.as_ref().and_then(|state| state.revision_committed),
             entries_behind: standing.behind,
-            revisions_behind: revisions_behind(gathered, place),
+            revisions_behind: revisions_behind(gathered, input_index),
             running: one.running,
             findings: one.findings().to_vec(),
         }
     };
-    gathered.facts.iter().zip(standings).enumerate().map(one).collect()
+    gathered.facts.iter().zip(standings).enumerate().map(member_answer).collect()
 }
 
-fn differences(gathered: &Gathered<'_>, checked: &Checked) -> Vec<DifferenceAnswer> {
-    let (contents, right) = match &checked.divergence {
+/// Returns a row for each pair of inputs whose keys differ. If just one of the two is known to have the right data,
+/// that one is `compared_with`.
+fn difference_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<DifferenceAnswer> {
+    let (contents, right_inputs) = match &checked.divergence {
         Some(divergence) => (&divergence.contents, divergence.right()),
         None => (gathered.contents, gathered.contents.right().unwrap_or_default()),
     };
-    let of_files = gathered.files.iter().filter_map(|file| file.differing.as_ref());
+    let snapshot_differences = gathered.files.iter().filter_map(|file| file.differing.as_ref());
     contents
         .differences
         .iter()
-        .chain(of_files.filter(|pair| !have_diverged(checked, pair.one, pair.other)))
+        .chain(snapshot_differences.filter(|pair| !have_diverged(checked, pair.one, pair.other)))
         .map(|Differing { one, other, difference }| {
-            let (wrong, with) = if right.contains(other) { (one, other) } else { (other, one) };
+            let (wrong, reference) =
+                if right_inputs.contains(other) { (one, other) } else { (other, one) };
             DifferenceAnswer {
                 path: gathered.path(*wrong),
-                compared_with: gathered.path(*with),
+                compared_with: gathered.path(*reference),
                 first_revision: difference.first_revision,
                 compared_to: difference.compared_to,
                 keys_differing: difference.count,
-                keys: keys(&difference.keys),
+                keys: key_names(&difference.keys),
             }
         })
         .collect()
 }
 
-fn lacking(gathered: &Gathered<'_>, checked: &Checked) -> Vec<LackingAnswer> {
+/// Returns a row for each range of writes that one input has and another lacks: raft entries between data dirs, and
+/// revisions where a snapshot file is compared.
+fn missing_write_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<LackingAnswer> {
     let mut lacking: Vec<LackingAnswer> = Vec::new();
     for (alone, held) in gathered.alone {
         lacking.push(LackingAnswer {
@@ -731,35 +793,42 @@ fn lacking(gathered: &Gathered<'_>, checked: &Checked) -> Vec<LackingAnswer> {
             entries: Some((alone.from, alone.to)),
             revisions: None,
             keys_written: held.count,
-            keys: keys(&held.keys),
+            keys: key_names(&held.keys),
         });
     }
-    let revision = |place: usize| Some(gathered.facts.get(place)?.state.as_ref()?.revision);
+    let revision =
+        |input_index: usize| Some(gathered.facts.get(input_index)?.state.as_ref()?.revision);
     for file in gathered.files {
         let chosen = file.beside;
         let sides = [(&file.ahead, file.place, chosen), (&file.behind, chosen, file.place)];
-        for (held, by, path) in sides {
+        for (held, holder, path) in sides {
             let Some(held) = held else { continue };
-            let revisions = revision(path).map(|last| last.saturating_add(1)).zip(revision(by));
+            let revisions = revision(path).map(|last| last.saturating_add(1)).zip(revision(holder));
             lacking.push(LackingAnswer {
                 path: gathered.path(path),
-                held_by: gathered.path(by),
-                reason: if have_diverged(checked, by, path) { "another-history" } else { "older" },
+                held_by: gathered.path(holder),
+                reason: if have_diverged(checked, holder, path) {
+                    "another-history"
+                } else {
+                    "older"
+                },
                 entries: None,
                 revisions,
                 keys_written: held.count,
-                keys: keys(&held.keys),
+                keys: key_names(&held.keys),
             });
         }
     }
     lacking
 }
 
-fn keys(keys: &[Vec<u8>]) -> Vec<KeyName> {
+/// Returns raw etcd keys as the type in which the answer prints them.
+fn key_names(keys: &[Vec<u8>]) -> Vec<KeyName> {
     keys.iter().map(|key| KeyName(key.clone())).collect()
 }
 
-fn ids(ids: &[u64]) -> String {
+/// Returns the member ids in hexadecimal as a list for a sentence, or "nobody" if there are none.
+fn member_id_list(ids: &[u64]) -> String {
     let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
     if ids.is_empty() { "nobody".to_owned() } else { listed(&ids) }
 }

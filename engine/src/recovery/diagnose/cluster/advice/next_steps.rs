@@ -45,7 +45,8 @@ pub(super) struct Next {
 }
 
 impl Next {
-    /// Runs `add`, which adds steps and returns their outline. Only the outline of the first steps is kept.
+    /// Runs `add`, which appends steps and returns a few words for each action. These become the `outline` only if
+    /// there is none yet and a step exists, because the outline tells the user what to do first.
     fn add<A: IntoIterator<Item: Into<String>>>(&mut self, add: impl FnOnce(&mut Vec<Step>) -> A) {
         let actions = add(&mut self.steps);
         if self.outline.is_empty() && !self.steps.is_empty() {
@@ -53,11 +54,12 @@ impl Next {
         }
     }
 
-    /// Adds steps whose outline is one `action`.
+    /// Appends `steps`, which `action` summarizes in a few words.
     fn extend(&mut self, action: &str, steps: impl IntoIterator<Item = Step>) {
         self.extend_with_outline(&[action], steps);
     }
 
+    /// Appends `steps`, which the phrases in `outline` summarize. An earlier summary takes precedence.
     fn extend_with_outline(&mut self, outline: &[&str], steps: impl IntoIterator<Item = Step>) {
         self.add(|all| {
             all.extend(steps);
@@ -73,7 +75,9 @@ impl Next {
     }
 }
 
-/// Lists the steps.
+/// Returns the steps that the user should take, in order. Steps that correct the inputs or concern running members come
+/// before any recovery. If the inputs are from several clusters or timelines, the user is asked to check each
+/// separately instead of recovering. `logged` are members that only the WALs may name.
 pub(super) fn next(
     gathered: &Gathered<'_>,
     checked: &Checked,
@@ -83,37 +87,42 @@ pub(super) fn next(
     let nodes = Nodes::new(gathered, given.launch.as_ref());
     let rest = Rest::new(&nodes, logged);
     let mut next = Next::default();
-    let all: Vec<usize> = (0..gathered.facts.len()).collect();
-    next.extend("check the data dir inside that path", inside(gathered, given));
+    let input_indexes: Vec<usize> = (0..gathered.facts.len()).collect();
+    next.extend("check the data dir inside that path", nested_data_dir_step(gathered, given));
     if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
         let why = "correct each path that cannot be read. Only leave it out if its data is lost for good. It may contain writes that \
             the other paths do not contain, so etcdsnap does not suggest a new cluster yet";
-        next.extend("correct the paths, and check again", [step(why, doctor(gathered, &all))]);
+        next.extend(
+            "correct the paths, and check again",
+            [step(why, doctor_command(gathered, &input_indexes))],
+        );
     }
-    next.extend("stop the process that has locked the db", locked(gathered));
+    next.extend("stop the process that has locked the db", db_lock_step(gathered));
     next.extend("compare the data dirs of all voters", corrupt_alarm_steps::compare_all(gathered));
-    if frees_space_first(gathered, checked) {
+    if should_clear_nospace_first(gathered, checked) {
         let mut steps = Vec::new();
         rest.free_space(&mut steps);
         next.extend_with_outline(&["compact and defragment", "disarm the NOSPACE alarm"], steps);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not enough.
     if checked.divergence.is_none() {
-        next.add(|steps| Some(running(&nodes, steps)));
+        next.add(|steps| Some(add_running_member_steps(&nodes, steps)));
     }
     next.add(|steps| {
         let paths = given.paths(gathered.facts);
         let named = gathered.facts.iter().filter(|one| paths.iter().any(|it| it.path == one.path));
-        named.for_each(|one| put_back(gathered, given, one, steps));
+        named.for_each(|one| add_ignored_file_steps(gathered, given, one, steps));
         Some("check the files that etcd does not read")
     });
     next.extend(
         "check the other timeline of the continuous archive",
-        other_runs(gathered, checked),
+        earlier_timeline_steps(gathered, checked),
     );
     if gathered.facts.iter().any(|one| one.is_file && holder(&one.path).is_some()) {
         let why = "check the whole data dir instead, because its WAL may contain later writes than its db";
-        let doctor = with_paths(gathered, given, |one| holder(&one.path).filter(|_| one.is_file));
+        let doctor = doctor_task_with_replacements(gathered, given, |one| {
+            holder(&one.path).filter(|_| one.is_file)
+        });
         next.extend("check the whole data dir", [step(why, (gathered.command)(&doctor))]);
     }
     match &gathered.survey.kinship {
@@ -126,17 +135,17 @@ pub(super) fn next(
             // A member without its db needs the backup that fits it.
             let with_backups = |members: &[usize]| {
                 let own = checked.choices.iter().find(|it| members.contains(&it.place));
-                let is_backup = |place: &&usize| {
-                    !members.contains(place)
-                        && gathered.facts.get(**place).is_some_and(|it| it.is_file)
+                let is_backup = |input_index: &&usize| {
+                    !members.contains(input_index)
+                        && gathered.facts.get(**input_index).is_some_and(|it| it.is_file)
                 };
                 let backups = own.into_iter().flat_map(|it| &it.places).filter(is_backup);
                 Vec::from_iter(members.iter().chain(backups).copied())
             };
-            let each = clusters.iter().map(|(id, places)| {
-                step(why(id.to_string()), doctor(gathered, &with_backups(places)))
+            let cluster_steps = clusters.iter().map(|(id, places)| {
+                step(why(id.to_string()), doctor_command(gathered, &with_backups(places)))
             });
-            next.extend("check each cluster alone", each);
+            next.extend("check each cluster alone", cluster_steps);
         }
         Kinship::Histories { groups, .. } => {
             let why = |group: &[usize]| {
@@ -145,24 +154,31 @@ pub(super) fn next(
                     gathered.paths(group)
                 )
             };
-            let is_told = |group: &&Vec<usize>| {
-                checked.choices.iter().any(|it| group.iter().all(|place| it.places.contains(place)))
+            let is_covered_by_choice = |group: &&Vec<usize>| {
+                checked
+                    .choices
+                    .iter()
+                    .any(|it| group.iter().all(|input_index| it.places.contains(input_index)))
             };
             let others = groups
                 .iter()
-                .filter(|group| !is_told(group))
-                .map(|group| step(why(group), doctor(gathered, group)));
+                .filter(|group| !is_covered_by_choice(group))
+                .map(|group| step(why(group), doctor_command(gathered, group)));
             next.extend(
                 "choose a timeline, and check it alone",
-                choices(gathered, checked).into_iter().chain(others),
+                candidate_state_steps(gathered, checked).into_iter().chain(others),
             );
         }
-        Kinship::One => of_one_history(&nodes, (checked, given), &rest, &mut next),
+        Kinship::One => add_single_timeline_steps(&nodes, (checked, given), &rest, &mut next),
     }
     next
 }
 
-fn of_one_history(
+/// Adds the recovery steps for inputs from one cluster and one timeline. If the voters with correct data form a quorum,
+/// the steps start them and replace the others, which keeps the cluster. Otherwise they save the data of diverged
+/// members, or rejoin a cluster that may still be running. A new cluster and salvage come last, and no new cluster is
+/// proposed while a member runs.
+fn add_single_timeline_steps(
     nodes: &Nodes<'_>,
     (checked, given): (&Checked, &Given),
     rest: &Rest<'_>,
@@ -171,24 +187,26 @@ fn of_one_history(
     let gathered = nodes.gathered;
     let chosen = gathered.chosen();
     let divergence = checked.divergence.as_ref();
-    let wrong = divergence.and_then(|found| divergence_steps::wrong_members(gathered, found));
-    let quorum = working_quorum(gathered, divergence, wrong.as_deref());
-    let wrong = wrong.unwrap_or_default();
-    let majority = quorum.as_ref().map(|quorum| (quorum, Good::new(gathered, quorum, &wrong)));
+    let diverged_members =
+        divergence.and_then(|found| divergence_steps::wrong_members(gathered, found));
+    let quorum = working_quorum(gathered, divergence, diverged_members.as_deref());
+    let diverged_members = diverged_members.unwrap_or_default();
+    let majority =
+        quorum.as_ref().map(|quorum| (quorum, Good::new(gathered, quorum, &diverged_members)));
     let majority = majority.filter(|(quorum, good)| good.is_majority(quorum));
     let first_step = next.steps.len();
     let mut may_rejoin = false;
     if let Some((quorum, good)) = &majority {
-        let wrong_names = divergence_steps::names(gathered, &wrong);
+        let wrong_names = divergence_steps::names(gathered, &diverged_members);
         let what = format!("save the data of {wrong_names}");
-        next.extend(&what, divergence_steps::save_wrong(nodes, &wrong));
+        next.extend(&what, divergence_steps::save_wrong(nodes, &diverged_members));
         if good.has_stopped(gathered) {
-            next.steps.extend(divergence_steps::stop_wrong(nodes, &wrong));
+            next.steps.extend(divergence_steps::stop_wrong(nodes, &diverged_members));
         }
         next.add(|steps| start(nodes, checked, (quorum, good), steps).unwrap_or_default());
         let urls = good.client_urls(gathered);
         let is_corrupt = corrupt_alarm_steps::is_raised(gathered);
-        if !frees_space_first(gathered, checked) && !is_corrupt {
+        if !should_clear_nospace_first(gathered, checked) && !is_corrupt {
             free_space(nodes, &urls, &mut next.steps);
         }
         replace(nodes, quorum, good, &mut next.steps);
@@ -200,8 +218,8 @@ fn of_one_history(
             // That alarm refuses a compaction too.
             free_space(nodes, &urls, &mut next.steps);
         }
-        if let Some(divergence) = divergence.filter(|_| !wrong.is_empty()) {
-            if wrong.iter().any(|id| divergence_steps::may_run(gathered, *id)) {
+        if let Some(divergence) = divergence.filter(|_| !diverged_members.is_empty()) {
+            if diverged_members.iter().any(|id| divergence_steps::may_run(gathered, *id)) {
                 next.steps.push(divergence_steps::confirm(nodes, divergence));
             }
             if divergence.has_snapshots() {
@@ -216,7 +234,7 @@ fn of_one_history(
             next.outline.push(format!("add {} again", listed(&removed)));
         }
     } else if let Some(divergence) = divergence.filter(|found| needs_snapshots(gathered, found)) {
-        without_quorum(nodes, divergence, next);
+        add_save_and_compare_steps(nodes, divergence, next);
         if divergence.evidence() == Evidence::Wal {
             may_rejoin = next.add_rejoin(rest);
         }
@@ -227,19 +245,19 @@ fn of_one_history(
     if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
         next.extend(
             "pass the backup and the revision bump of the restore",
-            [name_source(gathered, given, unsure)],
+            [restore_source_step(gathered, given, unsure)],
         );
     }
     match chosen {
         None if divergence.is_some_and(|found| needs_snapshots(gathered, found)) => {
-            let mut steps = choices(gathered, checked);
+            let mut steps = candidate_state_steps(gathered, checked);
             limit(&mut steps, "only if no quorum agrees, and you know which data is right");
             next.steps.extend(steps);
         }
-        None => next.add(|steps| Some(nothing_chosen(gathered, checked, steps))),
+        None => next.add(|steps| Some(add_steps_without_chosen_input(gathered, checked, steps))),
         Some(_) if gathered.runs() => {
             let all: Vec<usize> = (0..gathered.facts.len()).collect();
-            let check = step("check the files again", doctor(gathered, &all));
+            let check = step("check the files again", doctor_command(gathered, &all));
             let mut again = [check.after(["stop etcd on every node"])];
             let only_if = match (divergence, &majority) {
                 (Some(_), None) => "only if no quorum agrees, so that you need a new cluster",
@@ -264,7 +282,9 @@ fn of_one_history(
     next.extend("find more copies, or save what is left", salvage);
 }
 
-/// The short procedure for a copy of one data dir. `manual` are all steps.
+/// Returns the short procedure for a copy of one data dir, derived from the full list of steps in `manual`. For one
+/// stopped, intact voter of two, it may first ask for the other data dir, because the two together may need no new
+/// cluster.
 pub(super) fn for_copy(gathered: &Gathered<'_>, manual: &[Step]) -> Vec<Step> {
     let mut steps = with_replacements(manual, |step| step.for_copy.as_deref());
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again without a new cluster.
@@ -272,53 +292,55 @@ pub(super) fn for_copy(gathered: &Gathered<'_>, manual: &[Step]) -> Vec<Step> {
         quorum.conf.voters.len() == 2 && quorum.here.len() == 1 && quorum.intact.len() == 1
     });
     let has_wal_dir = gathered.facts.iter().any(|one| one.given_wal_dir.is_some());
-    if needs_other_voter
-        && !gathered.runs()
-        && !has_wal_dir
-        && steps.iter().all(|step| step.only_if.is_some())
-    {
+    let has_only_conditional_steps = steps.iter().all(|step| step.only_if.is_some());
+    if needs_other_voter && !gathered.runs() && !has_wal_dir && has_only_conditional_steps {
         fall_back(&mut steps, "the other voter is lost for good");
         let why = "check both voters together, because the cluster needs both for quorum. Replace OTHER with a copy of the other \
             voter's data dir";
-        steps.insert(0, step(why, doctor_with(gathered, Path::new("OTHER"))));
+        steps.insert(0, step(why, doctor_command_with_file(gathered, Path::new("OTHER"))));
     }
     steps
 }
 
-/// The voters, if those that are intact may be able to go on without the `wrong` ones.
+/// Returns the voters with which the existing cluster may continue, or `None` if the inputs do not show that it can.
+/// `diverged_members` are those with wrong data, if they are identified. The caller must still check that a quorum
+/// remains without them.
 fn working_quorum(
     gathered: &Gathered<'_>,
     divergence: Option<&Divergence>,
-    wrong: Option<&[MemberId]>,
+    diverged_members: Option<&[MemberId]>,
 ) -> Option<Quorum> {
-    let of_dirs = || {
+    let quorum_of_data_dirs = || {
         let has_chosen_dir = gathered.chosen().is_some_and(|chosen| !chosen.is_file);
         gathered.survey.quorum.clone().filter(|quorum| quorum.majority && has_chosen_dir)
     };
-    let Some(divergence) = divergence else { return of_dirs() };
-    match (divergence.evidence(), wrong) {
+    let Some(divergence) = divergence else { return quorum_of_data_dirs() };
+    match (divergence.evidence(), diverged_members) {
         // Nothing suggests that a voter without a data dir here is lost.
         (Evidence::Quorum(_), Some(_)) if gathered.runs() || divergence.has_snapshots() => {
             let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
             quorum.conf = gathered.conf();
-            let absent = divergence.voters.iter().filter(|id| !quorum.here.contains(id));
-            quorum.intact.extend(absent);
+            let absent_voters = divergence.voters.iter().filter(|id| !quorum.here.contains(id));
+            quorum.intact.extend(absent_voters);
             Some(quorum)
         }
         (Evidence::Missing, _) => None,
-        _ if divergence.has_snapshots() || (gathered.runs() && wrong.is_none()) => None,
-        _ => of_dirs(),
+        _ if divergence.has_snapshots() || (gathered.runs() && diverged_members.is_none()) => None,
+        _ => quorum_of_data_dirs(),
     }
 }
 
-/// Whether the data of each member must be saved if none can be replaced. It need not if the WAL repairs mere damage.
+/// Returns whether each member's data must be saved when members differ and no quorum can replace the wrong ones. That
+/// is needless only if stopped data dirs differ in values alone and one was chosen for recovery, because the WAL
+/// repairs such damage.
 fn needs_snapshots(gathered: &Gathered<'_>, divergence: &Divergence) -> bool {
     let is_repaired = gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
     gathered.runs() || divergence.has_snapshots() || !is_repaired
 }
 
-/// Adds the steps for members that have diverged, if the inputs do not show which to replace.
-fn without_quorum(nodes: &Nodes<'_>, divergence: &Divergence, next: &mut Next) {
+/// Adds the steps that take a snapshot of each member and compare the data. They apply when members have diverged and
+/// the inputs do not show which member to replace.
+fn add_save_and_compare_steps(nodes: &Nodes<'_>, divergence: &Divergence, next: &mut Next) {
     let gathered = nodes.gathered;
     let diff = divergence_steps::diff(gathered, divergence);
     let saves = divergence_steps::save_each(nodes, divergence);
@@ -339,8 +361,10 @@ fn without_quorum(nodes: &Nodes<'_>, divergence: &Divergence, next: &mut Next) {
     }
 }
 
-/// The step for a restored log that cannot be applied.
-fn name_source(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
+/// Returns the step that asks for the backup and the revision bump of an earlier restore, without which the WAL written
+/// since then cannot be replayed. If `unsure` says that the WAL does not match the given backups, a placeholder
+/// replaces them in the command.
+fn restore_source_step(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
     let mut task = task(gathered, given, Some(None), "recovered", BUMP);
     let mut first = "recover with only the backup that the cluster was restored from".to_owned();
     if let (Unsure::Doubts(_) | Unsure::Contradicted(_), Task::Recover { paths, .. }) =
@@ -363,46 +387,56 @@ fn name_source(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
     step(why, (gathered.command)(&task))
 }
 
-/// Whether members run, and no step starts others that need space too.
-fn frees_space_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
+/// Returns whether the steps that clear a NOSPACE alarm (compact, defragment, disarm) belong before the recovery steps.
+/// It does not test whether that alarm is active.
+///
+/// Those steps need a running member. They must wait if members have diverged, since compaction discards the revisions
+/// to compare, or if a CORRUPT alarm is active, since etcd then refuses to compact. They also wait if a later step
+/// starts stopped members, because each of those must be defragmented too.
+fn should_clear_nospace_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
     let has_majority = gathered.survey.quorum.as_ref().is_some_and(|quorum| quorum.majority);
-    let waits = |one: &Facts| one.starts.is_some() && !one.running;
+    let is_stopped_and_startable = |input: &Facts| input.starts.is_some() && !input.running;
+    let will_start_members = has_majority && gathered.facts.iter().any(is_stopped_and_startable);
     gathered.runs()
         && checked.divergence.is_none()
         && !corrupt_alarm_steps::is_raised(gathered)
-        && !(has_majority && gathered.facts.iter().any(waits))
+        && !will_start_members
 }
 
-fn locked(gathered: &Gathered<'_>) -> Option<Step> {
+/// Returns the step that finds the process with a lock on a db, or `None` if no input has such a finding.
+fn db_lock_step(gathered: &Gathered<'_>) -> Option<Step> {
     gathered.facts.iter().find(|one| one.has(Code::DbLocked))?;
     let why = "stop the process that has locked the db, unless it is about to finish. etcd cannot open the db until then. This \
         command lists all locks with their processes";
     Some(step(why, "lslocks -u"))
 }
 
-fn doctor(gathered: &Gathered<'_>, places: &[usize]) -> String {
-    let facts: Vec<&Facts> = places.iter().filter_map(|place| gathered.facts.get(*place)).collect();
+/// Returns the `doctor` command line for the inputs at `input_indexes`, with the WAL directories passed for them.
+fn doctor_command(gathered: &Gathered<'_>, input_indexes: &[usize]) -> String {
+    let facts: Vec<&Facts> =
+        input_indexes.iter().filter_map(|index| gathered.facts.get(*index)).collect();
     let paths = facts.iter().map(|one| one.path.clone()).collect();
     let wal_dirs = facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect();
     (gathered.command)(&Task::Doctor { paths, wal_dirs })
 }
 
-/// The command that checks all paths together with `file`.
-fn doctor_with(gathered: &Gathered<'_>, file: &Path) -> String {
+/// Returns the `doctor` command line for all inputs and the additional `file`.
+fn doctor_command_with_file(gathered: &Gathered<'_>, file: &Path) -> String {
     let given = gathered.facts.iter().map(|one| one.path.as_path());
     let paths = given.chain([file]).map(Path::to_path_buf).collect();
     let wal_dirs = gathered.facts.iter().filter_map(|one| one.given_wal_dir.clone()).collect();
     (gathered.command)(&Task::Doctor { paths, wal_dirs })
 }
 
-/// The check of the caller's paths, of which some have a `better` one.
-fn with_paths(
+/// Returns a `doctor` task for the paths that the user passed. Where `replacement` returns a path for an input, that
+/// path is used instead.
+fn doctor_task_with_replacements(
     gathered: &Gathered<'_>,
     given: &Given,
-    better: impl Fn(&Facts) -> Option<PathBuf>,
+    replacement: impl Fn(&Facts) -> Option<PathBuf>,
 ) -> Task {
     let path = |path: PathBuf| {
-        gathered.facts.iter().find(|one| one.path == path).and_then(&better).unwrap_or(path)
+        gathered.facts.iter().find(|one| one.path == path).and_then(&replacement).unwrap_or(path)
     };
     let paths = given.paths(gathered.facts).into_iter().map(|it| path(it.path)).collect();
     Task::Doctor {
@@ -411,24 +445,33 @@ fn with_paths(
     }
 }
 
-/// If a path is no data dir but contains one, the step that names that instead.
-fn inside(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
+/// Returns the step that repeats the check on the data dir inside an input, or `None` if no input merely contains a
+/// data dir.
+fn nested_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
     gathered.facts.iter().find(|one| one.inside.is_some())?;
-    let doctor = with_paths(gathered, given, |one| one.inside.clone());
+    let doctor = doctor_task_with_replacements(gathered, given, |one| one.inside.clone());
     let why =
         "check the data dir inside the path that you passed. That path itself is not a data dir";
     Some(step(why, (gathered.command)(&doctor)))
 }
 
-/// Adds the steps that examine data which no server reads. They come first, because they cost nothing and can save
-/// acknowledged writes.
-fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec<Step>) {
+/// Adds steps that check the dbs, member directories and WAL segments found with `input` where etcd does not read them.
+/// They precede a recovery, because such files may hold acknowledged writes. A file is skipped if it is an input
+/// already, or if other data reaches as far. A WAL segment is moved back only in a copy of its directory, so the
+/// original stays unchanged.
+fn add_ignored_file_steps(
+    gathered: &Gathered<'_>,
+    given: &Given,
+    input: &Facts,
+    steps: &mut Vec<Step>,
+) {
     let doctor = |path: PathBuf, wal_dir: Option<PathBuf>| {
-        let mut task =
-            with_paths(gathered, given, |it| (it.path == one.path).then(|| path.clone()));
+        let mut task = doctor_task_with_replacements(gathered, given, |it| {
+            (it.path == input.path).then(|| path.clone())
+        });
         if let (Task::Doctor { wal_dirs, .. }, Some(own)) = (&mut task, wal_dir) {
             let dirs = gathered.facts.iter().filter(|it| {
-                it.path == one.path
+                it.path == input.path
                     || given
                         .paths(gathered.facts)
                         .iter()
@@ -436,57 +479,59 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
             });
             *wal_dirs = dirs
                 .filter_map(|it| {
-                    if it.path == one.path { Some(own.clone()) } else { it.wal_dir.clone() }
+                    if it.path == input.path { Some(own.clone()) } else { it.wal_dir.clone() }
                 })
                 .collect();
         }
         (gathered.command)(&task)
     };
-    for stray in &one.strays {
+    for stray in &input.strays {
         let shown = stray.path.display();
-        let has_more = |(other, standing): (&Facts, &Standing)| {
+        let reaches_db_revision = |(other, standing): (&Facts, &Standing)| {
             let state = other.usable().filter(|_| standing.discount.is_none());
             matches!((stray.kind, state), (StrayKind::Db(has), Some(state)) if state.revision >= has)
         };
         // The choice of a backup has weighed the others in its folder.
-        let is_weighed = |taken: &Facts| {
+        let was_compared_with_backup = |taken: &Facts| {
             matches!(stray.kind, StrayKind::Db(_))
                 && taken.has(Code::BackupChosen)
                 && taken.path.parent() == stray.path.parent()
         };
-        let is_given =
-            gathered.facts.iter().any(|other| other.path == stray.path || is_weighed(other));
-        let is_passed = one.strays.iter().any(|it| matches!((stray.kind, it.kind), (StrayKind::Db(own), StrayKind::Db(other)) if own < other));
+        let is_given = gathered
+            .facts
+            .iter()
+            .any(|other| other.path == stray.path || was_compared_with_backup(other));
+        let has_newer_ignored_db = input.strays.iter().any(|it| matches!((stray.kind, it.kind), (StrayKind::Db(own), StrayKind::Db(other)) if own < other));
         if is_given
-            || is_passed
-            || gathered.facts.iter().zip(&gathered.survey.standings).any(has_more)
+            || has_newer_ignored_db
+            || gathered.facts.iter().zip(&gathered.survey.standings).any(reaches_db_revision)
         {
             continue;
         }
         let StrayKind::Log { name, lacking } = stray.kind else {
-            let because = format!("it has data that {} does not contain", one.path.display());
+            let because = format!("it has data that {} does not contain", input.path.display());
             steps.push(match stray.kind {
                 // It may continue the history of the dirs.
-                StrayKind::Db(_) => step(format!("check {shown} too, because {because}"), doctor_with(gathered, &stray.path)),
+                StrayKind::Db(_) => step(format!("check {shown} too, because {because}"), doctor_command_with_file(gathered, &stray.path)),
                 _ => step(
                     format!("check {shown} instead, because {because}. This leaves out the current member"),
                     doctor(
                         stray.path.clone(),
-                        one.given_wal_dir.as_ref().map(|_| stray.path.join("wal")),
+                        input.given_wal_dir.as_ref().map(|_| stray.path.join("wal")),
                     ),
                 ),
             });
             continue;
         };
         let last = lacking.map_or(0, |(_, last)| last);
-        let has_them = |(other, standing): (&Facts, &Standing)| {
+        let reaches_segment_end = |(other, standing): (&Facts, &Standing)| {
             let log = other.log.as_ref().filter(|_| standing.discount.is_none());
-            other.member != one.member && log.is_some_and(|log| log.last().index >= last)
+            other.member != input.member && log.is_some_and(|log| log.last().index >= last)
         };
-        if gathered.facts.iter().zip(&gathered.survey.standings).any(has_them) {
+        if gathered.facts.iter().zip(&gathered.survey.standings).any(reaches_segment_end) {
             continue;
         }
-        let folder = stray.path.parent().filter(|dir| Some(*dir) != one.wal_dir.as_deref());
+        let folder = stray.path.parent().filter(|dir| Some(*dir) != input.wal_dir.as_deref());
         if let Some(folder) =
             folder.filter(|_| name.is_some_and(|it| stray.path.ends_with(it.to_string())))
         {
@@ -494,25 +539,25 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
                 "check the WAL in {}, because it has entries that the member's WAL does not contain",
                 folder.display()
             );
-            let check = step(why, doctor(one.path.clone(), Some(folder.to_owned())));
+            let check = step(why, doctor(input.path.clone(), Some(folder.to_owned())));
             steps.extend(Some(check).filter(|it| !steps.contains(it)));
             continue;
         }
         // The log is in the data dir, or in a directory of its own.
-        let mut dirs = [one.given_wal_dir.as_ref(), Some(&one.path)].into_iter().flatten();
+        let mut dirs = [input.given_wal_dir.as_ref(), Some(&input.path)].into_iter().flatten();
         let within = dirs.find_map(|dir| Some((dir, stray.path.strip_prefix(dir).ok()?)));
         // The files of an archive cannot be moved.
         let within = within.filter(|(dir, _)| dir.is_dir());
         let (Some(name), Some((dir, inside))) = (name, within) else { continue };
-        let Some(Ok(wal_dir)) = one.wal_dir.as_ref().map(|it| it.strip_prefix(dir)) else {
+        let Some(Ok(wal_dir)) = input.wal_dir.as_ref().map(|it| it.strip_prefix(dir)) else {
             continue;
         };
         let mut copy = dir.clone().into_os_string();
         copy.push(".whole");
         let copy = PathBuf::from(copy);
         let found = copy.join(inside);
-        let words =
-            |words: [&Path; 2]| shell::line(words.map(|word| shell::operand(word).into_owned()));
+        let shell_operands =
+            |paths: [&Path; 2]| shell::line(paths.map(|word| shell::operand(word).into_owned()));
         steps.push(step(
             format!(
                 "put {shown} back into the WAL, in a copy of {}. It has writes that the member's WAL does not contain",
@@ -520,20 +565,21 @@ fn put_back(gathered: &Gathered<'_>, given: &Given, one: &Facts, steps: &mut Vec
             ),
             format!(
                 "cp -r {} && mv {}",
-                words([dir, &copy]),
-                words([&found, &copy.join(wal_dir).join(name.to_string())]),
+                shell_operands([dir, &copy]),
+                shell_operands([&found, &copy.join(wal_dir).join(name.to_string())]),
             ),
         ));
-        let with_log = dir != &one.path;
-        let path = if with_log { one.path.clone() } else { copy.clone() };
+        let is_separate_wal_dir = dir != &input.path;
+        let path = if is_separate_wal_dir { input.path.clone() } else { copy.clone() };
         let why = "check the copy. If it contains more writes, it is the one to recover from";
-        steps.push(step(why, doctor(path, with_log.then_some(copy))));
+        steps.push(step(why, doctor(path, is_separate_wal_dir.then_some(copy))));
     }
 }
 
-/// Adds the steps for running members, and returns what the first of them does. A running server writes to its files,
-/// so the state that was read may be out of date.
-fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
+/// Adds a health check if several running members form a quorum, and steps that take snapshots: of one member with a
+/// quorum, of each without. Returns a summary of the first step. A running etcd writes to its files, so the state read
+/// from them may be out of date.
+fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
     let gathered = nodes.gathered;
     let mut running: Vec<&Facts> = gathered.facts.iter().filter(|one| one.running).collect();
     // What etcd has founded on a wiped dir is not worth a snapshot if another path may have the data.
@@ -550,11 +596,12 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
         own.flat_map(|member| member.client_urls.clone()).collect()
     };
     let conf = gathered.survey.quorum.as_ref().map(|quorum| &quorum.conf);
-    let votes = |one: &&&Facts| {
+    let is_voter = |one: &&&Facts| {
         conf.zip(one.member).is_some_and(|(conf, member)| conf.voters.contains(&member.0))
     };
-    let can_lead = conf.is_some_and(|conf| running.iter().filter(votes).count() >= conf.majority());
-    if can_lead && running.len() > 1 {
+    let has_running_quorum =
+        conf.is_some_and(|conf| running.iter().filter(is_voter).count() >= conf.majority());
+    if has_running_quorum && running.len() > 1 {
         let all: Vec<String> = running.iter().flat_map(|one| urls(one)).collect();
         let etcdctl = Etcdctl::new(nodes, &all);
         let then = if running.iter().any(|one| one.differs_from_log()) {
@@ -573,7 +620,7 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
         ));
     }
     // The snapshot of one member is enough if all of them have the same data.
-    for one in running.iter().take(if can_lead { 1 } else { running.len() }) {
+    for one in running.iter().take(if has_running_quorum { 1 } else { running.len() }) {
         let path = one.path.display();
         let own = one.name().map(|name| format!("-{name}")).unwrap_or_default();
         let name = format!("{}{own}.db", base(gathered, one));
@@ -583,7 +630,7 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
             "take a snapshot of the member that is running on {path}. If its cluster has no leader, stop the member instead, because \
              a snapshot would not contain all acknowledged writes"
         );
-        let ours = step(
+        let etcdsnap_step = step(
             format!("{why}{}{}", etcdctl.to_export(), etcdctl.to_fill_in()),
             etcdctl
                 .directed(&(gathered.command)(&Task::SaveRunning { output: name.clone().into() })),
@@ -591,18 +638,22 @@ fn running(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'static str {
         let why = why + etcdctl.to_fill_in();
         steps.push(match nodes.launch {
             // A node may have no etcdctl.
-            Some(_) => ours,
-            None => step(why, etcdctl.line(&["snapshot", "save", &name])).shortened([ours]),
+            Some(_) => etcdsnap_step,
+            None => {
+                step(why, etcdctl.line(&["snapshot", "save", &name])).shortened([etcdsnap_step])
+            }
         });
     }
-    match can_lead && running.len() > 1 {
+    match has_running_quorum && running.len() > 1 {
         true => "check whether the members are healthy",
         false => "take a snapshot, provided that clients can still write",
     }
 }
 
-/// The steps if no path was chosen: compare what can be compared, and check what can still be read. Returns what they do.
-fn nothing_chosen(
+/// Adds the steps for when no input was chosen for recovery, and returns their summary. With several candidate states,
+/// the user compares them and picks one. Otherwise the steps save what is left of each input: a snapshot db that a
+/// leader sent, the writes since a restore, or what salvage can read.
+fn add_steps_without_chosen_input(
     gathered: &Gathered<'_>,
     checked: &Checked,
     steps: &mut Vec<Step>,
@@ -614,20 +665,21 @@ fn nothing_chosen(
             }
             false => "compare the inputs to see which one is right. One of them may be damaged",
         };
-        let path = |place: usize| {
-            Some(gathered.facts.get(place).filter(|it| it.usable().is_some())?.path.clone())
+        let path = |input_index: usize| {
+            Some(gathered.facts.get(input_index).filter(|it| it.usable().is_some())?.path.clone())
         };
         let diff = path(one.base)
             .zip(path(other.base))
             .filter(|(one, other)| one != other)
             .map(|(one, other)| Task::Diff(one, other));
         steps.extend(diff.map(|diff| step(why, (gathered.command)(&diff))));
-        steps.extend(choices(gathered, checked));
+        steps.extend(candidate_state_steps(gathered, checked));
         return "see where the inputs differ";
     }
     for (number, one) in (1..).zip(gathered.facts) {
-        let ways = one.judged.as_ref().map(|judged| judged.ways.as_slice()).unwrap_or_default();
-        let received = ways.iter().find_map(|way| match way {
+        let recovery_methods =
+            one.judged.as_ref().map(|judged| judged.ways.as_slice()).unwrap_or_default();
+        let received = recovery_methods.iter().find_map(|way| match way {
             Way::Received(path) => Some(path),
             _ => None,
         });
@@ -644,15 +696,13 @@ fn nothing_chosen(
                 (gathered.command)(&doctor),
             ));
         }
-        since_restore(gathered, number, one, &mut *steps);
-        let foreign_host = one.has(Code::BigEndian);
+        add_writes_since_restore_step(gathered, number, one, &mut *steps);
+        let is_big_endian = one.has(Code::BigEndian);
         // An intact path needs no salvage, and salvage cannot read big-endian files.
-        let has_no_way = one.verdict() == Some(Verdict::RecoverableWithLoss)
+        let has_loss_without_remedy = one.verdict() == Some(Verdict::RecoverableWithLoss)
             && steps.iter().all(|step| step.only_if.is_some());
-        if one.verdict() != Some(Verdict::SalvageOnly) && !has_no_way
-            || foreign_host
-            || checked.salvage.is_some()
-        {
+        let needs_salvage = one.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
+        if !needs_salvage || is_big_endian || checked.salvage.is_some() {
             continue;
         }
         let out = one.path.file_name().map(PathBuf::from).unwrap_or_else(|| "member".into());
@@ -670,60 +720,70 @@ fn nothing_chosen(
     "find an intact backup, or save what is left"
 }
 
-/// A step for each run of an archive that has writes of its own.
-fn other_runs(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
-    let lines = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    let runs = lines.filter(|line| {
+/// Returns a `doctor` step for each earlier timeline of a continuous archive with writes that the recovered state lacks
+/// or may lack. The user needs that timeline if the cluster was rolled back by mistake.
+fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+    let input_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    let timelines = input_reports.filter(|line| {
         line.is_open() && line.kind == Part::History && line.origin != Origin::Input
     });
     let why = "check this earlier timeline. It is the one to recover if the cluster was rolled back by mistake. This leaves out the \
         later timeline and the other inputs";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
-    runs.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
+    timelines.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
 }
 
-/// A step for each state that the user can choose. A check of all paths would only repeat this answer.
-fn choices(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
-    let fewer = checked.choices.iter().filter(|choice| choice.places.len() < gathered.facts.len());
-    let steps = fewer.map(|choice| {
+/// Returns a `doctor` step for each state that the user can choose to recover, limited to the inputs of that state. A
+/// state that uses all inputs gets no step, because that check would repeat this answer.
+fn candidate_state_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+    let narrower_choices =
+        checked.choices.iter().filter(|choice| choice.places.len() < gathered.facts.len());
+    let steps = narrower_choices.map(|choice| {
         let why = format!(
             "check {} alone if you want to continue with that data. Keep copies of the other inputs",
             named(gathered, choice)
         );
         // A rejected input may lie in a chosen data dir, beside `member`.
         let rejected =
-            || (0..).zip(gathered.facts).filter(|(place, _)| !choice.places.contains(place));
+            || (0..).zip(gathered.facts).filter(|(input_index, _)| !choice.places.contains(input_index));
         let narrowed = |one: &Facts| {
             let member = one.path.join("member");
-            let has_rival =
+            let contains_rejected_input =
                 member.is_dir() && rejected().any(|(_, it)| it.path.starts_with(&one.path));
-            Facts { path: if has_rival { member } else { one.path.clone() }, ..one.clone() }
+            Facts { path: if contains_rejected_input { member } else { one.path.clone() }, ..one.clone() }
         };
         let facts = &Vec::from_iter(gathered.facts.iter().map(narrowed));
-        step(why, doctor(&Gathered { facts, ..*gathered }, &choice.places))
+        step(why, doctor_command(&Gathered { facts, ..*gathered }, &choice.places))
     });
     steps.collect()
 }
 
-/// If only the log of a restored member is left, adds the step that saves what was written since the restore.
-fn since_restore(gathered: &Gathered<'_>, number: usize, one: &Facts, steps: &mut Vec<Step>) {
-    let judged = one.judged.as_ref();
-    if !one.has(Code::RestoredLog) || !judged.is_ok_and(|is| is.ways.contains(&Way::FromWal)) {
+/// Adds the step that saves the writes made since a restore, if only the WAL of the restored `member` is left. A
+/// restore puts the older keys only into the db, so the WAL cannot supply them. `number` makes the output file name
+/// unique.
+fn add_writes_since_restore_step(
+    gathered: &Gathered<'_>,
+    number: usize,
+    member: &Facts,
+    steps: &mut Vec<Step>,
+) {
+    let judged = member.judged.as_ref();
+    if !member.has(Code::RestoredLog) || !judged.is_ok_and(|is| is.ways.contains(&Way::FromWal)) {
         return;
     }
     let save = Task::Save {
-        input: one.path.clone(),
+        input: member.path.clone(),
         is_file: false,
-        wal_dir: one.given_wal_dir.clone(),
+        wal_dir: member.given_wal_dir.clone(),
         way: Way::FromWal,
         output: PathBuf::from(format!("written-since-restore-{number}.db")),
     };
 
-    let lacking = one.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
+    let lacking = member.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
         "save what was written to {} since it was restored. The result does not contain the older keys, which are only in the \
          backup that it was restored from. To recover those too, etcdsnap needs that backup as a further input{lacking}",
-        one.path.display()
+        member.path.display()
     );
     steps.push(step(why, (gathered.command)(&save)));
 }

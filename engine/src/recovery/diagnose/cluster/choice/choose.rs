@@ -321,18 +321,22 @@ impl Best {
         self.note_diverged_choices(inputs);
     }
 
-    /// Marks the survey as having several histories if the ledgers of two offered data dirs show that: one has other writes at the same
-    /// revisions, or WAL entries from another raft log. The survey alone misses this if their WALs have no entry in common. It stays
-    /// as it is if it has found a contradiction already, or if the members have diverged within one raft log.
+    /// Records in `self.survey` that the inputs are on several timelines, if two data dirs that the user could recover
+    /// from (`self.choices`) have diverged. Comparing their WALs misses this if those have no entry in common.
+    ///
+    /// Each choice has a `ledger`, whose lines report whether its state contains the writes of each input; `place` is
+    /// the index of an input. Two choices have diverged if one may lack acknowledged writes of the other, and the other
+    /// has conflicting writes or entries of another raft log. Nothing changes if the survey has already found a
+    /// contradiction, or if the members differ although they share one raft log.
     fn note_diverged_choices(&mut self, inputs: &Inputs<'_>) {
         let is_dir = |place: &usize| inputs.facts.get(*place).is_some_and(|one| !one.is_file);
         let dir_choices =
             Vec::from_iter(self.choices.iter().filter(|choice| is_dir(&choice.place)));
         let forks_from = |one: &Choice, other: &Choice| {
             one.ledger.iter().any(|line| {
-                line.place == other.place
-                    && line.is_open()
-                    && (line.is_forked() || !line.shares_log_entries() && line.entries.is_some())
+                let may_lack_writes_of_other = line.place == other.place && line.is_open();
+                let is_from_another_raft_log = !line.shares_log_entries() && line.entries.is_some();
+                may_lack_writes_of_other && (line.is_forked() || is_from_another_raft_log)
             })
         };
         let pairs =
@@ -345,14 +349,17 @@ impl Best {
             other: other.place,
             at: None,
         }));
-        let has_diverged = self.divergence.as_ref().is_some_and(|found| found.shares_wal);
-        if !self.survey.is_contradictory() && !has_diverged && !partings.is_empty() {
+        let differs_within_one_log = self.divergence.as_ref().is_some_and(|found| found.shares_wal);
+        if !self.survey.is_contradictory() && !differs_within_one_log && !partings.is_empty() {
             let groups = dir_choices
                 .iter()
                 .map(|one| one.places.iter().copied().filter(is_dir).collect())
                 .collect();
-            self.survey =
-                Survey::unweighed(Kinship::Histories { groups, partings }, inputs.facts.len());
+            // Keep only the timelines: a quorum or a most up-to-date WAL has no meaning across them.
+            self.survey = Survey::with_kinship_only(
+                Kinship::Histories { groups, partings },
+                inputs.facts.len(),
+            );
         }
     }
 }

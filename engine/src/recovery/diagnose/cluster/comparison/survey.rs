@@ -214,7 +214,7 @@ impl Survey {
     }
 
     fn with_contents(facts: &[Facts], contents: &Contents) -> Self {
-        let mut survey = Self::unweighed(kinship(facts, contents), facts.len());
+        let mut survey = Self::with_kinship_only(kinship(facts, contents), facts.len());
         if survey.kinship == Kinship::One {
             survey.weigh(facts);
         }
@@ -222,7 +222,7 @@ impl Survey {
     }
 
     /// A survey of `count` paths that knows only their relation.
-    pub(crate) fn unweighed(kinship: Kinship, count: usize) -> Self {
+    pub(crate) fn with_kinship_only(kinship: Kinship, count: usize) -> Self {
         Self {
             floor: Floor::default(),
             kinship,
