@@ -19,8 +19,9 @@ use super::{
 
 /// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
 /// The words are not aliases, so each of them can still become a command.
-const MEANT: [(&[&str], &[&str]); 13] = [
-    (&["backup", "dump", "create"], &["save", "export"]),
+const MEANT: [(&[&str], &[&str]); 14] = [
+    (&["backup", "create"], &["save", "export"]),
+    (&["dump"], &["save", "get", "export"]),
     (&["export", "extract"], &["save", "get", "kube"]),
     (&["repair", "fix", "rescue"], &["doctor", "recover", "salvage"]),
     (&["diagnose", "health"], &["doctor"]),

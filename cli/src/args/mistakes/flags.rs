@@ -47,9 +47,6 @@ const RENAMED: &[(&str, &str)] = &[
     ("--label --labels", "--selector"),
     ("--cluster-token --token", "--initial-cluster-token"),
     ("--peer-url --peer-urls", "--initial-advertise-peer-urls"),
-    ("--keep-days", "--keep-daily"),
-    ("--keep-weeks", "--keep-weekly"),
-    ("--keep-months", "--keep-monthly"),
     ("--silent", "--quiet"),
     ("--jobs --parallel --workers -j", "--threads"),
     ("--endpoint --host --url --server --address -e", "--endpoints"),
@@ -175,6 +172,11 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "--sort --sort-by --order",
         "top kube-top",
         "the largest entries always come first, so remove the flag",
+    ),
+    (
+        "--keep-days --days",
+        "prune save",
+        "use --keep-within 7d to keep all backups of seven days, or --keep-daily 7 to keep only one for each day",
     ),
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];

@@ -138,6 +138,10 @@ impl Guesses {
         if part.len() > 2 {
             add(Reason::Part, Pattern::Part(part.to_owned()));
         }
+        // The name in TYPE/NAME may be wrong too.
+        if let Some(pattern) = parts.get(..1).and_then(objects) {
+            add(Reason::KubernetesName, pattern);
+        }
         for (at, _) in stem.rmatch_indices('/') {
             add(Reason::Parent, Pattern::Prefix(stem[..=at].to_owned()));
         }

@@ -125,7 +125,7 @@ impl NoMatch<'_> {
             ),
             Reason::Spelling => format!("check the spelling: {fact}"),
             Reason::Part => format!("a key must match from its first character: {fact}"),
-            Reason::Parent => fact,
+            Reason::Parent => format!("{fact}, which `etcdsnap keys` can list"),
         });
         let next = match reason {
             Reason::Parent => self.other_command("keys", text),

@@ -73,6 +73,8 @@ impl NoMatch<'_> {
         } else if namespaces.is_empty() {
             if !found.similar_names.is_empty() {
                 self.note(&format!("these names are similar: {}", listed(&found.similar_names)));
+            } else if name.is_some() {
+                self.note("to list the names that exist, use `etcdsnap kube get` with only the type, and add -A");
             }
         } else if let Some(typed) =
             namespace.filter(|typed| namespaces.iter().all(|it| it != typed))
@@ -84,7 +86,7 @@ impl NoMatch<'_> {
             };
             let plural = if namespaces.len() > 1 { "s" } else { "" };
             self.note(&format!(
-                "{} in the namespace{plural} {}",
+                "{} in the namespace{plural} {}; pass the namespace with -n",
                 escape(&subject),
                 listed(&namespaces)
             ));

@@ -114,7 +114,7 @@ const EXPLAINED: &[(&str, &str)] = &[
     ("keys data --frobnicate", "example: etcdsnap keys"),
     ("keys snapshot", "did you mean snapshot.db?"),
     ("verfy data", "example: etcdsnap verify"),
-    ("verify *.db", "does not expand"),
+    ("info *.db", "does not expand"),
     ("log data --from 300 --to 200", "swap"),
     ("init", "no repository"),
     ("mount snapshot.db mnt", "etcdsnap keys FILE"),
@@ -122,6 +122,7 @@ const EXPLAINED: &[(&str, &str)] = &[
     ("restore . latest", "etcdsnap list DIR"),
     ("restore snapshot.db --data-dir new --name cp1", "all three flags"),
     ("list snapshot.db", "etcdsnap keys FILE"),
+    ("prune . --keep-days 7", "--keep-within 7d"),
     ("prune .", "--keep-last 7"),
     ("prune . --keep-last 7d", "--keep-within 7d"),
     ("save data missing/out.db", "create the directory missing"),
@@ -168,6 +169,7 @@ const UNMATCHED: &[(&str, &str, &str)] = &[
         "history FILE /registry/deployments/shop/shop-app0",
     ),
     ("history data /registry/pods/", "add --prefix", "history data /registry/pods/ --prefix"),
+    ("keys FILE deploy/web", "kube get", "keys FILE /registry/deployments/"),
     ("log FILE pods", "no changes", "log FILE /registry/pods/"),
     ("top FILE --prefix registry", "slashes", "top FILE --prefix /registry"),
     (
@@ -176,11 +178,15 @@ const UNMATCHED: &[(&str, &str, &str)] = &[
         "diff FILE data --prefix /registry/pods/",
     ),
     ("kube get FILE deploy -n shpo", "db, shop", "kube get FILE deploy --namespace shop"),
-    ("kube get FILE pod sts-0", "pods/sts-0 exists", "kube get FILE pod sts-0 --namespace shop"),
     (
-        "kube history FILE pod/sts-0",
-        "pods/sts-0 exists",
-        "kube history FILE pod/sts-0 --namespace shop",
+        "kube get FILE pod once-lvcr8",
+        "pods/once-lvcr8 exists",
+        "kube get FILE pod once-lvcr8 --namespace shop",
+    ),
+    (
+        "kube history FILE pod/once-lvcr8",
+        "pods/once-lvcr8 exists",
+        "kube history FILE pod/once-lvcr8 --namespace shop",
     ),
 ];
 
@@ -295,5 +301,8 @@ fn a_large_file_is_not_read_again_for_a_note() {
 fn no_example_replaces_the_data_of_the_node() {
     let dir = tempfile::tempdir().unwrap();
     let said = refusal(dir.path(), "restore --data-dir new");
-    assert!(said.contains("example: ") && !said.contains("--apply"), "{said}");
+    assert!(
+        said.contains("example: ") && !said.contains("--apply") && !said.contains("--drop-prefix"),
+        "{said}"
+    );
 }
