@@ -26,7 +26,7 @@ pub fn run(context: &Context, args: &Input) -> Result<Answer> {
     if head.auth > 0 {
         let (path, auth) =
             (args.path.display(), counted(head.auth, "user or role", "users and roles"));
-        context.warn(&format!("note: {path} has {auth} of the v2 API, which are not exported"));
+        context.warn(&format!("note: the export omits {auth} found in the v2 store of {path}"));
     }
     let exit = match &head.end {
         Some(LogEnd::Damaged(at, damage)) => {

@@ -51,7 +51,7 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     let (since, at) = input::period(context, args.period, args.when.at)?;
     ensure!(
         since.is_none(),
-        "--since only works on a directory of backups; to search the old revisions of this input, pass --past"
+        "--since requires a directory of backups; to search old revisions of this input, pass --past"
     );
     options.revision =
         input::revision(context, &args.path, &mut options.reading, (args.when.rev, at))?;
@@ -151,10 +151,10 @@ fn say_flags<'u>(
 ) {
     if args.encryption_config.is_none() && unopened.any(|it| it.is_encrypted) {
         context
-            .warn("note: to read objects that an API server encrypted, pass --encryption-config");
+            .warn("note: use --encryption-config to read objects encrypted by the API server");
     }
     if hides && !args.keys_only {
-        context.warn("note: pass --show-secrets to show the hidden text");
+        context.warn("note: pass --show-secrets to display the hidden text");
     }
 }
 

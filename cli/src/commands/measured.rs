@@ -21,7 +21,7 @@ pub fn begin(
         .filter(|it| !it.as_os_str().is_empty() && !etcdsnap_engine::archive::is_url(file));
     if let Some(folder) = folder.filter(|folder| !folder.exists()) {
         say(&format!(
-            "warning: no metrics are written, because {} does not exist: create that directory",
+            "warning: no metrics are written because the directory {} does not exist; create it first",
             escape(&folder.display().to_string())
         ));
         return Ok(None);

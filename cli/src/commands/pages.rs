@@ -36,7 +36,7 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
     say_damage(context, &answer.head);
     if let Some(tail) = answer.head.missing_tail {
         context.warn(&format!(
-            "damage: the file ends at {} bytes of {}: {} pages are missing",
+            "damage: the file ends at {} bytes instead of {}, so {} pages are missing",
             tail.found, tail.expected, answer.head.missing
         ));
     }
@@ -60,13 +60,13 @@ pub fn say_damage(context: &Context, file: &FilePages) {
     }
     if file.shared > 0 {
         context.warn(&format!(
-            "damage: {} references to pages that are already in use; `etcdsnap check` lists them",
+            "damage: {} references to pages that are already in use; run `etcdsnap check` to list them",
             file.shared
         ));
     }
     if file.by_headers {
         context.warn(&format!(
-            "warning: no tree can be followed, so each page is shown as its own header describes it; the page size is assumed to be {} bytes, which fits most headers",
+            "warning: cannot traverse the page tree, so pages are identified by their headers. The page size is assumed to be {} bytes, which fits most headers",
             file.page_size
         ));
     }

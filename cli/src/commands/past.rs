@@ -19,7 +19,7 @@ pub struct Beginning<'b> {
 impl Beginning<'_> {
     /// Says from where on the history is complete, and how to get older changes.
     pub fn say(&self, context: &Context) {
-        const OLDER: &str = "for earlier revisions, only the last change to each key that still existed is available";
+        const OLDER: &str = "earlier history is limited to the last change to each key that existed at that revision";
         if let Some(wal) = self.wal {
             if !wal.is_complete {
                 let (index, written) = (wal.first_index, interval(&wal.written));
@@ -31,8 +31,8 @@ impl Beginning<'_> {
             return;
         }
         let more = match (self.past, self.state.report.is_some()) {
-            (true, _) => "; --past adds nothing, because no WAL was read",
-            (false, true) => "; --past adds the older changes that are still in the WAL",
+            (true, _) => "; --past has no effect because no WAL was read",
+            (false, true) => "; use --past to include older changes that are still in the WAL",
             (false, false) => "",
         };
         context.warn(&format!(
@@ -49,7 +49,7 @@ pub fn say_conflicts(context: &Context, wal: Option<WalPeriod>) {
         context.warn("warning: the db does not match the WAL, so some outcomes are unknown; see `etcdsnap verify`");
     }
     if wal.may_repeat_db {
-        context.warn("note: a change can appear twice, as a WAL entry and as a revision of the db. The relative order of entries and revisions is estimated");
+        context.warn("note: a change can appear twice, once as a WAL entry and once as a db revision. The relative order of entries and revisions is estimated");
     }
 }
 

@@ -64,7 +64,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     if taken.is_empty() {
         lost.after_nothing(&answered.state);
         bail!(
-            "{}: no such key was found: check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
+            "{}: no such key was found. Check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
             args.path.display()
         );
     }
@@ -73,7 +73,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     }
     if taken.revision.is_none() {
         say(
-            "warning: the beginning of the WAL is missing. Keys that were last written before its first remaining entry are not included, and puts that the server rejected are treated as successful",
+            "warning: the beginning of the WAL is missing. Keys last written before the first remaining entry are omitted, and puts that the server rejected are treated as successful",
         );
     }
     let (mut keys, mut quota_warning) = (Vec::new(), None);
@@ -83,7 +83,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
                 "if authentication is enabled, the user may need the root role"
             }
             _ => {
-                "pass the quota with --quota-backend-bytes, because no client can write once it is exceeded"
+                "specify the quota with --quota-backend-bytes; exceeding the quota blocks writes from all clients"
             }
         };
         say(&format!("warning: {doubt}; {next}"));
@@ -94,7 +94,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
     let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
     if ended.is_ok() && keys.iter().all(|done| done.outcome == Outcome::Equal) {
-        context.warn("note: the server already has all of these keys; choose an earlier point in time with --before, --rev or --to");
+        context.warn("note: the server already contains all of these keys; choose an earlier point in time with --before, --rev or --to");
     }
     let exit = match ended {
         Ok(()) if skipped > 0 => Exit::Damage,
@@ -127,11 +127,11 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
     let Err(refusal) = taken.require_no_objects() else { return Ok(()) };
     // `kubectl apply` would keep the fields that a bad change has added.
     let (verb, other) = match args.overwrite {
-        true => ("replace", "`kubectl create` for those that were deleted"),
-        false => ("create", "`kubectl replace` for those that still exist"),
+        true => ("replace", "`kubectl create` for deleted objects"),
+        false => ("create", "`kubectl replace` for existing objects"),
     };
     let message = format!(
-        "nothing was written: {}. Send them through the API server, which checks them and allocates their addresses, and use {other}. To write them directly anyway, pass --bypass-api-server",
+        "nothing was written: {}. Submit the objects through the API server, which validates them and allocates their addresses. Use {other}. To write directly to etcd anyway, pass --bypass-api-server",
         refusal.cause()
     );
     let Some(objects) = deletion::object_words(taken, args.overwrite) else {
@@ -164,15 +164,15 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::Created => ("created", detached),
         Outcome::Replaced => ("replaced", detached),
         Outcome::Equal => ("kept", "equal"),
-        Outcome::Kept => ("kept", "the server has another version; pass --overwrite to replace it"),
+        Outcome::Kept => ("kept", "the server has another version of this key; pass --overwrite to replace it"),
         Outcome::LeaseEnded => (
             "skipped",
-            "its lease no longer exists; pass --detach-leases to write the key without a lease",
+            "the key's lease no longer exists; pass --detach-leases to write the key without a lease",
         ),
         Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
         _ => (
             "skipped",
-            "its last write was conditional and its outcome is unknown; pass a backup with --wal-dir to resolve this",
+            "the key's last write was conditional and the outcome is unknown; pass a backup with --wal-dir to resolve this",
         ),
     }
 }

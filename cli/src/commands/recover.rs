@@ -319,7 +319,7 @@ impl Recovering<'_> {
         if !self.found.distribution_steps(Path::new("")).is_empty() {
             return finding_line(
                 "",
-                "warning: k3s and RKE2 can only restore a snapshot: use --output, which writes one and prints the steps to restore it",
+                "warning: k3s and RKE2 can only restore a snapshot; use --output to write a snapshot and print restore instructions",
             );
         }
         let is_here = |name: &str| restored.restored.iter().any(|one| one.name == name);
@@ -334,7 +334,7 @@ impl Recovering<'_> {
         }
         let flag = if self.args.manifest.is_some() { "--manifest" } else { "--name" };
         let line = format!(
-            "the cluster needs a quorum: run this command for {} too, with the same inputs and with each member's own {flag}",
+            "the cluster needs a quorum: also run this command for {}, using the same inputs and each member's own {flag}",
             escape(&others.join(", "))
         );
         finding_line("", &format!("note: {line}"))
@@ -364,11 +364,11 @@ impl Recovering<'_> {
                 || has(Code::WriteNotInDb)
                 || has(Code::StrayData) =>
             {
-                ("RECOVERED", "with no write known to be left out, but read the findings below")
+                ("RECOVERED", "with no known missing writes, but review the findings below")
             }
             true => ("RECOVERED", "with every write found in these files"),
             false if !self.recovery.holes.is_empty() => {
-                ("RECOVERED WITH HOLES", "but some data has no intact copy in these files")
+                ("RECOVERED WITH HOLES", "but some data is not intact in any of these files")
             }
             false if self.recovery.left_out.is_empty() => {
                 ("RECOVERED WITH POSSIBLE DATA LOSS", "but some data is unverified")
@@ -402,7 +402,7 @@ impl Recovering<'_> {
         if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage {
             let keys = counted(*keys, "key", "keys");
             lines.push(Detail::Labelled("note", format!(
-                "--salvage writes revision {revision} with {keys} instead, but that data has holes, which `etcdsnap doctor` lists"
+                "--salvage would write revision {revision} with {keys} instead, but the data would be incomplete; run `etcdsnap doctor` to see what is missing"
             )));
         }
         for line in recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_open()) {

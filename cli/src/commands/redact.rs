@@ -52,11 +52,11 @@ fn keys(args: &args::Redact) -> Result<Keys> {
 fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
     if !args.redact_keys {
         context.warn(
-            "note: the copy has the original keys, whose names may be sensitive. Pass --redact-keys to replace them",
+            "note: the copy contains the original key names, which may be sensitive. Pass --redact-keys to replace them",
         );
     }
     if redacted.has_log {
-        context.warn("note: the WAL is not in the copy. It contains values, so do not share it");
+        context.warn("note: the copy does not include the WAL. Do not share the WAL, because it contains unredacted values");
     }
     if redacted.blanked_pages > 0 {
         let ranges =
@@ -72,7 +72,7 @@ fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
         ));
     }
     let differences = [
-        (&redacted.lost, "is missing one of the original's findings"),
+        (&redacted.lost, "is missing a finding reported for the original"),
         (&redacted.gained, "has an additional finding"),
     ];
     for (findings, how) in differences {
@@ -95,7 +95,7 @@ fn simple(redacted: &Redacted) -> String {
             let count = counted(count as u64, "finding", "findings");
             format!("The copy has the same {count} as the original")
         }
-        _ => "The copy has different findings than the original".to_owned(),
+        _ => "The copy and the original have different findings".to_owned(),
     };
     format!(
         "wrote {} ({}) without values, and with the keys {}\n{findings}.\n",

@@ -42,7 +42,7 @@ pub fn run(context: &Context, args: &args::Report) -> Result<Answer> {
     let (paths, reading) = (&args.input.paths, &args.input.reading);
     if paths.len() > 1 && (reading.wal_dir.is_some() || reading.until.to.is_some()) {
         return Err(anyhow!(
-            "--wal-dir and --to apply to a single member, but {} paths were passed",
+            "--wal-dir and --to apply to a single member, but {} paths were specified",
             paths.len()
         ));
     }
@@ -80,7 +80,7 @@ fn now() -> Result<SystemTime> {
             .parse()
             .ok()
             .and_then(|seconds| SystemTime::UNIX_EPOCH.checked_add(Duration::from_secs(seconds)))
-            .context("SOURCE_DATE_EPOCH is not a number of seconds"),
+            .context("SOURCE_DATE_EPOCH must be a valid number of seconds"),
         Err(_) => Ok(SystemTime::now()),
     }
 }

@@ -20,7 +20,7 @@ use crate::{
 
 #[cfg(not(feature = "live"))]
 const OFFLINE: &str =
-    "this build of etcdsnap cannot connect to servers: rebuild it with the feature `live`";
+    "this build of etcdsnap cannot connect to servers: rebuild with the `live` feature";
 
 /// Runs the command. The exit code is 1 if the answer comes from a damaged WAL or archive.
 pub fn run(arguments: Arguments) -> Result<Answer> {

@@ -55,7 +55,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
     let (path, owner) = (args.output.clone(), args.owner);
     if has_packed_extension(&path) && !path.is_dir() {
         return Err(anyhow!(
-            "salvage does not compress or encrypt its output, so {} would become a data dir: pass a name that ends in .db, then run `etcdsnap save` on that file",
+            "salvage does not compress or encrypt its output, so {} would become a data dir. Specify a name that ends in .db, then run `etcdsnap save` on that file",
             path.display()
         ));
     }
@@ -127,12 +127,12 @@ fn verdict(answer: &Salvaged) -> String {
         (true, _) => ("SALVAGED", Tone::Good, "and nothing is lost"),
         (false, true) => ("SALVAGED WITH DAMAGE", Tone::Bad, "with the same damage as the source"),
         _ if answer.wal.replaces_db => {
-            ("SALVAGED", Tone::Uneasy, "from a damaged db whose WAL has every entry")
+            ("SALVAGED", Tone::Uneasy, "from a damaged db and its complete WAL")
         }
         _ if answer.wal.records_supplied > 0
             && answer.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
         {
-            ("SALVAGED", Tone::Uneasy, "from a damaged db whose WAL has the lost values")
+            ("SALVAGED", Tone::Uneasy, "from a damaged db, with the lost values recovered from the WAL")
         }
         (false, false) => ("PARTLY SALVAGED", Tone::Bad, "but some data is lost or unverified"),
     };
@@ -156,7 +156,7 @@ fn simple(answer: &Salvaged) -> String {
     if !report.source.tree.is_newest() && !answer.is_all_there() && !answer.wal.replaces_db {
         text += &finding_line(
             "",
-            "warning: the last changes to authentication, leases and members may be missing too",
+            "warning: the latest changes to authentication, leases and members may also be missing",
         );
     }
     text += &losses(answer);
@@ -203,7 +203,7 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     facts.extend(source.older_tree.map(|older| ("gaps", format!("filled from {older}"))));
     if records.found > 0 || records.superseded > 0 || output::is_verbose() {
         let counts = format!(
-            "{} from the page tree, {} from pages recognised by their content, {} left out as outdated",
+            "{} from the page tree, {} from pages recognised by their content, {} skipped as outdated",
             records.tree, records.found, records.superseded
         );
         facts.push(("records", counts));
@@ -218,12 +218,12 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     }
     if wal.records_supplied > 0 {
         let records = counted(wal.records_supplied, "record", "records");
-        facts.push(("WAL", format!("supplied {records} that the db had lost")));
+        facts.push(("WAL", format!("supplied {records} missing from the db")));
     }
     let applied = match (&wal.not_applied, wal.after_index) {
         (Some(why), _) => Some(format!("NOT APPLIED: {}", escape(why))),
         _ if wal.replaces_db => {
-            Some("used instead of the db, which recovers the records that the db lost".to_owned())
+            Some("used instead of the db to recover the missing records".to_owned())
         }
         (None, Some(after)) if wal.entries_replayed > 0 => {
             let entries = counted(wal.entries_replayed, "entry", "entries");
@@ -245,7 +245,7 @@ fn losses(answer: &Salvaged) -> String {
     let mut text = list("", pages.lost.iter().map(lost_pages), pages.lost.len() as u64);
     let misnamed = pages.misnamed.iter().map(|page| {
         format!(
-            "page {} identifies itself as page {}, but was used because its keys fit that position in the tree",
+            "page {} has page number {} in its header, but was used because its keys match its position in the tree",
             page.page, page.names
         )
     });

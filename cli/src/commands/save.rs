@@ -69,18 +69,18 @@ fn write(
     if *args.keep != args::Keep::default() {
         ensure!(
             is_shelf(args.out()),
-            "the --keep flags prune a directory: end the output path with a slash, as in /backups/"
+            "the --keep flags require a directory to prune; end the output path with a slash, as in /backups/"
         );
         ensure!(
             !args.keep.policy().is_empty(),
-            "no retention rule keeps a backup: pass a --keep flag with a number above 0"
+            "no retention rule would keep any backups; set at least one --keep flag to a value greater than 0"
         );
     }
     options.packing = packing(&args.packing)?;
     options.node_files.clone_from(&args.node_files);
     ensure!(
         args.node_files.is_none() || options.packing.recipients.is_some(),
-        "--node-files saves the private keys of the cluster, so the backup must be encrypted: add --encrypt or --passphrase"
+        "--node-files saves the cluster's private keys, so the backup must be encrypted: add --encrypt or --passphrase"
     );
     match (args.source()?, connection) {
         (Some(path), _) => {
@@ -90,7 +90,7 @@ fn write(
             finish(context, (args, &options), saved, saved, Vec::from_iter(source), kept)
         }
         (None, Some(_)) if args.when.moment().is_some() => bail!(
-            "a running member sends only its latest data: save a snapshot first, then run `save` on that file with --rev, --at or --before"
+            "a running member can only provide its latest data. Save a snapshot first, then run `save` on that file with --rev, --at or --before"
         ),
         #[cfg(feature = "live")]
         (None, Some(connection)) => {
@@ -99,7 +99,7 @@ fn write(
             })
         }
         _ => bail!(
-            "pass an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
+            "specify an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
         ),
     }
 }
@@ -125,7 +125,7 @@ fn finish(
     if let Some(suspect) = saved.suspect {
         let answer = answer(context, saved, output::json(&json)?, summary)?;
         say(&escape(&format!(
-            "error: {} is {}, so it does not count as a backup and nothing was pruned. Save from a healthy member, and run `etcdsnap doctor` on this one",
+            "error: {} is {}, so it does not count as a backup and nothing was pruned. Back up a healthy member and run `etcdsnap doctor` on the affected member",
             saved.output.path.display(),
             suspect.as_str()
         )));
@@ -169,7 +169,7 @@ fn report(context: &Context, saved: &Saved, pruned: &Pruned) -> String {
         )));
     }
     if pruned.backups.iter().all(|one| one.backup.path != saved.output.path) {
-        context.warn("note: a backup from another run has already replaced this backup");
+        context.warn("note: this backup has already been replaced by a backup from another run");
     }
     let (gone, kept): (Vec<_>, Vec<_>) = pruned.backups.iter().partition(|one| one.removed);
     let verb = if pruned.dry_run { "would remove" } else { "removed" };

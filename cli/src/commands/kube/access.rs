@@ -52,7 +52,7 @@ pub fn can_i(context: &Context, args: &CanI) -> Result<Answer> {
         (&[subject], true) => (subject, None),
         (&[subject, verb, resource], false) => (subject, Some((verb, resource))),
         _ => bail!(
-            "pass the user once, as SUBJECT or with --as, and then either VERB RESOURCE or --list"
+            "specify exactly one user (as SUBJECT or with --as) and either VERB RESOURCE or --list"
         ),
     };
     let (path, user) = (&args.input.path, (subject.as_str(), args.groups.as_slice()));
@@ -84,7 +84,7 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
         && !kind.is_empty()
         && SUBRESOURCES.contains(&name)
     {
-        context.warn(&format!("warning: {name} is treated as the name of an object. To check the subresource, use --subresource {name}"));
+        context.warn(&format!("warning: {name} is treated as an object name. To check the subresource, use --subresource {name}"));
     }
     let mut access = Access::default();
     (access.verb, access.resource) = (verb.to_owned(), resource.to_owned());
@@ -97,11 +97,11 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
 fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) {
     objects::say_closed(context, args, &allowed.closed);
     if let Some(resource) = &allowed.unknown_resource {
-        context.warn(&format!("warning: the input has no resource called {}", escape(resource)));
+        context.warn(&format!("warning: the input contains no resource named {}", escape(resource)));
     }
     for role in &allowed.outdated_roles {
         context.warn(&format!(
-            "warning: ClusterRole {}: the roles that it aggregates have changed, so kube-controller-manager will change its rules",
+            "warning: kube-controller-manager will update the rules of ClusterRole {} because its aggregated roles have changed",
             escape(role)
         ));
     }

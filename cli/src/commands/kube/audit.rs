@@ -39,12 +39,12 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     context.warn("note: times are estimates. Each event's annotations give the earliest and latest possible time");
     if found.expired > 0 {
         let objects = counted(found.expired, "object", "objects");
-        context.warn(&format!("note: {objects} expired, which does not produce an audit event"));
+        context.warn(&format!("note: {objects} expired; expiry does not generate an audit event"));
     }
     if found.removed > 0 {
         let objects = counted(found.removed, "object was", "objects were");
         context.warn(&format!(
-            "left out: {objects} deleted or expired, and the files do not show which of the two happened. To list the Events among them, run `etcdsnap kube history PATH events -A`"
+            "left out: {objects} deleted or expired, but the files do not show which occurred. To list the affected Events, run `etcdsnap kube history PATH events -A`"
         ));
     }
     if found.timeless > 0 {

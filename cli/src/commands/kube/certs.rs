@@ -28,7 +28,7 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
     let found = &answered.answer;
     objects::say_closed(context, &args.survey.input, &found.closed);
     if options.within.is_some() {
-        context.warn("note: signers and users outside of the namespace are not shown");
+        context.warn("note: signers and users outside the namespace are not shown");
     }
     for place in &found.unreadable {
         context.warn(&format!("warning: {}: no readable certificate", escape(place)));
@@ -74,7 +74,7 @@ fn signer(certificate: &Certificate, found: &Certs) -> String {
         }
         None => format!("{}, which is not stored here", escape(&certificate.issuer)),
     };
-    signer + doubt.map_or("", |_| " (matched by name only; this kind of signature is not checked)")
+    signer + doubt.map_or("", |_| " (matched by name only; this signature type is not verified)")
 }
 
 /// Returns the names and values of all facts that are known about a certificate.

@@ -108,10 +108,10 @@ fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
         }
     };
     if let Some(revision) = one.sound_revision {
-        let why = format!("put back its value from revision {revision}");
+        let why = format!("restore the value from revision {revision}");
         ways.push(with_key(why, put_back(context, args, stored, revision)));
     }
-    let why = "delete it in etcd, and recreate it from its manifest or a backup. Kubernetes will delete the objects that it owned";
+    let why = "delete the object from etcd and recreate it from its manifest or a backup. Kubernetes will delete its dependent objects";
     ways.push(with_key(why.to_owned(), delete(stored)));
     let key = || stored.to_string_lossy().into_owned();
     ways.into_iter().map(|(why, command)| Repair { key: key(), why, command }).collect()

@@ -106,7 +106,7 @@ fn place(deleted: &Deleted) -> String {
         Some(FoundIn::History) => "history",
         Some(FoundIn::Wal) => "WAL",
         Some(FoundIn::FreePages) => "free pages",
-        _ => "nowhere, only its name is left",
+        _ => "nowhere (only the name remains)",
     };
     let outdated = deleted.outdated.then_some("an older version");
     let again = deleted.exists_again.then_some("exists again");
@@ -150,7 +150,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
             true if !context.in_readable_part().is_empty() => {
                 format!("warning: no deletion of {name} was found{}", context.in_readable_part())
             }
-            true => format!("warning: {name} is not deleted: `kube get --clean` prints it"),
+            true => format!("warning: {name} is not deleted; use `kube get --clean` to print it"),
             false => format!("warning: {name}: no deleted object with this name was found{since}"),
         });
     }
@@ -167,7 +167,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     if summary.lost > 0 {
         let lost = counted(summary.lost, "object", "objects");
-        notes.push(format!("only the name is left of {lost}"));
+        notes.push(format!("only the name was found for {lost}"));
     }
     if args.clean && summary.existing > 0 {
         let objects = counted(summary.existing, "object exists", "objects exist");
@@ -175,20 +175,20 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     if summary.existing_left_out > 0 {
         let objects = counted(summary.existing_left_out, "object is", "objects are");
-        notes.push(format!("{objects} left out because a new one exists with the same name; pass TYPE/NAME to include one"));
+        notes.push(format!("{objects} omitted because a new object with the same name exists; specify TYPE/NAME to include an omitted object"));
     }
     if summary.has_definitions {
         notes.push(
-            "run `kubectl apply` twice: it refuses custom resources until their definition exists"
+            "run `kubectl apply` twice, because custom resources are rejected until their definitions exist"
                 .to_owned(),
         );
     }
     if summary.events_left_out {
-        notes.push("deleted Events are left out; pass the type `events` to show them".to_owned());
+        notes.push("deleted Events are omitted; specify the type `events` to show them".to_owned());
     }
     if let Some(revision) = summary.left_out_to {
         notes.push(format!(
-            "there are too many deleted objects: those up to revision {revision} are left out"
+            "too many deleted objects; deletions up to revision {revision} are omitted"
         ));
     }
     notes.iter().for_each(|note| context.warn(&format!("note: {note}")));

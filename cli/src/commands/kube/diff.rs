@@ -72,10 +72,10 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
 fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
     if counts.unreadable > 0 {
         let objects = counted(counts.unreadable, "object", "objects");
-        context.warn(&format!("warning: {objects} not compared field by field"));
+        context.warn(&format!("warning: {objects} could not be compared field by field"));
         if args.encryption_config.is_none() {
             context.warn(
-                "note: to read objects that an API server encrypted, pass --encryption-config",
+                "note: use --encryption-config to read objects encrypted by the API server",
             );
         }
     }
@@ -86,7 +86,7 @@ fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
     if counts.only_fields_not_shown > 0 {
         let objects = counted(counts.only_fields_not_shown, "object differs", "objects differ");
         context.warn(&format!(
-            "note: {objects} only in hidden fields; --all-fields shows those fields"
+            "note: {objects} only in hidden fields; use --all-fields to show these fields"
         ));
     }
     fields::say_left_out(context, args.shown);

@@ -47,12 +47,12 @@ fn stored(alike: &StoredAlike) -> String {
 /// unknown.
 fn state(alike: &StoredAlike) -> String {
     match (alike.storage.state, &alike.storage.reason) {
-        (Some(State::Outdated), _) => "the API server would now store them differently".to_owned(),
+        (Some(State::Outdated), _) => "the API server would now store these objects differently".to_owned(),
         (Some(State::Closed), Some(reason)) => {
             format!("the API server cannot read them: {}", escape(reason))
         }
         (Some(State::Closed), None) => {
-            "the API server cannot read them: they are not encrypted, and the configuration has no identity provider"
+            "the API server cannot read these objects because they are unencrypted and the configuration has no identity provider"
                 .to_owned()
         }
         _ => String::new(),

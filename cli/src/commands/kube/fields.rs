@@ -27,7 +27,7 @@ pub fn shown(args: kube::Shown) -> Shown {
 pub fn say_left_out(context: &Context, args: kube::Shown) {
     if !args.all_fields && output::is_verbose() {
         context
-            .warn(&format!("note: these fields are hidden: {LEFT_OUT}; --all-fields shows them"));
+            .warn(&format!("note: these fields are hidden: {LEFT_OUT}; use --all-fields to show them"));
     }
 }
 
@@ -54,7 +54,7 @@ pub fn owned(owned: &Owned, indent: &str) -> String {
     let text = format!("{indent}{} at {time}:\n{lines}", client(&owned.author));
     match owned.fields.len().saturating_sub(SHOWN) {
         0 => text,
-        more => text + &format!("{indent}    and {more} more fields; -w json lists them\n"),
+        more => text + &format!("{indent}    and {more} more fields; use -w json to list them\n"),
     }
 }
 

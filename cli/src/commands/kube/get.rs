@@ -58,7 +58,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
     got.restoring.iter().for_each(|notes| restoring::say(context, notes));
     check::say_flaws(context, &args.input, &got.flaws);
     if got.skimmed {
-        context.warn("note: there are so many Pods that only the fields shown in the table were read. Run `kube check` to find damage in other fields");
+        context.warn("note: because of the large number of Pods, only the fields shown in the table were read. Run `kube check` to detect damage in other fields");
     }
     let is_whole =
         got.flaws.broken.is_empty() && got.missing.is_empty() && got.unreadable.is_empty();
@@ -66,7 +66,7 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         context.warn(&match &options.namespace {
             Some(namespace) => {
                 let namespace = for_terminal(namespace.as_bytes());
-                format!("note: nothing found in namespace {namespace}; -A shows all namespaces")
+                format!("note: nothing found in namespace {namespace}; use -A to search all namespaces")
             }
             None => "note: nothing found".to_owned(),
         });

@@ -27,7 +27,7 @@ use crate::{
 const HEADERS: [&str; 6] = ["REVISION", "WRITTEN", "CHANGE", "OBJECT", "CLIENT", "FIELDS"];
 /// Maximum number of field names in a table row.
 const SHOWN: usize = 3;
-const NOT_COMPARED: &str = "not compared: the version before it is unreadable";
+const NOT_COMPARED: &str = "not compared: the previous version is unreadable";
 
 /// Prints the versions of objects.
 pub fn run(context: &Context, args: &History) -> Result<Answer> {
@@ -88,7 +88,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         context.warn(&match args.all_namespaces {
             true => "note: no changes found".to_owned(),
             false => {
-                format!("note: no changes found in namespace {namespace}; -A shows all namespaces")
+                format!("note: no changes found in namespace {namespace}; use -A to search all namespaces")
             }
         });
     }
@@ -98,12 +98,12 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     } else {
         objects::say_compared(context, found.versions.head.compared_with_wal);
         if format != Format::Json && output::is_verbose() {
-            context.warn("note: times are estimates: FROM..TO is the earliest and the latest possible time, and ? means unknown");
+            context.warn("note: times are estimates. FROM..TO is the range of possible times, and ? means unknown");
         }
     }
     if found.left_out > 0 {
         let updates = counted(found.left_out, "update is", "updates are");
-        context.warn(&format!("note: {updates} left out because only hidden fields changed; --all-fields shows those fields"));
+        context.warn(&format!("note: {updates} omitted because only hidden fields changed; use --all-fields to show these fields"));
     }
     fields::say_left_out(context, args.shown);
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();

@@ -97,7 +97,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
     if seen.clusters.len() > 1 {
         let prefixes = some(&seen.clusters, PREFIXES);
         context.warn(&format!(
-            "warning: {path}: the output mixes the clusters below {prefixes}; choose one with --etcd-prefix"
+            "warning: {path}: the output combines the clusters under the prefixes {prefixes}; select one with --etcd-prefix"
         ));
     }
     if !seen.other_prefixes.is_empty() {
@@ -111,7 +111,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
     if let Some(key) = &seen.first_stray {
         let (objects, key) = (counted(seen.strays, "object is", "objects are"), for_terminal(key));
         context.warn(&format!(
-            "warning: {path}: {objects} left out because no API server would use such a key, the first at {key}; `etcdsnap get` prints its value"
+            "warning: {path}: {objects} omitted because the key is not a valid API server key. The first such key is {key}; use `etcdsnap get` to print its value"
         ));
     }
 }
@@ -121,15 +121,15 @@ pub fn say_compared(context: &Context, compared: Compared) {
     let which = match compared {
         Compared::All => return,
         Compared::Newest => {
-            "the beginning of the WAL is missing, so older values were not compared with it"
+            "the beginning of the WAL is missing, so older values were not checked against the WAL"
         }
         Compared::Oldest => {
-            "the WAL is damaged, so newer values may not have been compared with it"
+            "the WAL is damaged, so newer values may not have been checked against the WAL"
         }
         _ => "the values were not compared with a WAL",
     };
     context.warn(&format!(
-        "note: {which}; a direct edit of the db would look like a write by a client"
+        "note: {which}; a direct edit of the db would be indistinguishable from a client write"
     ));
 }
 
@@ -146,7 +146,7 @@ pub fn say_closed(context: &Context, args: &Input, closed: &[Closed]) {
 pub fn offer_key(context: &Context, args: &Input, unreadable: usize) {
     if unreadable > 0 && args.objects.encryption_config.is_none() {
         context
-            .warn("note: to read objects that an API server encrypted, pass --encryption-config");
+            .warn("note: use --encryption-config to read objects encrypted by the API server");
     }
 }
 

@@ -43,28 +43,28 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
         let objects = counted(remade, "object is", "objects are");
         let kinds = Vec::from_iter(caveats.remade_kinds.iter().map(String::as_str)).join(", ");
         note(format!(
-            "{objects} left out because the cluster recreates them ({kinds}). Pass their TYPE to print them"
+            "{objects} omitted because the cluster recreates objects of these types ({kinds}). Specify the TYPE to print them"
         ));
     }
     if !caveats.without_owner.is_empty() {
         let names = objects::some(&caveats.without_owner, NAMES);
         note(format!(
-            "these objects are printed without their owner reference, because the owner gets a new uid: {names}. Check that their controllers adopt them"
+            "owner references are omitted from the following objects because their owners will get new uids: {names}. Check that the controllers adopt these objects"
         ));
     }
     for claim in &caveats.ephemeral_claims {
         note(format!(
-            "claim {claim} was an ephemeral volume, and keeps a new Pod of the same name from starting. Remove it unless you need its data"
+            "claim {claim} belonged to an ephemeral volume and will prevent a new Pod with the same name from starting. Remove the claim unless you need its data"
         ));
     }
     for release in &caveats.helm_releases {
         note(format!(
-            "kubectl becomes the field manager for the Helm release {release}. With Helm 4, use `helm upgrade --force-conflicts` and `helm rollback --force-conflicts` from then on"
+            "kubectl will become the field manager for the Helm release {release}. With Helm 4, use `helm upgrade --force-conflicts` and `helm rollback --force-conflicts` from then on"
         ));
     }
     for (service, address) in &caveats.chosen_addresses {
         note(format!(
-            "Service {service} gets a new address instead of {address}, which may have been chosen on purpose. To keep it, add `clusterIP: {address}` to its spec before you apply it"
+            "Service {service} will get a new address instead of {address}, which may have been chosen deliberately. To keep the old address, add `clusterIP: {address}` to the spec before applying"
         ));
     }
 }
@@ -77,33 +77,33 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
         // The output is that state already.
         _ if clean => String::new(),
         (Some(revision), _) => format!(
-            ", with revision {revision}; to see the data before that, pass --rev {}",
+            " (revision {revision}); use --rev {} to view the data before termination",
             revision.saturating_sub(1)
         ),
         (None, Some(index)) => format!(", with entry {index} of the WAL"),
         (None, None) => String::new(),
     };
-    context.warn(&format!("note: namespace {namespace} began to terminate at {began}{place}"));
+    context.warn(&format!("note: namespace {namespace} started terminating at {began}{place}"));
     if !one.earlier_left_out.is_empty() {
         let names = objects::some(&one.earlier_left_out, NAMES);
-        context.warn(&format!("note: these objects are left out, because they were deleted before termination began: {names}. Pass their TYPE to print them"));
+        context.warn(&format!("note: these objects are left out because they were deleted before termination began: {names}. Specify the TYPE to print them"));
     }
     if !one.maybe_earlier.is_empty() {
         let names = objects::some(&one.maybe_earlier, NAMES);
         context.warn(&format!(
-            "warning: these objects may have been deleted on purpose before termination began, so check them: {names}"
+            "warning: review the following objects, which may have been deleted deliberately before termination began: {names}"
         ));
     }
     if one.revision.is_none() && one.raft_index.is_none() {
-        context.warn(&format!("warning: the input does not show the data from when termination began, so objects of namespace {namespace} may be missing. Look for them in an earlier backup"));
+        context.warn(&format!("warning: the input does not cover the start of termination, so objects in namespace {namespace} may be missing. Look for them in an earlier backup"));
     }
     if one.partial {
         context.warn(&format!(
-            "warning: objects of namespace {namespace} may be missing: pass an earlier --since"
+            "warning: objects in namespace {namespace} may be missing; specify an earlier --since"
         ));
     }
     if one.unfinished {
-        context.warn(&format!("warning: namespace {namespace} is still terminating, and its remaining objects are not listed: run this command again when the namespace is gone"));
+        context.warn(&format!("warning: namespace {namespace} is still terminating, and its remaining objects are not listed. Run this command again after the namespace has been deleted"));
     }
 }
 
@@ -119,13 +119,13 @@ pub fn say_claims(context: &Context, claims: &[Claim]) {
         };
         context.warn(&match claim.reclaim_policy.as_deref() {
             Some("Delete") => format!(
-                "note: claim {name} needs volume {volume}, which Kubernetes deletes together with the claim. If the volume is gone, remove spec.volumeName from the claim to get a new, empty volume"
+                "note: claim {name} needs volume {volume}, which Kubernetes deletes together with the claim. If the volume no longer exists, remove spec.volumeName from the claim to get a new, empty volume"
             ),
             Some(_) => format!(
-                "note: claim {name} needs volume {volume}. If the volume does not exist, `kube get PATH pv/{volume} --clean` prints it. If it is Released, {release}"
+                "note: claim {name} needs volume {volume}. If the volume does not exist, print its manifest with `kube get PATH pv/{volume} --clean`. If the volume is Released, {release}"
             ),
             None => format!(
-                "note: claim {name} needs volume {volume}. If the volume does not exist, create it, or remove spec.volumeName from the claim to get a new, empty volume. If it is Released, {release}"
+                "note: claim {name} needs volume {volume}. If the volume does not exist, create it, or remove spec.volumeName from the claim to get a new, empty volume. If the volume is Released, {release}"
             ),
         });
     }

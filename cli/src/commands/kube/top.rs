@@ -23,7 +23,7 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     let answered = objects::told(context, top(&args.survey.input.path, &options, &context.ui)?);
     say_salvaged_sizes(context, &answered.state);
     if answered.answer.lacks_namespaces {
-        context.warn("note: there are too many namespaces, so some objects are counted without their namespace");
+        context.warn("note: there are too many namespaces, so some objects are counted but not attributed to a namespace");
     }
     Ok(Answer::sound(match objects::format(context, args.survey.form) {
         Format::Json => output::json(&answered)?,

@@ -79,7 +79,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
         // The API server never gets ready if it cannot read one of its resources.
         if server.log.cannot_decrypt {
             bail!(
-                "the API server cannot decrypt the objects in the file: pass its encryption configuration with --encryption-config"
+                "the API server cannot decrypt the objects in the file: specify the encryption configuration with --encryption-config"
             );
         }
         if let Some((since, line)) = &server.log.refused
@@ -90,7 +90,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
         if started.elapsed() > PATIENCE {
             let said = server.log.last_words();
             bail!(
-                "the API server is not ready after {PATIENCE:?}; run `etcdsnap kube check` to find objects that it cannot read. The API server's log says: {said}"
+                "the API server is not ready after {PATIENCE:?}; run `etcdsnap kube check` to find unreadable objects. The API server's log says: {said}"
             );
         }
         sleep(PAUSE);
@@ -117,7 +117,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
     server.is_ready = true;
     context.warn("the API server is ready; press Ctrl-C to stop it");
     let mut unconverted = Some(
-        "note: a conversion webhook was not called, so its custom resources can only be listed in the version in which they are stored. Request TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
+        "note: a conversion webhook was not called, so its custom resources can only be listed in the stored version. Request TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
     );
     while !context.ui.interrupted() {
         server.require_running()?;
@@ -132,20 +132,20 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
 fn say_calls(context: &Context, args: &Up) {
     if args.allow_calls {
         return context.warn(
-            "warning: the API server will connect to the addresses that are stored in the file",
+            "warning: the API server will connect to the addresses stored in the file",
         );
     }
-    context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod in the file; pass --allow-calls to allow that");
+    context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod in the file; pass --allow-calls to allow these connections");
     if args.clients.scratch {
-        context.warn("note: writes succeed without the admission webhooks, although the real cluster's webhooks might reject or modify them");
+        context.warn("note: writes are accepted without the admission webhooks, but the real cluster's webhooks might reject or modify them");
     }
 }
 
 /// Explains why the API server does not start on a file that cannot change. `line` is from its log.
 fn must_write(line: &str) -> anyhow::Error {
     anyhow!(
-        "the API server must write built-in objects before it starts, because the file is from another version, or from an API server with other flags. \
-         Add --scratch, which keeps writes in memory, or pass the kube-apiserver of that version with --apiserver. The API server's log says: {line}"
+        "the API server must write built-in objects before it starts, because the file is from another version or from an API server with different flags. \
+         Add --scratch to keep writes in memory, or specify a kube-apiserver of the matching version with --apiserver. The API server's log says: {line}"
     )
 }
 
@@ -170,7 +170,7 @@ fn prefix(args: &Up, etcd: &Running) -> Result<Option<String>> {
     let is_chosen = |prefix: &String| prefix.trim_matches('/') == chosen.trim_matches('/');
     ensure!(
         found.is_empty() || found.iter().any(is_chosen),
-        "the file has no cluster under {chosen}, only under {shown}: correct --etcd-prefix"
+        "no cluster found under the prefix {chosen} (available prefixes: {shown}); check --etcd-prefix"
     );
     Ok(Some(chosen.clone()))
 }
@@ -224,7 +224,7 @@ fn start(
 fn program(args: &Up) -> Result<PathBuf> {
     let program = args.apiserver.clone().or_else(|| on_path("kube-apiserver"));
     let program =
-        program.context("kube-apiserver is not on PATH: pass its path with --apiserver")?;
+        program.context("kube-apiserver was not found in PATH; specify its location with --apiserver")?;
     program.canonicalize().with_context(|| program.display().to_string())
 }
 
@@ -243,7 +243,7 @@ impl ApiServer {
             (None, _) => Ok(()),
             (Some(_), Some((_, line))) if !self.is_ready => Err(must_write(line)),
             (Some(_), _) if self.log.last_words().contains("egress") => bail!(
-                "this API server cannot be prevented from connecting to the addresses in the file: use release 1.20 or later, or add --allow-calls. Its log says: {}",
+                "cannot prevent this API server from connecting to the addresses in the file: use release 1.20 or later, or add --allow-calls. The API server's log says: {}",
                 self.log.last_words()
             ),
             (Some(status), _) => {

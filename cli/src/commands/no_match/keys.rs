@@ -97,8 +97,8 @@ impl NoMatch<'_> {
             Some(None) => {}
             // The damage is the more likely cause.
             None if self.context.salvage => {}
-            None if is_prefix => self.note("a prefix must match from the first character, and has no wildcards; `etcdsnap find --keys-only` searches for any part of a key"),
-            None => self.note("without --prefix, only the exact key matches; `etcdsnap find --keys-only` searches for any part of a key"),
+            None if is_prefix => self.note("a prefix must match from the first character and cannot contain wildcards; use `etcdsnap find --keys-only` to search for any part of a key"),
+            None => self.note("without --prefix, the key must match exactly; use `etcdsnap find --keys-only` to search for any part of a key"),
         }
     }
 
@@ -107,7 +107,7 @@ impl NoMatch<'_> {
         let (Which::Key(text) | Which::Prefix(text)) = which;
         let fact = match which {
             Which::Key(_) if *count == 1 => format!("the key {} exists", quoted(text)),
-            Which::Key(_) => format!("{count} keys are similar, such as {}", quoted(text)),
+            Which::Key(_) => format!("there are {count} similar keys, such as {}", quoted(text)),
             Which::Prefix(_) if text.is_empty() => {
                 format!("the input has {}", counted(*count, "key", "keys"))
             }

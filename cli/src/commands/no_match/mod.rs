@@ -73,7 +73,7 @@ impl NoMatch<'_> {
 pub fn say_no_text(context: &Context, args: &Find) {
     let mut note = "note: no match was found".to_owned();
     if !args.fixed_strings && args.pattern.replace(".*", "").contains(['*', '?', '+', '[', '(']) {
-        note += "; the pattern is a regular expression, so write .* for any text, or pass -F for exact text";
+        note += "; the pattern is a regular expression, so use .* to match any text or -F to match a literal string";
     }
     if !args.ignore_case {
         note += "; -i ignores case";

@@ -69,12 +69,12 @@ impl NoMatch<'_> {
         let Some(found) = self.scan(|| search.clone()) else { return };
         let namespaces = Vec::from_iter(found.namespaces);
         if !found.has_objects {
-            self.note(&format!("no Kubernetes objects were found below {}; `etcdsnap keys` lists the keys of this input", escape(prefix)));
+            self.note(&format!("no Kubernetes objects were found under {}; use `etcdsnap keys` to list the keys in this input", escape(prefix)));
         } else if namespaces.is_empty() {
             if !found.similar_names.is_empty() {
                 self.note(&format!("these names are similar: {}", listed(&found.similar_names)));
             } else if name.is_some() {
-                self.note("to list the names that exist, use `etcdsnap kube get` with only the type, and add -A");
+                self.note("to list the existing names, run `etcdsnap kube get` with only the type and -A");
             }
         } else if let Some(typed) =
             namespace.filter(|typed| namespaces.iter().all(|it| it != typed))
@@ -86,7 +86,7 @@ impl NoMatch<'_> {
             };
             let plural = if namespaces.len() > 1 { "s" } else { "" };
             self.note(&format!(
-                "{} in the namespace{plural} {}; pass the namespace with -n",
+                "{} in the namespace{plural} {}; specify the namespace with -n",
                 escape(&subject),
                 listed(&namespaces)
             ));

@@ -62,7 +62,7 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     if let Some((given, needed)) = owner.zip(host.node.owner.filter(|it| it.uid != 0)) {
         ensure!(
             given.uid == needed.uid,
-            "etcd runs as user {}, and that user must own the data: omit --owner",
+            "etcd runs as user {}, who must own the data; omit --owner",
             needed.uid
         );
     }
@@ -92,7 +92,7 @@ impl Applying<'_> {
         if is_new {
             ensure!(
                 !is_preview || !self.source.inputs().contains(&"-".into()),
-                "standard input cannot be read again once etcd has stopped: save it to a file"
+                "standard input cannot be read again once etcd has stopped; save the input to a file first"
             );
             self.order.restore.dry_run = self.console.is_dry_run || is_preview;
             self.preview(seen, uses_own)?;
@@ -123,7 +123,7 @@ impl Applying<'_> {
         let Some((next, verdict)) = next.zip(verdict).filter(|(next, _)| !next.is_partial) else {
             self.console.say(
                 "new data: ",
-                "will be recovered after etcd has stopped, because etcd writes too often for a preview",
+                "will be recovered after etcd has stopped (the data is changing too quickly to preview)",
             );
             return Ok(());
         };
@@ -132,7 +132,7 @@ impl Applying<'_> {
             going_back::show(self.host, self.console, seen, &next.staged, &mut self.run);
         } else if !uses_own && seen.data.has_log {
             self.console
-                .say("moves away: ", "the cluster that etcd bootstrapped when it had no data");
+                .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
         if staged::rescues_deleted_db(seen, request) {
             self.console

@@ -27,7 +27,7 @@ use crate::{
 /// How long a usual start takes to find a leader.
 const START: Duration = Duration::from_secs(12);
 const BY_HAND: [&str; 5] = [
-    "1. run doctor on the other nodes. If one of them is HEALTHY, you only need to fix the network",
+    "1. run doctor on the other nodes. If any node is HEALTHY, you only need to fix the network",
     "2. otherwise, stop every node with `etcdsnap node stop`",
     "3. copy the data dirs of all nodes to one node",
     "4. recover on that node with `etcdsnap recover COPY… BACKUP --apply --others-stopped`",
@@ -50,7 +50,7 @@ pub fn doctor(
 ) -> Result<Answer> {
     ensure!(
         args.evidence.wal_dir.is_empty(),
-        "--wal-dir only works if you also pass a data dir. Without a path, doctor takes the WAL dir from this node's settings"
+        "--wal-dir requires a data dir argument. Without a path, doctor uses the WAL dir from this node's settings"
     );
     let host = &match Host::find(
         context,
@@ -61,10 +61,10 @@ pub fn doctor(
         Ok(host) => host,
         Err(error) => {
             let managed = super::managed(&error)
-                .ok_or_else(|| error.context("without a path, doctor examines this node"))?;
+                .ok_or_else(|| error.context("doctor examines this node when no path is specified"))?;
             ensure!(
                 managed.data_dir.join("member").exists(),
-                "{} has no etcd data in {}. It may use another datastore. If its etcd data is lost and other servers are running, see `etcdsnap node rejoin`",
+                "{} has no etcd data in {}. It may be using a different datastore. If the etcd data is lost and other servers are running, see `etcdsnap node rejoin`",
                 managed.program,
                 managed.data_dir.display()
             );
@@ -165,7 +165,7 @@ impl Report<'_> {
             0 => "none known".to_owned(),
             asked => {
                 format!(
-                    "{} of {asked} answer and have a leader",
+                    "{} of {asked} respond and have a leader",
                     seen.members_with_leader().count()
                 )
             }
@@ -214,7 +214,7 @@ impl Report<'_> {
 
     fn warnings(&self) -> Vec<String> {
         let (seen, is_healthy) = (&self.seen, self.advice.state == State::Healthy);
-        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd is connecting to this node, but did not return its member list. If it belongs to this node's cluster, add --endpoints {url}")));
+        let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
         all.extend(seen.dirs_beside_present().into_iter().map(|(_, text)| text));
         if is_healthy {
             let latent = seen
@@ -225,7 +225,7 @@ impl Report<'_> {
             all.extend(
                 seen.unasked()
                     .into_iter()
-                    .map(|(_, why)| format!("a member could not be queried: {why}")),
+                    .map(|(_, why)| format!("failed to query a member: {why}")),
             );
             let rivals = seen
                 .members_with_leader()

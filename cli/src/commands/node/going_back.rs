@@ -67,7 +67,7 @@ pub(super) fn show(
             Some((found.vanishing.clone(), found.returning.clone()))
         }
         None => listed().map(|present| {
-            console.say("not counted: ", "objects other than Nodes and volumes, because etcd keeps writing. To see them, compare a new backup with this one using `etcdsnap kube diff`");
+            console.say("not counted: ", "objects other than Nodes and volumes, because etcd is still writing. To see those objects, compare a new backup with this one using `etcdsnap kube diff`");
             (only(&present, &next.landmarks), only(&next.landmarks, &present))
         }),
     };
@@ -122,7 +122,7 @@ fn say_some(console: Console<'_>, lead: &str, all: &[String], most: usize) {
 fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String {
     match (newer, own) {
         (Some(newer), _) if newer.writes == 0 => format!(
-            "this node's data at revision {}, which shows no write after revision {next}",
+            "this node's data at revision {}, with no writes found after revision {next}",
             newer.revision
         ),
         (Some(newer), _) => format!(
@@ -134,10 +134,10 @@ fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String
             if newer.keys.len() > NAMED { " …" } else { "" }
         ),
         (None, Some(own)) => format!(
-            "this node's data at revision {own} or later. Its newer writes could not be counted"
+            "this node's data at revision {own} or later. The newer writes could not be counted"
         ),
         (None, None) => {
-            "this node's data, which is damaged. `recover --apply` may be able to keep its newer writes"
+            "this node's damaged data. `recover --apply` may be able to preserve the newer writes"
                 .to_owned()
         }
     }

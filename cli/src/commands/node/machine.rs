@@ -25,7 +25,7 @@ pub(super) fn read(
     let (files, digest) = NodeFiles::beside(&args.path, required, &unpacking, &context.ui)?;
     console.say("certificates and configuration: ", &format!("SHA-256 checksum {digest}"));
     if required.is_none() {
-        console.say("warning: ", "anyone who can write to the backup's location can forge the certificates and configuration, including manifests that run as root. Compare this checksum with the one that `save` printed");
+        console.say("warning: ", "anyone with write access to the backup location can forge the certificates and configuration, including manifests that run as root. Compare this checksum with the one printed by `save`");
     }
     Ok(files.into())
 }
@@ -35,13 +35,13 @@ pub(super) fn require_usable(files: &NodeFiles) -> Result<()> {
     let own = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
     if let Some(name) = files.host_name().filter(|name| *name != own) {
         bail!(
-            "the node was called {name:?}, but this machine is called {own:?}: rename this machine if you can. {RECIPE} \"Another name or address\""
+            "the node was named {name:?}, but this machine is named {own:?}. Rename this machine if possible. {RECIPE} \"Another name or address\""
         );
     }
     for address in files.addresses() {
         ensure!(
             !node::lacks_address(address),
-            "the node had the address {address}, which this machine does not have: add the address if you can. {RECIPE} \"Another name or address\""
+            "the node's address {address} is not assigned to this machine. Add the address if possible. {RECIPE} \"Another name or address\""
         );
     }
     let expired = files.expired(SystemTime::now().into());

@@ -125,11 +125,11 @@ impl<'a> Source<'a> {
                     .require_space(Some(size_bytes(&host.node.member_dir().join("snap/db"))))?;
                 let mut order = order.clone();
                 order.restore.dry_run = true;
-                Ok(recovered(host, args, order, paths, false).context("etcd keeps changing this node's data, so run `etcdsnap node stop` first. Recovery from the other inputs alone failed")?
+                Ok(recovered(host, args, order, paths, false).context("etcd is still modifying this node's data, so run `etcdsnap node stop` first. Recovery using only the other inputs failed")?
                     .map(|next| NextData { is_partial: true, ..next }))
             }
             Ok(None) => bail!(
-                "{} has no data: pass a backup, a continuous archive, or copies of the other members' data dirs",
+                "{} contains no data; specify a backup, a continuous archive, or copies of the other members' data dirs",
                 host.node.data_dir.display()
             ),
             next => next,
@@ -274,7 +274,7 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         .map(|it| format!("{} at revision {}", it.paths.join(" with "), it.revision));
     let (what, command) = match (Vec::from_iter(choices).as_slice(), given.as_slice()) {
         ([], []) if answer.salvage.is_some() => (
-            "Pass a backup too. If you have none, --salvage --dry-run shows what you would lose"
+            "Pass a backup too. If you do not have one, use --salvage --dry-run to see what would be lost"
                 .to_owned(),
             command("recover", &["BACKUP".to_owned()], None),
         ),
@@ -286,7 +286,7 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
             ("Pass a backup too".to_owned(), command("recover", &["BACKUP".to_owned()], None))
         }
         (choices @ [_, ..], [_]) => (
-            format!("Choose {}. A restore moves this node's data away", choices.join(" or ")),
+            format!("Choose {}. Restoring moves this node's current data to another directory", choices.join(" or ")),
             command("restore", &given, None),
         ),
         _ => {

@@ -31,7 +31,7 @@ pub(super) const UNRAISED: &str = "warning: the revision is not bumped, so kubel
 Restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
 
 const NOT_APPLIED: &str =
-    "note: a running etcd is unchanged. To replace its data, run restore with --apply on its node";
+    "note: a running etcd is unchanged. To replace a running member's data, run restore with --apply on that member's node";
 
 /// Creates the data dirs, and prints the commands that start their members.
 pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
@@ -237,7 +237,7 @@ fn facts(restored: &Restored) -> Vec<Fact<'static>> {
     let mut facts = vec![("verified", restored.verified.clone())];
     if restored.removed.keys == 0 && restored.removed.records > 0 {
         let records = counted(restored.removed.records, "record", "records");
-        facts.push(("history", format!("removed {records} of other versions of keys")));
+        facts.push(("history", format!("removed {records} containing other key versions")));
     }
     facts.extend(restored.restored.iter().map(|DataDir { name, member_id, data_dir, .. }| {
         ("data dir", escape(&format!("{} (member {name}, ID {member_id})", data_dir.display())))
@@ -272,7 +272,7 @@ fn old_members(restored: &Restored) -> String {
         "--initial-cluster-token",
         "NEW-TOKEN",
     ]);
-    let one = "To restore only one of them, pass --data-dir, --name and --initial-advertise-peer-urls instead of --all-members.";
+    let one = "To restore only one member, pass --data-dir, --name and --initial-advertise-peer-urls instead of --all-members.";
     format!(
         "To keep the old members, restore with:\n{}{}",
         command_line("  ", &output::for_terminal(flags.as_bytes())),

@@ -63,7 +63,7 @@ pub fn owner(context: &Context, nodes: &Nodes) -> Option<Owner> {
     found
         .inspect_err(|why| {
             context.warn(&format!(
-                "warning: {why}, so the files will not belong to the unit's user; set their owner with --owner"
+                "warning: {why}, so the files will not be owned by the unit's user; set the owner with --owner"
             ))
         })
         .ok()
@@ -140,7 +140,7 @@ pub fn planned(nodes: &Nodes, (what, command): (&str, &str), warning: &str) -> S
     let names: Vec<&str> = nodes.nodes.iter().map(|node| node.name.as_str()).collect();
     let mut step = Step::default();
     step.why = format!(
-        "{what} on each of these nodes: {}. Then follow the steps that it prints there.",
+        "{what} on each of these nodes: {}. Then follow the steps printed on each node.",
         names.join(", ")
     );
     step.commands = vec![command.to_owned()];
@@ -161,7 +161,7 @@ fn notes(node: &Node) -> String {
     for Change { what, before, after } in &node.overruled {
         let before = before.as_deref().unwrap_or_default();
         let line = format!(
-            "{what} is {after} as requested, but both the old and the new manifest have {before}. Check the addresses and certificates in the manifest"
+            "{what} is {after} as requested, but both the old and the new manifest specify {before}. Check the addresses and certificates in the manifest"
         );
         text += &output::finding_line("", &format!("warning: {}", escape(&line)));
     }

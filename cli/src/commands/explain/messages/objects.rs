@@ -23,8 +23,8 @@ pub const UNDECODABLE: Message = Message {
         "error calling MarshalJSON for type …FieldsV1",
         "failed to read one or more … from the storage",
     ],
-    cause: "The API server cannot decode one stored object, so every list request that includes this object fails. Either the stored bytes have changed, or the API version of the object is no longer served. etcd itself may be healthy.",
-    advice: "Leave etcd running, and do not restore. Take a backup now, and run `etcdsnap kube check` on it. That command identifies the object, and prints how to repair or delete it.",
+    cause: "The API server cannot decode one stored object, so every list request that includes this object fails. Either the stored bytes have changed, or the object's API version is no longer served. etcd itself may be healthy.",
+    advice: "Leave etcd running, and do not restore. Take a backup now, and run `etcdsnap kube check` on it. The command identifies the object and prints instructions for repairing or deleting it.",
     commands: &["etcdsnap kube check BACKUP"],
 };
 
@@ -43,7 +43,7 @@ pub const OBJECTS: &[Message] = &[
             "Internal error occurred: cipher: message authentication failed",
             "output array was not large enough for encryption",
         ],
-        cause: "The API server does not have the key that an object was encrypted with. A key was removed too early, the API servers have different encryption configurations, or a backup was restored without its encryption keys.",
+        cause: "The API server is missing the key required to decrypt an object. A key was removed too early, the API servers have different encryption configurations, or a backup was restored without its encryption keys.",
         advice: "Leave etcd running, and do not delete anything. Take a backup now, and run `etcdsnap kube check` on it to list the objects that an encryption configuration cannot decrypt. Add the old key to the configuration of every API server.",
         commands: &["etcdsnap kube check BACKUP --encryption-config FILE"],
     },

@@ -2,15 +2,15 @@
 
 use super::{DOCTOR, Message, VERIFY, WITH_BACKUP};
 
-const DAMAGED: &str = "Prevent this etcd from restarting, and do not remove any files. Run `etcdsnap doctor` on the data dir, and also pass your newest backup if you have one. If the other members are still running, it prints how to replace this member. Otherwise, it prints how to recover.";
-const DAMAGED_DB: &str = "If etcd exited with this message, prevent it from restarting, and do not remove any files. Run `etcdsnap doctor` on the data dir, and also pass your newest backup if you have one. It prints how to replace or recover the member. If a tool printed this message about a backup, leave etcd alone, and only run `etcdsnap verify`.";
+const DAMAGED: &str = "Prevent this etcd from restarting, and do not remove any files. Run `etcdsnap doctor` on the data dir, together with your newest backup if you have one. If the other members are still running, doctor prints instructions for replacing this member. Otherwise, it prints recovery instructions.";
+const DAMAGED_DB: &str = "If etcd exited with this message, prevent it from restarting, and do not remove any files. Run `etcdsnap doctor` on the data dir, together with your newest backup if you have one. The command prints instructions for replacing or recovering the member. If a tool printed this message about a backup, leave etcd as it is and just run `etcdsnap verify`.";
 
 /// It does not count if its stack trace lacks bbolt.
 pub const INDEX_PANIC: Message = Message {
     id: "page-index",
     text: "runtime error: index out of range",
     variants: &["runtime error: slice bounds out of range"],
-    cause: "If the stack trace below this line mentions bbolt, a page of the db contains a wrong count, length or page number, because the disk changed or lost bytes. With any other stack trace, this is a bug in the program that crashed, and it says nothing about the files.",
+    cause: "If the stack trace below this line mentions bbolt, a db page contains an invalid count, length or page number because the disk corrupted or lost data. Any other stack trace indicates a bug in the program that crashed and is not evidence of file damage.",
     advice: DAMAGED_DB,
     commands: &[WITH_BACKUP, VERIFY],
 };
@@ -27,7 +27,7 @@ pub const DB: &[Message] = &[
             "page …: unreachable unfreed",
             "page …: reachable freed",
         ],
-        cause: "The tree of pages in the db is damaged. The disk lost or reordered writes, or the db was copied while etcd was running.",
+        cause: "The db's page tree is damaged. The disk lost or reordered writes, or the db was copied while etcd was running.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -44,7 +44,7 @@ pub const DB: &[Message] = &[
             "zero-length inode key",
             "put: zero-length",
         ],
-        cause: "A page of the db contains zeros or other unexpected content. The disk lost a write, or the db was copied while etcd was running.",
+        cause: "A db page contains zeros or other unexpected content. The disk lost a write, or the db was copied while etcd was running.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -53,7 +53,7 @@ pub const DB: &[Message] = &[
         id: "db-header",
         text: "invalid database",
         variants: &["open database…version mismatch"],
-        cause: "The first two pages of the db were overwritten, or the file is not a db. For example, someone may have copied a compressed backup into the place of the db.",
+        cause: "The first two pages of the db were overwritten, or the file is not a db. For example, the db may have been replaced with a compressed backup.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -69,7 +69,7 @@ pub const DB: &[Message] = &[
         id: "db-too-small",
         text: "file size too small",
         variants: &[],
-        cause: "The db file is shorter than its first two pages. A copy was interrupted, or the disk was full.",
+        cause: "The db file is too short to contain the first two pages. A copy was interrupted, or the disk was full.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -77,7 +77,7 @@ pub const DB: &[Message] = &[
         id: "db-cut",
         text: "SIGBUS",
         variants: &["unexpected fault address"],
-        cause: "etcd could not read a page from the db file. Either the file is truncated, or the disk cannot read it. If the disk is failing, the kernel log shows that.",
+        cause: "etcd could not read a page from the db file. Either the file is truncated, or the disk cannot read it. Check the kernel log for disk errors.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -85,7 +85,7 @@ pub const DB: &[Message] = &[
         id: "member-record",
         text: "couldn't read members from backend",
         variants: &["failed to unmarshal member"],
-        cause: "The record of a member in the db is damaged.",
+        cause: "A member record in the db is damaged.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -100,7 +100,7 @@ pub const DB: &[Message] = &[
             "bucket key does not exist",
             "failed to unmarshal lease",
         ],
-        cause: "A record or a bucket in the db is missing, unreadable or out of order. The disk changed or lost a page, or another program wrote to the file.",
+        cause: "A record or a bucket in the db is missing, unreadable or out of order. The disk corrupted or lost a page, or another program wrote to the file.",
         advice: DAMAGED_DB,
         commands: &[WITH_BACKUP, VERIFY],
     },
@@ -137,14 +137,14 @@ pub const LOG: &[Message] = &[
             "failed to recover from snapshot",
         ],
         cause: "A raft snapshot (`.snap` file) in member/snap is empty or damaged, usually after a power failure or a full disk. This message does not refer to a backup.",
-        advice: "etcd renames the damaged file, and tries an older one. If etcd does not start, do not remove any files, and run `etcdsnap doctor`. The keys are stored in the db and the WAL.",
+        advice: "etcd renames the damaged file and tries an older one. If etcd does not start, do not remove any files. Run `etcdsnap doctor`. The keys are stored in the db and the WAL.",
         commands: &[DOCTOR],
     },
     Message {
         id: "wal-checksum",
         text: "crc mismatch",
         variants: &["wal: conflicting metadata"],
-        cause: "A record in the WAL does not match its checksum. The disk changed or lost bytes, or the WAL segments come from different members.",
+        cause: "A WAL record does not match its checksum. The disk corrupted or lost data, or the WAL segments come from different members.",
         advice: DAMAGED,
         commands: &[WITH_BACKUP],
     },
@@ -152,7 +152,7 @@ pub const LOG: &[Message] = &[
         id: "wal-length",
         text: "max entry size limit exceeded",
         variants: &[],
-        cause: "The length field of a record in the WAL is damaged. etcd 3.4 also prints this message for an intact record of 10 MiB or more.",
+        cause: "The length field of a WAL record is damaged. etcd 3.4 also prints this message for an intact record of 10 MiB or more.",
         advice: DAMAGED,
         commands: &[WITH_BACKUP],
     },
@@ -160,7 +160,7 @@ pub const LOG: &[Message] = &[
         id: "wal-empty",
         text: "cannot use none as id",
         variants: &[],
-        cause: "The beginning of the WAL, which contains the ID of the member, is empty or damaged.",
+        cause: "The beginning of the WAL, which contains the member ID, is empty or damaged.",
         advice: DAMAGED,
         commands: &[WITH_BACKUP],
     },
@@ -186,7 +186,7 @@ pub const LOG: &[Message] = &[
         text: "member/…no such file or directory",
         variants: &["failed to purge…no such file or directory"],
         cause: "A file or directory in the data dir is missing. If etcd was running at the time, the data dir was moved, deleted or unmounted while etcd was using it.",
-        advice: "If this etcd still responds, take a backup from it immediately, because it may have the only copy of the db. Then run `etcdsnap doctor` on the files that are left.",
+        advice: "If etcd still responds, take a backup immediately, because the running process may hold the only copy of the db. Then run `etcdsnap doctor` on the remaining files.",
         commands: &[WITH_BACKUP],
     },
 ];
@@ -209,7 +209,7 @@ pub const RECORDS: &[Message] = &[Message {
         "unexpected block type",
         "etcdmain…unexpected EOF",
     ],
-    cause: "If etcd exits with this message while it is starting, a record in its WAL or db cannot be decoded. The disk changed or lost bytes.",
+    cause: "If etcd exits with this message during startup, a record in its WAL or db cannot be decoded. The disk corrupted or lost data.",
     advice: DAMAGED,
     commands: &[WITH_BACKUP],
 }];
@@ -225,7 +225,7 @@ pub const LAST_WORDS: &[Message] = &[Message {
         "bolt.(*DB).page(",
         "bolt.(*freelist).",
     ],
-    cause: "etcd or one of its tools crashed while it was reading the db, and the text does not contain a reason that etcdsnap recognises. Usually the file is damaged. The lines before this one may give more detail.",
+    cause: "etcd or one of its tools crashed while reading the db, but etcdsnap cannot determine the cause from this message. Usually the file is damaged. The preceding log lines may contain more details.",
     advice: DAMAGED_DB,
     commands: &[WITH_BACKUP, VERIFY],
 }];
