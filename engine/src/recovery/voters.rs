@@ -71,11 +71,11 @@ pub(crate) fn decide(stored: &Stored, settings: Option<&Settings>) -> Result<Dec
         let reason = if !votes && one.is_learner {
             "it is a learner"
         } else if !votes {
-            "raft does not count it as a voting member"
+            "raft does not count this member as a voter"
         } else if !has_run && (keeps_starts || stored.watched.contains(&one.id)) {
-            "it was added, but no input shows that it ever started"
+            "the member was added, but no input shows that it ever started"
         } else if one.peer_urls.iter().any(|url| taken.contains(url)) {
-            "its address is listed twice, which can happen after a restore by etcd 3.4"
+            "the member's address is listed twice, which can happen after a restore by etcd 3.4"
         } else {
             taken.extend(&one.peer_urls);
             decided.members.push(Member { is_learner: false, ..one.clone() });
@@ -154,11 +154,11 @@ impl Decided {
                 let name = &address.name;
                 if stays && *is_from_joining {
                     return Err(format!(
-                        "the address of {name} is {old} in the data, but {new} in the manifest, which may date from when this node joined: pass the manifests of all nodes, or all members of the new cluster"
+                        "the address of {name} is {old} in the data, but {new} in the manifest, which may date from when this node joined. Specify the manifests of all nodes, or all members of the new cluster"
                     ));
                 }
                 self.moved.push(format!(
-                    "{name} moves from {old} to {new}: use that address on every node, and check that all nodes print the same cluster id"
+                    "the address of {name} changes from {old} to {new}: use the new address on every node, and check that all nodes print the same cluster id"
                 ));
             }
             (member.name, member.peer_urls) = (address.name.clone(), address.urls.clone());
@@ -175,8 +175,8 @@ impl Decided {
         if !is_different || was_dropped || all.len() < self.members.len() {
             let names: Vec<&str> = self.members.iter().map(|one| one.name.as_str()).collect();
             return Err(format!(
-                "the old cluster had no member {:?} among its voting members, which were {}: choose one of these, or pass all members of \
-                 the new cluster",
+                "{:?} was not a voting member of the old cluster: choose one of its voters ({}), or specify all members of the new \
+                 cluster",
                 own.name,
                 names.join(", ")
             ));

@@ -81,7 +81,7 @@ pub enum Error {
     #[error("the store is served from a file and cannot be changed")]
     ReadOnly,
     /// A snapshot contains all revisions, but only earlier ones are served.
-    #[error("there is no snapshot of an earlier revision")]
+    #[error("snapshots are not available when serving an earlier revision")]
     PastSnapshot,
     /// A file changed since it was opened, or could not be read.
     #[error("the file can no longer be trusted: {0}")]

@@ -38,8 +38,8 @@ pub(super) fn contents(
                     Code::Nospace,
                     place,
                     format!(
-                        "the NOSPACE alarm is active for member {member}. The cluster refuses \
-                    writes until you compact it, defragment it and disarm the alarm"
+                        "the NOSPACE alarm is active for member {member}. The cluster rejects writes until you compact the history, \
+                    defragment the members and disarm the alarm"
                     ),
                 ),
             ),
@@ -67,7 +67,7 @@ pub(super) fn contents(
         .map(|metadata| MemberId(metadata.node_id()));
     if let Some(own) = own.filter(|own| removed.contains(own)) {
         let message = format!(
-            "these are the files of member {own}, which was removed from its cluster. The cluster continued without it"
+            "these files belong to member {own}, which was removed. The cluster continued without this member"
         );
         found.add(Verdict::Recoverable, Finding::warning(Code::Removed, Place::File, message));
     }

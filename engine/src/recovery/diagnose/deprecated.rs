@@ -3,7 +3,7 @@
 use crate::input::replay::{Error, Report};
 
 /// What became of the log.
-#[deprecated(note = "`Evidence::opened` knows what became of the log")]
+#[deprecated(note = "use `Evidence::opened` to get the WAL status")]
 #[derive(Clone, Copy, Debug)]
 pub enum Outcome<'e> {
     /// It was applied.

@@ -150,7 +150,7 @@ fn check_replaced_db(
     let mut rest = of_data.findings;
     rest.retain(|finding| finding.severity != Severity::Note && !checks.findings.contains(finding));
     if is_received {
-        checks.add("received-db", "the db that the leader sent".to_owned(), rest);
+        checks.add("received-db", "the db received from the leader".to_owned(), rest);
     } else if is_sound {
         checks.add_findings(rest);
     } else {
@@ -233,16 +233,16 @@ pub(crate) fn wal_detail(opened: &Opened, findings: &[Finding]) -> Option<String
     if matches!(facts.end, Some(LogEnd::Damaged(..))) || has(Code::WalDamaged) {
         detail += ", damaged";
     } else if has(Code::WalBehind) || has(Code::NextSegmentMissing) {
-        detail += ", but its end is missing";
+        detail += ", but the end of the WAL is missing";
     } else if has(Code::WalPurged) {
-        detail += ", but its beginning is missing";
+        detail += ", but the beginning of the WAL is missing";
     } else if has(Code::TornWal) || has(Code::UnsyncedWal) {
-        detail += ", but its end may be missing";
+        detail += ", but the end of the WAL may be missing";
     } else if facts.segments > 0 {
         detail += ", all checksums match";
     }
     let Some(report) = opened.report() else {
-        return Some(detail + ". It was not applied to the db");
+        return Some(detail + ". The WAL was not applied to the db");
     };
     let applied = counted(report.applied, "entry", "entries");
     match report.base {
@@ -266,7 +266,7 @@ fn check_raft_snapshots(opened: &Opened, findings: Vec<Finding>, checks: &mut Ve
     let all = counted(files.len() as u64, "raft snapshot", "raft snapshots");
     let detail = match lacking {
         _ if damaged > 0 => format!("{all}, {damaged} damaged"),
-        Some(index) => format!("{all}, but the one for entry {index} is missing"),
+        Some(index) => format!("{all}, but the snapshot for entry {index} is missing"),
         None if files.is_empty() => return checks.skip("snap", "there are no raft snapshots"),
         None => format!("{all}, all checksums match"),
     };
@@ -279,7 +279,7 @@ fn check_raft_snapshots(opened: &Opened, findings: Vec<Finding>, checks: &mut Ve
 
 fn against_detail(opened: &Opened, against: &Against) -> &'static str {
     if against.findings.iter().any(|it| it.code == Code::StrayData) {
-        "a part of the WAL was moved away, and the data does not contain its entries"
+        "part of the WAL was moved away, and those entries are missing from the data"
     } else if opened.report().is_some_and(|it| it.broken.is_some()) {
         "the WAL is damaged, and the db differs from the intact part of the WAL"
     } else if against.is_whole && against.findings.is_empty() {
@@ -289,6 +289,6 @@ fn against_detail(opened: &Opened, against: &Against) -> &'static str {
     } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
         "the db differs from the writes in the remaining WAL entries"
     } else {
-        "the WAL does not reach back to the first entry, so only the newest records were compared"
+        "the WAL does not start at the first entry, so only the newest records were compared"
     }
 }

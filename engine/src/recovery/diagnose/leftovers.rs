@@ -24,8 +24,8 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
     let Some(files) = evidence.opened.files() else { return };
     if let Some(process) = foreign_lock(files) {
         let message = format!(
-            "the db is locked by {process}, and no etcd has the WAL open. etcd waits for this lock, and does not answer requests \
-             until it gets it"
+            "the db is locked by {process}, and no etcd process has the WAL open. etcd blocks and does not answer requests until \
+             the lock is released"
         );
         found.warn(Verdict::Recoverable, Code::DbLocked, message);
     }
@@ -43,16 +43,16 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         let base = evidence.opened.report().map(|report| report.base);
         let used = base == Some(Base::Received(received.index));
         let then = if used && evidence.opened.db_state() == Some(DbState::Sound) {
-            "etcd uses this db when it starts, and so does etcdsnap"
+            "etcd will use this db at startup, and etcdsnap also uses it"
         } else if used {
-            "etcdsnap uses this db. etcd does not start on these files, because the member's own db cannot be opened. If you try to start etcd, it may delete the received db"
+            "etcdsnap uses this db. etcd will not start because the member's own db cannot be opened. Trying to start etcd may delete the received db"
         } else if received.is_newer {
-            "It is newer than the rest of the member's data, but etcd does not read it. Do not remove it until a running member has its data"
+            "This db is newer than the rest of the member's data, but etcd does not read it. Do not remove it until a running member has its data"
         } else {
             "etcd does not read it"
         };
         let message = format!(
-            "{} is a db that the leader sent, with entries up to {} ({what}). {then}",
+            "{} is a db received from the leader, with entries up to {} ({what}). {then}",
             sized(evidence.opened, &received.path),
             received.index
         );
@@ -67,21 +67,21 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
     let what = match stray.kind {
         StrayKind::Db(has) => format!("a database with {}", revision(has)),
         StrayKind::DataDir(has) => format!(
-            "the files of a member that somebody renamed or copied here, with {}",
+            "member files that were renamed or copied here, with {}",
             has.map_or_else(|| "an unreadable db".to_owned(), revision)
         ),
         StrayKind::Log { lacking: Some((first, last)), .. } if first == last => {
-            format!("a part of a WAL with entry {first}, which the member's WAL does not contain")
+            format!("a partial WAL containing entry {first}, which is missing from the member's WAL")
         }
         StrayKind::Log { lacking, .. } => {
             let (first, last) = lacking.unwrap_or_default();
             format!(
-                "a part of a WAL with entries {first} to {last}, which the member's WAL does not contain"
+                "a partial WAL containing entries {first} to {last}, which are missing from the member's WAL"
             )
         }
     };
     let message =
-        format!("{}: {what}. etcd does not read it. Do not remove it", sized(opened, &stray.path));
+        format!("{}: {what}. etcd ignores this path. Do not remove it", sized(opened, &stray.path));
     // A leader sends a follower what it has lost.
     let alone = opened.report().is_none_or(|report| report.target.alone);
     let lost = alone && matches!(stray.kind, StrayKind::Log { .. });
@@ -112,12 +112,12 @@ pub(super) fn unjudged(
             && entry.may_hold_data()
         {
             let message =
-                format!("{}: it cannot be read ({why}), and may contain data", path.display());
+                format!("{} cannot be read ({why}) and may contain data", path.display());
             return Some(Finding::warning(Code::StrayData, Place::File, message));
         }
         let more = match &entry.kind {
             EntryKind::SetAside => {
-                ". etcdsnap moved it here at a user's request. To use it, pass its path"
+                ". This item was moved here by etcdsnap at a user's request. To use it, specify its path"
             }
             _ if entry.may_hold_data() => ". It may contain data, so keep it",
             _ if is_among_own(opened, path) => "",
@@ -154,10 +154,10 @@ pub(super) fn described(opened: &Opened, path: &Path) -> (Code, String) {
     let (code, what) = if name.starts_with("db.tmp.") {
         (
             Code::InterruptedDefrag,
-            "left by an interrupted defragmentation, which did not change the db",
+            "left over from an interrupted defragmentation, which did not change the db",
         )
     } else if name.contains(".broken") {
-        (Code::BrokenFile, "etcd renamed it because it was broken")
+        (Code::BrokenFile, "etcd renamed this file because it was damaged")
     } else if name.starts_with("tmp") || path.ancestors().take(2).any(|it| it.ends_with("wal.tmp"))
     {
         (Code::PartialFile, "left by an interrupted operation")

@@ -35,7 +35,7 @@ pub(super) fn machine(opened: &Opened, found: &mut Found) {
     if let Some((free, dir)) = dirs.iter().filter_map(free).find(|(free, _)| *free < SEGMENT_BYTES)
     {
         let message = format!(
-            "the file system of {} has {free} bytes free, but etcd needs {SEGMENT_BYTES} bytes for each WAL segment",
+            "the file system containing {} has {free} bytes free, but etcd needs {SEGMENT_BYTES} bytes for each WAL segment",
             dir.display()
         );
         found.warn(Verdict::Recoverable, Code::DiskFull, message);
@@ -71,7 +71,7 @@ fn closed_to_owner(data_dir: &Path, files: &MemberFiles) -> Option<String> {
     let top = if closed.starts_with(&files.member) { &files.member } else { &files.wal_dir };
     let (owner, top) = (format!("{}:{}", own.uid(), own.gid()), shell::quote(shell::operand(top)));
     Some(format!(
-        "user {}, who owns the data dir, cannot read {}, so etcd does not start if it runs as this user. To fix this, run: chown -R \
+        "user {} owns the data dir but cannot read {}, so etcd will not start as this user. To fix this, run: chown -R \
          {owner} {top} && chmod -R u+rwX {top}",
         own.uid(),
         closed.display(),

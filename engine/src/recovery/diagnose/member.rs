@@ -195,8 +195,8 @@ impl Found {
             "nothing was ever stored here: the db has no records, and the WAL has no entries",
         );
         if evidence.opened.files().is_some_and(|files| files.segments.is_empty()) {
-            let message = "there is no WAL here. That is normal if etcd never joined a cluster, but etcd can also keep its WAL in \
-                another directory, which may contain entries";
+            let message = "no WAL was found. This is normal if etcd never joined a cluster, but a WAL with entries may exist in a separate \
+                directory";
             self.note(Code::WalMissing, message);
         }
         leftovers::files(evidence, self);
@@ -227,7 +227,7 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
         let last = last_snapfile(opened);
         if last > 0 && opened.wal().is_some_and(|wal| wal.last_index.is_none()) {
             let message = format!(
-                "a raft snapshot shows that this member had the entries up to {last}, but neither a db nor a WAL contains them"
+                "a raft snapshot shows that this member reached entry {last}, but the entries were not found in any db or WAL"
             );
             found.damage(lost, Code::WalBehind, message);
         }
@@ -257,8 +257,8 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
     if found.verdict == Verdict::SalvageOnly {
         found.ways.clear();
         // A plain copy of a db in use has a valid meta but pages of several transactions.
-        let message = "this may be a copy that was made while etcd was running. If so, take a snapshot from etcd instead, or copy the \
-            files again after etcd has stopped";
+        let message = "the files may have been copied while etcd was running. If so, take a snapshot from etcd instead, or copy the files \
+            again after etcd has stopped";
         found.warn(Verdict::SalvageOnly, Code::HotCopy, message);
     }
     if !rebuilt {
@@ -277,8 +277,8 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
 pub(super) fn advised(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if finding.code == Code::MetaHeader && finding.severity == Severity::Damage {
-        finding.message += ". etcd starts on this file and rewrites the header with its next commits. `save` and `restore` also write \
-            correct headers. Until then, `bbolt check` and `etcdutl snapshot status` refuse the file";
+        finding.message += ". etcd starts on this file and rewrites the header during subsequent commits. `save` and `restore` also write \
+            correct headers. Until then, `bbolt check` and `etcdutl snapshot status` reject the file";
     }
     finding
 }
@@ -332,7 +332,7 @@ fn blank(opened: &Opened) -> &'static str {
 fn unreadable(opened: &Opened) -> (Code, String) {
     match opened.db_error() {
         Some(error @ bolt::Error::BigEndian { .. }) => {
-            (error.code(), format!("the db cannot be opened here: {error}"))
+            (error.code(), format!("the db cannot be opened on this machine: {error}"))
         }
         Some(error) => (Code::DbUnreadable, format!("the db cannot be opened: {error}")),
         None => (Code::DbUnreadable, "the db cannot be opened: no valid meta page".to_owned()),
@@ -347,10 +347,10 @@ fn refused_transactions(opened: &Opened, found: &mut Found) {
     let keys: Vec<String> = first.keys.iter().map(|key| key.escape_ascii().to_string()).collect();
     let which = match count {
         1 => format!("etcd refused the transaction in entry {}", first.index),
-        _ => format!("etcd refused {count} transactions, the first in entry {}", first.index),
+        _ => format!("etcd refused {count} transactions, starting at entry {}", first.index),
     };
     let message = format!(
-        "{which}. etcd 3.6 and earlier still apply such a transaction at startup, and so does etcdsnap. Check these keys: {}",
+        "{which}. etcd 3.6 and earlier still apply such transactions at startup, as does etcdsnap. Check these keys: {}",
         keys.join(" ")
     );
     // The other members applied it at once.
@@ -380,8 +380,8 @@ fn log(opened: &Opened, found: &mut Found) {
     refused_transactions(opened, found);
     if let Some(oversized) = opened.wal().and_then(|wal| wal.oversized) {
         let message = format!(
-            "the WAL record at {} is {} bytes long: etcd 3.4 does not start on a WAL with a record of 10 MiB or more, but later \
-             releases do. etcdsnap can read the whole WAL",
+            "the WAL record at {} is {} bytes long. Unlike later releases, etcd 3.4 will not start if a WAL record is 10 MiB or \
+             larger. etcdsnap can read the whole WAL",
             oversized.at, oversized.bytes
         );
         let verdict = if opened.report().is_some_and(|report| report.line == Line::V3_4) {
@@ -394,8 +394,8 @@ fn log(opened: &Opened, found: &mut Found) {
     if let Some(summary) = opened.wal().and_then(|wal| wal.summary.as_ref()) {
         let message = if summary.is_v2() {
             format!(
-                "there is only a WAL ({summary}). These are files of etcd 2.x, or of a later release that was used through its v2 \
-                 API. Their keys are not part of the v3 key space"
+                "only a WAL was found ({summary}). The files were written by etcd 2.x or through the v2 API of a later release. v2 \
+                 keys are not part of the v3 key space"
             )
         } else {
             format!("there is only a WAL ({summary})")
@@ -416,7 +416,7 @@ fn log(opened: &Opened, found: &mut Found) {
     match (opened.report(), opened.not_replayed()) {
         (Some(report), _) => {
             if opened.wal().is_some_and(|wal| wal.began_beside_db) {
-                let message = "etcd lost its WAL, and created a new one next to its db. Writes that were only in the old WAL are lost";
+                let message = "etcd lost its WAL and created a new one next to the existing db. Writes that were only in the old WAL are lost";
                 found.warn(Verdict::Healthy, Code::NewWal, message);
             }
             replayed(opened, report, found);
@@ -436,7 +436,7 @@ fn log(opened: &Opened, found: &mut Found) {
         Some(Err(error @ v2store::Error::Json { .. })) => {
             let source = error.source().map(|source| format!(" {source}")).unwrap_or_default();
             let message = format!(
-                "{error},{source}. etcd up to 3.6 does not start from such a raft snapshot"
+                "{error},{source}. etcd 3.6 and earlier cannot start from this raft snapshot"
             );
             found.warn(Verdict::Healthy, Code::V2Unreadable, message);
         }
@@ -472,8 +472,8 @@ pub(crate) fn cut_wal_warning(opened: &Opened) -> Option<Finding> {
 fn full(opened: &Opened, at: &At, found: &mut Found) {
     if let Some(prepared) = machine::unallocated(opened) {
         let message = format!(
-            "the last WAL segment is full, and {} shows that there was no disk space for the next one. etcd stopped there, so no \
-             write is missing. It needs {SEGMENT_BYTES} bytes of free space to start again",
+            "the last WAL segment is full, and {} shows that there was no disk space for the next one. etcd stopped at that \
+             point, so no writes are missing. etcd requires {SEGMENT_BYTES} bytes of free space to start again",
             prepared.display()
         );
         return found.warn(Verdict::Recoverable, Code::DiskFull, message);
@@ -495,8 +495,8 @@ fn snapfiles(opened: &Opened, found: &mut Found) {
         more => format!(" (and {more} more)"),
     };
     let message = format!(
-        "the raft snapshot {name}{more} cannot be read: {error}. etcd up to 3.6 needs a raft snapshot that the WAL continues from, \
-         unless the WAL begins with the first entry"
+        "the raft snapshot {name}{more} cannot be read: {error}. etcd 3.6 and earlier require a raft snapshot that matches \
+         the WAL, unless the WAL begins with the first entry"
     );
     found.warn(Verdict::Healthy, Code::SnapfileDamaged, message);
 }
@@ -519,7 +519,7 @@ fn ended(opened: &Opened, at: &At, found: &mut Found) {
     let may_be_v2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
     if !may_be_v2 && cut_to(opened, at) == Some(at.offset) {
         let message = format!(
-            "the last WAL segment ends with a complete record, at {at}, but etcd allocates {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes are missing. Compare the size with the original"
+            "the last WAL segment ends with a complete record at {at}, but etcd allocates {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes are missing. Compare the size with the original"
         );
         found.warn(Verdict::Healthy, Code::TornWal, message);
     }
@@ -531,14 +531,14 @@ fn torn(opened: &Opened, at: &At, found: &mut Found) {
     if unsynced == 0 {
         let Some(bytes) = cut_to(opened, at) else {
             let message = format!(
-                "the last WAL record, at {at}, was only partly written before the crash, and was never acknowledged"
+                "the last WAL record (at {at}) was only partially written before the crash and was never acknowledged"
             );
             return found.note(Code::TornWal, message);
         };
         let message = format!(
-            "the last WAL segment ends within a record, at {at}. If etcd crashed there, this write was never acknowledged. However, \
-             etcd allocates {SEGMENT_BYTES} bytes for each segment, and this file has only {bytes}. If this is an incomplete copy, \
-             later writes are missing. Compare the size with the original"
+            "the last WAL segment ends with a partial record at {at}. If etcd crashed there, this write was never acknowledged. \
+             However, etcd allocates {SEGMENT_BYTES} bytes for each segment, and this file has only {bytes}. If this is an \
+             incomplete copy, later writes are missing. Compare the size with the original"
         );
         return found.warn(Verdict::Healthy, Code::TornWal, message);
     }
@@ -559,7 +559,7 @@ fn not_replayed(opened: &Opened, why: &NotReplayed, found: &mut Found) {
         && opened.wal().is_some_and(|wal| wal.began_beside_db)
     {
         let message = format!(
-            "etcd lost its WAL, and created a new one next to its db. It does not respond to writes until the new WAL passes entry {committed}. That WAL is now at entry {last}"
+            "etcd lost its WAL and created a new one next to the existing db. etcd will not respond to writes until the new WAL passes entry {committed} (currently at entry {last})"
         );
         return found.damage(Verdict::RecoverableWithLoss, code, message);
     }
@@ -597,7 +597,7 @@ fn missing(opened: &Opened) -> String {
     let link = opened.files().and_then(|files| std::fs::read_link(&files.db).ok());
     match link {
         Some(target) => format!(
-            "the db is a symlink to {}, which does not exist. If that is on another disk, mount it first",
+            "the db is a symlink to {}, which does not exist. If the target is on another disk, mount that disk first",
             target.display()
         ),
         None => "the db is missing".to_owned(),
@@ -627,7 +627,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         let entries = counted(report.applied, "entry", "entries");
         let them = if report.applied == 1 { "it" } else { "them" };
         let message = format!(
-            "the db is {entries} behind its WAL. etcd applies {them} when it starts, and so does etcdsnap"
+            "the db is {entries} behind its WAL. etcd applies {them} at startup, as does etcdsnap"
         );
         found.note(Code::DbBehind, message);
     }
@@ -636,33 +636,33 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         let aside = in_the_way(opened, false).unwrap_or_default();
         let aside: Vec<String> = aside.iter().map(|path| path.display().to_string()).collect();
         let next = if aside.is_empty() {
-            "you can recover a new cluster from it".to_owned()
+            "you can recover a new cluster from the WAL".to_owned()
         } else {
             format!("etcd starts once these files are moved away: {}", aside.join(" "))
         };
         let cause = match (report.base, opened.db_state()) {
             (Base::Empty, Some(DbState::Missing | DbState::Blank)) => format!(
-                "etcd does not start on these files: the raft snapshot at entry {index} needs a db that contains this entry"
+                "etcd will not start with these files: the raft snapshot at entry {index} requires a db that contains that entry"
             ),
             (Base::Empty, _) => format!(
                 "etcd cannot rebuild the db from the WAL, because it only applies the entries after the raft snapshot at entry {index}"
             ),
             _ => format!(
-                "etcd does not start on these files: the newest raft snapshot is at entry {index}, and the db ends before that entry"
+                "etcd will not start with these files: the newest raft snapshot is at entry {index}, but the db ends before that entry"
             ),
         };
-        let message = format!("{cause}. The WAL contains every entry that is needed, so {next}");
+        let message = format!("{cause}. The WAL contains all required entries, so {next}");
         found.warn(Verdict::Recoverable, Code::SnapshotAhead, message);
     }
     if let Some(index) = report.without_snapfile {
         let cause = match lacking_raft_snapshot(opened) {
             Some(_) => {
-                "etcd up to 3.6 does not start on these files: the raft snapshot that the WAL continues from is missing or damaged"
+                "etcd 3.6 and earlier will not start with these files: the raft snapshot required by the WAL is missing or damaged"
             }
-            None => "etcd does not start on these files: the beginning of the WAL is missing",
+            None => "etcd will not start with these files: the beginning of the WAL is missing",
         };
         let message =
-            format!("{cause}. The db contains the entries up to {index}, and the WAL has the rest");
+            format!("{cause}. The db contains the entries up to {index}, and the WAL contains the rest");
         found.damage(Verdict::Recoverable, Code::WalPurged, message);
     }
     if let Some(sentence) = report.uncommitted() {
@@ -675,7 +675,7 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
         found.note(
             Code::ClearPasswords,
             format!(
-                "the WAL has the passwords of {} in clear text, which is how etcd 3.4 stores them",
+                "the WAL contains the passwords of {} in clear text, which is how etcd 3.4 stores them",
                 counted(report.resalted.len() as u64, "user", "users")
             ),
         );

@@ -41,7 +41,7 @@ pub(super) fn membership(
             Some(by_log) if differs(by_log, &member) => {
                 has_other_peer |= by_log.peer_urls != member.peer_urls;
                 others.push(format!(
-                    "for {shown}, the db has {}, and the raft log has {}",
+                    "the db lists {shown} with {}, but the raft log records {}",
                     attributes(&member),
                     attributes(by_log)
                 ));
@@ -53,7 +53,8 @@ pub(super) fn membership(
     if !learners.is_empty() {
         let message = format!(
             "the db still lists {} {}, although the raft log promoted {}. etcd 3.5.0 to 3.5.19 lost such promotions. etcd 3.6 \
-             and later do not start on these files. To repair the db, start the newest 3.5 on it once, or write a new data dir",
+             and later will not start with these files. To repair the db, start the member once with the latest 3.5 release, or \
+             write a new data dir",
             learners.join(" and "),
             if learners.len() == 1 { "as a learner" } else { "as learners" },
             if learners.len() == 1 { "it" } else { "them" }
@@ -66,9 +67,9 @@ pub(super) fn membership(
             "the db lists {} {}. To fix this, write a new data dir with a repaired db",
             voters.join(" and "),
             if voters.len() == 1 {
-                "as a voter, although the raft log says that it is a learner"
+                "as a voter, although the raft log records it as a learner"
             } else {
-                "as voters, although the raft log says that they are learners"
+                "as voters, although the raft log records them as learners"
             }
         );
         found.add(Verdict::Recoverable, Finding::warning(Code::LearnerFlag, place(), message));

@@ -46,8 +46,8 @@ use std::path::PathBuf;
 use crate::base::finding::Finding;
 
 /// Advice for files that a running server is writing to.
-pub const RUNNING: &str = "a server is running on these files: stop it first, or take a snapshot from it with `etcdctl snapshot save`. \
-     If its cluster has no leader, you must stop it, because a snapshot would not contain all acknowledged writes";
+pub const RUNNING: &str = "a server is running on these files: stop it first, or take a snapshot with `etcdctl snapshot save`. If the cluster \
+     has no leader, you must stop the server, because a snapshot would not contain all acknowledged writes";
 
 /// What a member's files can be used for. A higher verdict is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

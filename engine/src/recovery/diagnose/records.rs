@@ -58,7 +58,7 @@ pub(super) fn against_log(
         let place = Place::Record { bucket: name, key: Vec::new() };
         if changed.count > 0 {
             let message = format!(
-                "{} in the db without a matching write in the WAL: {}. The WAL is complete back to entry 1",
+                "{} in the db without a matching write in the WAL: {}. The WAL is complete from entry 1 onward",
                 counted(changed.count, "record has a value", "records have values"),
                 first_of(changed.count, &changed.keys)
             );
@@ -73,7 +73,7 @@ pub(super) fn against_log(
             findings.push(Finding::damage(Code::ValueChanged, place, message));
         } else if unmatched.count > 0 {
             let message = format!(
-                "{} only in the db or only in the data rebuilt from its WAL: {}",
+                "{} present in either the db or the data rebuilt from the WAL, but not both: {}",
                 counted(unmatched.count, "record is", "records are"),
                 first_of(unmatched.count, &unmatched.keys)
             );

@@ -153,7 +153,7 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
         return if damage.is_refused() { fails(why) } else { unknown(why) };
     }
     if wal.oversized.is_some() && server == Server::V3_4 {
-        return fails("the WAL has a record of 10 MiB or more");
+        return fails("the WAL contains a record of 10 MiB or more");
     }
     let is_received = opened.report().is_some_and(|it| matches!(it.base, Base::Received(_)));
     let db_state = opened.db_state()?;
@@ -164,7 +164,7 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
     if !is_received && opened.start_index(server) > contained.unwrap_or_default() {
         return fails(match db_state {
             DbState::Sound => "the db is older than the newest raft snapshot".to_owned(),
-            _ => format!("the db is {}, and a raft snapshot needs it", db_state.as_str()),
+            _ => format!("the db is {}, but a raft snapshot depends on it", db_state.as_str()),
         });
     }
     if let Some(why) = opened.not_replayed() {
@@ -200,8 +200,8 @@ fn damage(findings: &[Finding]) -> Option<Hindrance> {
         }
         Code::WalDamaged => unknown("the WAL is damaged"),
         Code::LogDiffers => unknown("the db differs from the data rebuilt from the WAL"),
-        Code::StrayData => unknown("other files in the data dir may have later writes"),
-        Code::RefusedTxn => unknown("etcd would apply a transaction that it had refused"),
+        Code::StrayData => unknown("other files in the data dir may contain later writes"),
+        Code::RefusedTxn => unknown("etcd would apply a transaction that it previously refused"),
         Code::Removed => unknown("the member was removed from its cluster"),
         Code::Corrupt => unknown("the CORRUPT alarm is active"),
         Code::DiskFull => unknown("etcd needs free space for its next WAL segment"),

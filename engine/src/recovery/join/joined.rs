@@ -114,7 +114,7 @@ fn built<'a>(
         let wrong = verification.findings.iter().find(|it| it.hinders(Purpose::Serving));
         if mending.holes.is_empty() {
             let revoked =
-                (!held_still).then_some("some keys are attached to a lease that the WAL revokes");
+                (!held_still).then_some("some keys are attached to a lease that is revoked in the WAL");
             let why = wrong.map(|it| it.message.as_str()).or(revoked);
             mending.holes.extend(
                 why.map(|why| hole(format!("the combined records contradict each other: {why}"))),
@@ -163,19 +163,19 @@ impl Mending {
         let mut mending = Self { replayed_after: plan.start.revision, ..Self::default() };
         mending.count(stock, plan);
         let records = ranges("revision", "revisions", &plan.cut.holes).map(|it| {
-            format!("no input has all records of {it}: keys that were written there may be missing")
+            format!("no input contains all records for {it}, so some keys may be missing")
         });
         let entries = ranges("entry", "entries", &plan.lost_entries)
             .map(|it| format!("no WAL contains {it}: those writes may be missing, and later transactions may take the wrong branch"));
         let start = plan.start.is_guess.then(|| {
-            format!("it is unknown which WAL entry follows revision {}: later writes may be missing or repeated", plan.start.revision)
+            format!("cannot determine which WAL entry follows revision {}, so later writes may be missing or repeated", plan.start.revision)
         });
         mending.holes.extend([records, entries, start].into_iter().flatten().map(hole));
         for chosen in &plan.tables {
             let name = chosen.group.name();
             mending.holes.extend(
                 (!chosen.is_whole)
-                    .then(|| hole(format!("no input has an intact copy of the {name}"))),
+                    .then(|| hole(format!("no input contains an intact copy of the {name}"))),
             );
             mending.unsettled.extend(
                 chosen.is_disputed.then(|| unsettled(format!("the copies of the {name} differ"))),
@@ -214,17 +214,17 @@ impl Mending {
     fn name(&mut self, doubt: Doubt, keys: &BTreeSet<&[u8]>) {
         let why = match doubt {
             Doubt::Version => {
-                "the WAL confirms the value, but not the version and the create revision"
+                "the WAL confirms the value, but not the version or the create revision"
             }
             Doubt::Disputed => {
                 "intact copies differ, and neither a WAL nor a quorum of members shows which is correct"
             }
-            Doubt::Torn => "every copy of the value looks damaged",
-            Doubt::Discredited => "the record is only in a file whose checksum does not match",
+            Doubt::Torn => "every copy of the value appears to be damaged",
+            Doubt::Discredited => "the record exists only in a file whose checksum does not match",
             Doubt::Contradicted => {
-                "replaying the WAL does not produce the record that a db contains"
+                "replaying the WAL does not reproduce the record found in a db"
             }
-            Doubt::Guessed => "the last change was inferred, and could not be confirmed",
+            Doubt::Guessed => "the last change was inferred and could not be confirmed",
             Doubt::Outdated => "a later change or deletion may be lost",
         };
         let count = keys.len() as u64;

@@ -10,191 +10,191 @@ use crate::base::finding::{counted, first_of};
 /// The clause that explains `reason` to a user. In it, "it" or "they" stands for the part of the input.
 pub(super) fn explanation_of(reason: &Reason) -> String {
     use Reason::*;
-    const SET_BACK: &str = "as happens when etcd starts empty or a machine is rolled back";
-    const WHICH_IS_WANTED: &str = "it is unknown which timeline you want";
-    const WHICH_IS_LATER: &str = "the file timestamps do not show which one is later";
+    const SET_BACK: &str = "which can happen when etcd starts with no data or a machine is rolled back";
+    const WHICH_IS_WANTED: &str = "etcdsnap cannot determine which timeline you want";
+    const WHICH_IS_LATER: &str = "the order cannot be determined from the file timestamps";
     let text: &str = match reason {
-        NoEvidence => "there is no evidence that the recovered data contains its writes",
+        NoEvidence => "there is no evidence that the recovered data contains the writes from this input",
         HasNoWrites => "it contains no writes",
         Unreadable { error } => &format!("it cannot be read: {error}"),
         OtherHistory => "the recovered data is on a diverged timeline",
         AbandonedByRestore => {
-            "it is from before a restore, and the cluster has been backed up since"
+            "this data predates a restore, and the cluster has been backed up since then"
         }
         Diverged(_) => "the members have diverged",
         DroppedByEarlierRecovery(inner) => {
-            &format!("an earlier recovery already left it out ({})", explanation_of(inner))
+            &format!("an earlier recovery already omitted this data ({})", explanation_of(inner))
         }
 
-        BaseOfState => "the recovered data is based on it",
-        MadeByEntriesOfState => "the recovered data contains the WAL entries that produced it",
+        BaseOfState => "the recovered data is based on this db",
+        MadeByEntriesOfState => "the recovered data contains the WAL entries that produced this db",
         ContainedThrough { later_db } => &format!(
-            "{later_db} contains its writes, and the recovered data contains those of {later_db}"
+            "this db's writes are included in {later_db}, and all writes in {later_db} are included in the recovered data"
         ),
         SharesRecords { records, creations } => &shared_records(*records, *creations),
         SourceOfRestore => {
-            "applying the WAL entries since the restore to its keys gives the keys of the recovered data"
+            "applying the post-restore WAL entries to this db produces the same keys as in the recovered data"
         }
         DiffersOnlyByDamage => {
-            "it differs only in records that a WAL or most other copies show to be damaged"
+            "this db differs only in records that are damaged according to a WAL or most other copies"
         }
         BeforeRestoredBackup => {
-            "the recovered data comes from a restore of a later backup, and no key contradicts that"
+            "the recovered data was restored from a later backup, and no conflicting keys were found"
         }
-        NewerThanState => "it is newer than the recovered data",
+        NewerThanState => "this input is newer than the recovered data",
         AfterRestoredRevision { revision } => {
-            &format!("the recovered data comes from a restore of revision {revision}")
+            &format!("the recovered data originates from a restore at revision {revision}")
         }
         ForksFrom { later_db } => &format!(
-            "it has diverged from {later_db}, and the revisions that would show the timeline of the recovered data were compacted"
+            "this db has diverged from {later_db}, and the timeline of the recovered data cannot be determined because the relevant revisions were compacted"
         ),
         CompactedWithoutTrace => {
-            "its revisions were compacted in the recovered data, so there is no evidence left that both are on the same timeline"
+            "cannot confirm that this db is on the same timeline as the recovered data, because the relevant revisions were compacted"
         }
         CompactedAcrossRestore => {
-            "the cluster may later have been restored or started with force-new-cluster, and the revisions that would show its last writes were compacted in the recovered data"
+            "the cluster may later have been restored or started with force-new-cluster, and this db's last writes were not verified because the recovered data has been compacted"
         }
         EntriesGiveOtherKeys => {
-            "after the later WAL entries are applied to it, these keys differ from the recovered data"
+            "these keys differ from the recovered data after the later WAL entries are applied to this db"
         }
         EntriesGiveOtherRevision { expected, found } => &format!(
-            "applying the later WAL entries to it leads to revision {expected}, but the recovered data has revision {found}"
+            "applying the later WAL entries to this db results in revision {expected}, but the recovered data is at revision {found}"
         ),
         KeysVanished => {
             "these keys are missing from the recovered data, and no WAL entry deletes them"
         }
         LeasesOrUsersAreNewer => {
-            "these differ from the recovered data, and no later write explains the difference"
+            "these records differ from the recovered data, and no later write explains the difference"
         }
         LeasesOrUsersDiffer => {
-            "these differ from the recovered data, and there is no evidence that the recovered data has the newer ones"
+            "these records differ from the recovered data, and there is no evidence that the recovered versions are newer"
         }
         RecordDiffersFromMostFiles { revision } => &format!(
             "the recovered data has a different record at revision {revision}. Most files agree with the recovered data, but that is not conclusive, because backups do not count towards a quorum"
         ),
         RecordDiffers { revision } => &format!(
-            "the recovered data has a different record at revision {revision}, and it is unknown which of the two is damaged"
+            "the recovered data has a different record at revision {revision}, and etcdsnap cannot determine which record is damaged"
         ),
 
         DamagedButCoveredByLog => {
             "the recovered data contains every entry of this member's WAL, and no page of this db has a later revision"
         }
         DamagedButEndsWithState => {
-            "it is damaged, but it ends with the same WAL entry as the recovered data, and has no other records"
+            "this db is damaged, but it ends at the same WAL entry as the recovered data and contains no other records"
         }
         DamagedButEarlier => {
-            "it is damaged, but its last record is intact, and the recovered data continues from there"
+            "this db is damaged, but the recovered data continues from the db's last record, which is intact"
         }
         DamagedAndNewer => {
-            "it is damaged and newer than the recovered data, and may have contained more writes"
+            "this damaged db is newer than the recovered data and may have contained more writes"
         }
         DamagedWithOtherKeys => {
-            "it is damaged, and has different keys than the recovered data at the same revisions"
+            "this db is damaged, and its keys differ from the recovered data at the same revisions"
         }
         DamagedWithOtherValues => {
-            "it is damaged and has different values than the recovered data, and there is no evidence that the recovered values are the correct ones"
+            "the values in this damaged db differ from the recovered data, and there is no evidence that the recovered values are correct"
         }
-        DamagedWithUnknownEnd => "it is damaged, so its last write is unknown",
+        DamagedWithUnknownEnd => "this db is damaged, so its last write cannot be determined",
         DamagedAndCompactedLater => {
-            "it is damaged, but its last compaction shows a higher revision than the recovered data has"
+            "this db is damaged, but its last compaction revision exceeds the revision of the recovered data"
         }
 
         EntriesContained(evidence) => log_evidence(*evidence),
         EntriesNotFound => {
-            "neither a WAL entry nor a sequence of revisions shows that the recovered data contains them"
+            "cannot confirm from the WALs or the revision history that the recovered data contains these entries"
         }
-        EntriesNotApplicable => "they cannot be applied to the recovered data",
+        EntriesNotApplicable => "these entries cannot be applied to the recovered data",
         EntriesDamaged => {
             "some of these entries are damaged or missing, and there may have been more"
         }
-        NoEntryReadable => "it is damaged, and none of its entries can be read",
+        NoEntryReadable => "this WAL is damaged, and none of its entries can be read",
         BeginsAfterState => {
-            "it begins after the recovered data ends, and no input contains the entries in between"
+            "this WAL begins after the recovered data ends, and no input contains the entries in between"
         }
-        ClientsSawHigherRevisions => "its clients saw higher revisions than the recovered data has",
-        OverruledByLaterLeader => "the leader of a later term overruled them",
+        ClientsSawHigherRevisions => "this member's clients saw revisions higher than any in the recovered data",
+        OverruledByLaterLeader => "these entries were superseded by the leader of a later term",
         MissedByLaterLeader => {
-            "the leader of a later term did not have them, and the inputs include too few voting members to tell whether they were acknowledged"
+            "the leader of a later term did not have these entries, and the inputs include too few voters to determine whether the entries were acknowledged"
         }
         FollowedByRestore => {
-            "the cluster was restored after them, and it is unknown whether the restore kept them"
+            "these entries predate a cluster restore and may not have been preserved"
         }
-        AppliedToOtherHistory => "they were applied to a db from a diverged timeline",
+        AppliedToOtherHistory => "these entries were applied to a db from a diverged timeline",
         AppliedToUnprovenBackup => {
-            "this WAL begins with a restore, but no entry shows that the restore used this backup. If it did, pass the revision bump of that restore"
+            "this WAL begins with a restore, but no entry confirms that this backup was the source. If you restored from this backup, specify the revision bump that was used"
         }
         AppliedToUnprovenDb => {
-            "they were applied, but there is no evidence that they continue this db"
+            "these entries were applied, but there is no evidence that they follow on from this db"
         }
         MayBeAppliedTwice => {
-            "the db has writes from after its consistent index, so the replay may have applied those entries twice"
+            "the db contains writes beyond its consistent index, so the replay may have applied those entries twice"
         }
         OverriddenButContained => {
             "starting etcd with force-new-cluster discarded some entries, but the recovered data contains their writes"
         }
         OverriddenByForcedStart => {
-            "starting etcd with force-new-cluster discarded these entries, and they may have been acknowledged"
+            "starting etcd with force-new-cluster discarded these entries, which may have been acknowledged"
         }
         OverriddenAndCompacted => {
-            "starting etcd with force-new-cluster discarded these entries, and the revisions that would show whether the db had them were compacted in the recovered data"
+            "starting etcd with force-new-cluster discarded these entries. The recovered data has been compacted, so etcdsnap cannot determine whether the db contained them"
         }
         SegmentContradictsDb => {
-            "the db contradicts this WAL segment, and may have lost writes. Do not move the segment away. Copy the data dir, and restore \
-             the segment's original name and location in the copy"
+            "the db contradicts this WAL segment and may have lost writes. Do not move the segment away. Copy the data dir, then \
+             restore the segment's original name and location in the copy"
         }
 
-        DeltaOfContainedDb => "the recovered data contains the db that it was applied to",
+        DeltaOfContainedDb => "the recovered data contains the db that this delta was applied to",
         LaterButNotApplied { cause } | NotApplied { cause } => cause,
         OtherEntryChosen => "another backup in the same file was chosen",
         OtherRunChosen => "the requested point in time is in another archiver run",
-        NoBaseReadable => "none of its base snapshots can be read",
+        NoBaseReadable => "none of the base snapshots in this archiver run can be read",
         RevisionFallsInArchive { from, to } => &format!(
             "the revision in this continuous archive went backwards from {from} to {to}, {SET_BACK}"
         ),
 
         EmptyDirectory => "it is an empty directory",
-        SetAside => "etcdsnap moved it away on request. To use it, pass its path",
+        SetAside => "etcdsnap moved this item at a user's request. To use it, specify its path",
         SpecialFile => {
-            "it is a device or another special file, or a link to something that is already listed"
+            "this path is a device, another special file, or a link to a path that is already listed"
         }
         UnreadableCompanion { error } => {
-            &format!("it cannot be read ({error}), but its name suggests that it is not etcd data")
+            &format!("this path cannot be read ({error}), but its name suggests that it is not etcd data")
         }
-        HasNoRecordsOrEntries => "it contains no records and no WAL entries",
-        NeedsUnpacking => "it is in a format that must be unpacked first",
-        DeltaWithoutSnapshot => "it is a delta without its full snapshot",
-        NothingReadable => "it looks like a db or a WAL, but nothing in it can be read",
-        NestedTooDeeply => "it cannot be read: it is nested in too many tar or zip files",
+        HasNoRecordsOrEntries => "this file contains no records or WAL entries",
+        NeedsUnpacking => "this file must be unpacked first",
+        DeltaWithoutSnapshot => "this file is a delta whose full snapshot is missing",
+        NothingReadable => "this file appears to be a db or a WAL, but nothing in it can be read",
+        NestedTooDeeply => "this file cannot be read because it is nested in too many tar or zip files",
 
         Skipped(cause) => skip_cause(*cause),
         UnusableButPassed => {
-            "it cannot be used, but the recovered data has gone past the revision that it claims to have"
+            "this backup is unusable, but the recovered data is already past the backup's stated revision"
         }
         UnusableButLogsComplete => {
-            "it cannot be read as a backup, but the WALs contain every write up to the members' last one"
+            "this file cannot be read as a backup, but the WALs contain all writes up to the members' last write"
         }
-        UnusableAndLater => "it seems to be a later backup, but nothing in it can be read",
+        UnusableAndLater => "this file appears to be a later backup, but nothing in it can be read",
         EarlierBackup { is_sampled: true } => {
-            "it was not compared in full, because a later backup has the same or a higher revision"
+            "this backup was only partially compared because a later backup has the same or a higher revision"
         }
         EarlierBackup { is_sampled: false } => {
-            "it was not compared at all, because a later backup has the same or a higher revision"
+            "this backup was not compared because a later backup has the same or a higher revision"
         }
         OlderByRevision(inner) => &format!(
-            "it is assumed to be older, only because of its revision ({})",
+            "this backup is assumed to be older based only on its revision ({})",
             explanation_of(inner)
         ),
         LaterBackupsHaveOtherHistory => &format!(
-            "the later backups are on a diverged timeline, {SET_BACK}, and {WHICH_IS_WANTED}"
+            "the later backups are on a diverged timeline, {SET_BACK}. {WHICH_IS_WANTED}"
         ),
         UnorderedWithOtherHistory => {
-            &format!("it has diverged from the recovered data, and {WHICH_IS_LATER}")
+            &format!("this backup has diverged from the recovered data, and {WHICH_IS_LATER}")
         }
         UnorderedAfterRestore => &format!(
-            "it may be from after a restore that the recovered data does not show, and {WHICH_IS_LATER}"
+            "this backup may postdate a restore that is not reflected in the recovered data, and {WHICH_IS_LATER}"
         ),
         RevisionFallsInFolder { from, to } => &format!(
-            "the revision in this directory went backwards from {from} to {to}, {SET_BACK}, and {WHICH_IS_WANTED}"
+            "the revision in this directory went backwards from {from} to {to}, {SET_BACK}. {WHICH_IS_WANTED}"
         ),
     };
     text.to_owned()
@@ -206,7 +206,7 @@ fn shared_records(records: u64, creations: u64) -> String {
     if creations > 0 {
         shared += &format!(" and the creation of {}", counted(creations, "more key", "more keys"));
     }
-    format!("the recovered data shares {shared} with it, and no key contradicts it")
+    format!("the recovered data shares {shared} with this db, and no keys conflict")
 }
 
 /// Says what shows that the state has the entries of a log.
@@ -216,20 +216,20 @@ fn log_evidence(evidence: LogEvidence) -> &'static str {
             "the same entries were applied to the recovered data from another WAL"
         }
         LogEvidence::MemberRemoved => {
-            "the cluster removed this member, and has continued without it"
+            "this member was removed, and the cluster continued without it"
         }
         LogEvidence::WritesAreRevisions => {
-            "its last writes are in the recovered data, in the same order"
+            "this WAL's last writes appear in the recovered data in the same order"
         }
         LogEvidence::SegmentRepaired => {
-            "its member repaired this segment, kept the entries before the torn write, and has continued since"
+            "the member repaired this segment, kept the entries before the torn write, and continued running"
         }
         LogEvidence::DbContained => {
             "the recovered data contains the db that these entries were applied to"
         }
-        LogEvidence::Applied => "its entries were applied to the recovered data",
+        LogEvidence::Applied => "the entries in this WAL were applied to the recovered data",
         LogEvidence::RestoredFromItsEnd => {
-            "the recovered data comes from a restore of the revision at which this WAL ends"
+            "the recovered data originates from a restore at this WAL's last revision"
         }
     }
 }
@@ -237,17 +237,17 @@ fn log_evidence(evidence: LogEvidence) -> &'static str {
 /// Says why a file in a folder of backups was not read.
 fn skip_cause(cause: SkipCause) -> &'static str {
     match cause {
-        SkipCause::OtherCluster => "it is a backup of another cluster",
+        SkipCause::OtherCluster => "this backup belongs to another cluster",
         SkipCause::OtherProgram => "it belongs to another program",
         SkipCause::Unfinished => "it is unfinished",
         SkipCause::LinkToListedFile => {
-            "it is a broken link, and the file that it points to is in this directory"
+            "this link is broken, but its target file is in this directory"
         }
         SkipCause::BeforeRestore => {
-            "it was not read, because the next backup follows a restore and has the same or a higher revision"
+            "this backup was not read because the next backup follows a restore and has the same or a higher revision"
         }
         SkipCause::OlderByTime => {
-            "it was not compared, because its timestamp shows that it is older"
+            "this backup was not compared because it has an older timestamp"
         }
     }
 }

@@ -87,7 +87,7 @@ pub enum Error {
     },
     /// Raft has a member that the db does not list.
     #[error(
-        "member {member} is in the raft configuration, but the db does not list it, so no file contains its name and addresses"
+        "member {member} is in the raft configuration but not in the db, so the member's name and addresses are unknown"
     )]
     Unlisted {
         /// Its id.

@@ -27,7 +27,7 @@ pub enum Error {
     Advertised(#[source] UrlError),
     /// etcd allows neither without the other: without the compaction, watches could miss events.
     #[error(
-        "raising the revision and marking it as compacted are only allowed together: otherwise watches would silently miss events"
+        "the revision must be both raised and marked as compacted, or watches would silently miss events"
     )]
     BumpWithoutMark,
     /// The raised revision would exceed the range of revisions, or leave too few for the new cluster.
@@ -82,7 +82,7 @@ pub enum Error {
         orphans: Vec<Orphan>,
     },
     /// The name of a member is not a valid directory name.
-    #[error("member {name:?}: this name cannot be used for a directory in {}", root.display())]
+    #[error("member name {name:?} cannot be used as a directory name in {}", root.display())]
     DirectoryName {
         /// The name.
         name: String,
@@ -110,8 +110,8 @@ pub enum Error {
     #[error(transparent)]
     Io(#[from] IoError),
     /// The input is damaged. For callers that verify the input themselves.
-    #[deprecated(note = "`jobs::restore` verifies the input, and reports `ErrorKind::Damage`")]
-    #[error("the input is damaged: {}, nothing was written", counted(findings.len() as u64, "finding", "findings"))]
+    #[deprecated(note = "`jobs::restore` verifies the input and reports `ErrorKind::Damage`")]
+    #[error("the input is damaged ({}), so nothing was written", counted(findings.len() as u64, "finding", "findings"))]
     Damaged {
         /// All findings.
         findings: Vec<Finding>,
@@ -121,11 +121,11 @@ pub enum Error {
     #[error("the input changed while it was read")]
     Unsettled(#[source] std::io::Error),
     /// The text names no release whose data is known.
-    #[error("expected a release of etcd from 3.4 to 3.7, such as 3.6 or 3.6.16")]
+    #[error("expected an etcd release from 3.4 to 3.7, such as 3.6 or 3.6.16")]
     UnknownRelease,
     /// The data has something that the wanted release does not know.
     #[error(
-        "the data has {what}, which etcd {release} does not support: use a backup from before the upgrade, or stay on the release that wrote it"
+        "the data contains {what}, which etcd {release} does not support: use a backup from before the upgrade, or stay on the release that wrote the data"
     )]
     ReleaseLacks {
         /// The wanted release.

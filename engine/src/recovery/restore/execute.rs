@@ -166,7 +166,7 @@ impl Prepared<'_, '_> {
 /// The finished files of a restore, which still have temporary names. Dropping this before [`Written::publish`]
 /// removes them.
 #[derive(Debug)]
-#[must_use = "the data dirs get their names by `publish`"]
+#[must_use = "call `publish` to give the data dirs their final names"]
 pub struct Written<'p> {
     stages: Vec<Stage>,
     units: &'p [Unit],

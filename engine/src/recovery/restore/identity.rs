@@ -28,7 +28,7 @@ pub enum IdentityError {
     },
     /// The member to restore is not in the cluster.
     #[error(
-        "no member {name:?} in the initial cluster, which has {}",
+        "member {name:?} was not found in the initial cluster, which has {}",
         if known.is_empty() { "none".to_owned() } else { known.join(", ") }
     )]
     UnknownName {
@@ -39,7 +39,7 @@ pub enum IdentityError {
     },
     /// The member advertises other URLs than it has in the initial cluster.
     #[error(
-        "member {name:?} has {} in the initial cluster, but advertises {} (host names are compared as text, without DNS)",
+        "member {name:?} is listed with {} in the initial cluster but advertises {} (host names are compared as text, without DNS)",
         initial.join(","), advertised.join(",")
     )]
     Advertised {
@@ -51,7 +51,7 @@ pub enum IdentityError {
         advertised: Vec<String>,
     },
     /// Two members have the same URL, or one has it twice.
-    #[error("initial cluster has {url} twice, for {first:?} and {second:?}")]
+    #[error("duplicate URL {url} in the initial cluster (members {first:?} and {second:?})")]
     DuplicateUrl {
         /// The URL.
         url: String,
@@ -64,7 +64,7 @@ pub enum IdentityError {
     #[error("initial cluster has no members")]
     Empty,
     /// The URLs of two members give the same text when joined, and therefore the same id.
-    #[error("members {first:?} and {second:?} would both get id {id}")]
+    #[error("members {first:?} and {second:?} would both be assigned id {id}")]
     SameId {
         /// The id.
         id: MemberId,
@@ -74,7 +74,7 @@ pub enum IdentityError {
         second: String,
     },
     /// The member's id is 0, which raft uses for "no member". The chance of this is one in 2^64.
-    #[error("member {name:?} would get id 0, which is reserved in raft: use another cluster token")]
+    #[error("member {name:?} would be assigned id 0, which is reserved in raft: use a different cluster token")]
     ZeroId {
         /// The member.
         name: String,
@@ -391,7 +391,7 @@ mod tests {
         let error = identify("a", "a=http://h:2,a=http://h:10", "t", "http://h:10").unwrap_err();
         assert_eq!(
             error.to_string(),
-            "member \"a\" has http://h:10,http://h:2 in the initial cluster, but advertises \
+            "member \"a\" is listed with http://h:10,http://h:2 in the initial cluster but advertises \
              http://h:10 (host names are compared as text, without DNS)"
         );
     }
@@ -401,10 +401,10 @@ mod tests {
         let twice = "a=http://10.0.0.1:1,b=http://10.0.0.1:1";
         let known = vec!["a".to_owned(), "b".to_owned()];
         let error = IdentityError::UnknownName { name: "c".to_owned(), known };
-        assert_eq!(error.to_string(), "no member \"c\" in the initial cluster, which has a, b");
+        assert_eq!(error.to_string(), "member \"c\" was not found in the initial cluster, which has a, b");
         assert_eq!(identify("c", twice, "t", "http://h:1"), Err(error));
         let error = identify("a", ",", "t", TEN).unwrap_err();
-        assert_eq!(error.to_string(), "no member \"a\" in the initial cluster, which has none");
+        assert_eq!(error.to_string(), "member \"a\" was not found in the initial cluster, which has none");
     }
 
     #[test]

@@ -51,13 +51,13 @@ pub(crate) fn warnings_with_highest(
         found.push(Finding::warning(
             Code::EmptyStore,
             Place::File,
-            "no key was ever written to the input: the new cluster is empty",
+            "no keys were ever written to the input, so the new cluster is empty",
         ));
     }
     found.extend(cut(plan, outcome));
     if same_cluster(store, &meta, plan, origin)? {
         let message = format!(
-            "the new cluster would have the same id as the old one, {}, and any old members that are still running would join it: use a new cluster token",
+            "the new cluster would reuse the old cluster id {}, so any old members that are still running would join it: use a new cluster token",
             plan.cluster.id
         );
         found.push(Finding::warning(Code::SameClusterId, Place::File, message));
@@ -70,7 +70,7 @@ pub(crate) fn warnings_with_highest(
     let leases = leases.saturating_sub(outcome.cut.leases_dropped);
     if leases > 0 {
         let message = format!(
-            "{} the full time to live again when the member starts",
+            "{} a full TTL again when the member starts",
             counted(leases, "lease gets", "leases get")
         );
         found.push(Finding::note(
@@ -81,7 +81,7 @@ pub(crate) fn warnings_with_highest(
     }
     if meta.compaction_pending() && outcome.compact_revision == meta.compact_revision() {
         let message = format!(
-            "a compaction at {} is resumed when the member starts",
+            "the compaction at revision {} will resume when the member starts",
             meta.compact_revision()
         );
         found.push(Finding::note(Code::CompactionPending, Place::File, message));
@@ -106,7 +106,7 @@ pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, St
     }
     let names: Vec<String> = voters.iter().take(NAMED).copied().cloned().collect();
     let message = format!(
-        "the snapshot has {} members ({}), and the new cluster has {}. If other nodes restore it like this, each becomes a separate cluster. If only one member is lost, do not restore: replace it with `etcdctl member remove` and `member add`",
+        "the snapshot has {} members ({}), but the new cluster has {}. Each node restored this way becomes a separate cluster. If only one member is lost, do not restore. Replace that member with `etcdctl member remove` and `member add`",
         voters.len(),
         first_of(voters.len() as u64, &names),
         plan.cluster.members.len()
@@ -141,7 +141,7 @@ fn cut(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
             Some(LeaseOrphans::DropKeys) => "dropped",
             Some(LeaseOrphans::Detach) => "written without a lease",
             Some(LeaseOrphans::Keep) | None => {
-                "kept unchanged, so etcd logs an error for each key and never expires it"
+                "kept unchanged, so etcd logs an error for each key and the keys never expire"
             }
         };
         let message = format!(
@@ -203,7 +203,7 @@ fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(),
         return Ok(());
     }
     if plan.contents.disable_auth {
-        let message = "authentication is off, so every client has full access. Users and roles are kept. Before clients connect, run `etcdctl user passwd root` and `etcdctl auth enable`";
+        let message = "authentication is disabled, so every client has full access. Users and roles are kept. Before clients connect, run `etcdctl user passwd root` and `etcdctl auth enable`";
         found.push(Finding::warning(Code::AuthDisabled, Place::File, message));
         return Ok(());
     }
@@ -213,7 +213,7 @@ fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(),
         .map(|user| user.name.escape_ascii().to_string())
         .collect();
     let message = format!(
-        "auth is enabled: clients need a user and its old password. The users are: {}",
+        "authentication is enabled, so clients must log in with their existing credentials. The users are: {}",
         names.join(", ")
     );
     found.push(Finding::warning(
@@ -229,7 +229,7 @@ fn downgrade(meta: &MetaRecords) -> Option<Finding> {
     let target = meta.downgrade.as_ref().and_then(Downgrade::target)?;
     let place = Place::Record { bucket: bucket::CLUSTER, key: meta::DOWNGRADE.as_bytes().to_vec() };
     let message = format!(
-        "a downgrade of the cluster to {target} is in progress and continues in the new cluster unless the restore cancels it"
+        "a downgrade of the cluster to {target} is in progress and will resume in the new cluster unless the restore cancels it"
     );
     Some(Finding::warning(Code::Downgrade, place, message))
 }
@@ -238,7 +238,7 @@ fn downgrade(meta: &MetaRecords) -> Option<Finding> {
 fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> {
     if let Some(Err(why)) = own.map(|server| server.starts_on_restored(meta)) {
         let message = format!(
-            "the etcd in the manifest's image does not start on the restored data, because {why}: change the image, or restore for the etcd release in that image"
+            "the etcd release in the manifest's image will not start with the restored data because {why}. Change the image, or restore for that release"
         );
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }
@@ -248,7 +248,7 @@ fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> 
     let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
     let refusing = servers::refusing(starts)?;
     let mut message =
-        format!("these tested etcd releases do not start on the restored data: {refusing}");
+        format!("these tested etcd releases do not start with the restored data: {refusing}");
     if !accepting.is_empty() {
         message += &format!("; these do: {}", accepting.join(", "));
     }

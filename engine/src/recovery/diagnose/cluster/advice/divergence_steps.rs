@@ -89,7 +89,7 @@ pub(super) fn save_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let save = |id: &MemberId| {
         let why = format!(
-            "take a snapshot of {} as a backup. It may contain writes that succeeded only on this member",
+            "take a backup snapshot of {}. It may contain writes that succeeded only on this member",
             names(gathered, &[*id])
         );
         save_running(nodes, *id, &why, &snapshot_name(gathered, *id))
@@ -102,7 +102,7 @@ pub(super) fn stop_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let stop = |id: &MemberId| {
         let why = format!(
-            "stop etcd on the node of {}. If it became the leader, it could send its db to a member that is behind",
+            "stop etcd on the node of {}. If elected leader, this member could send its db to a lagging member",
             names(gathered, &[*id])
         );
         nodes.stop(&why, Roster::new(gathered).name(*id))
@@ -142,7 +142,7 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
         match dir_of(gathered, id) {
             None => {
                 let why = format!(
-                    "take a snapshot of {shown}. If it is not running, pass a copy of its data dir to `doctor` instead"
+                    "take a snapshot of {shown}. If the member is down, run `doctor` on a copy of its data dir instead"
                 );
                 steps.push(save_running(nodes, id, &why, &output));
                 paths.push(output);
@@ -161,7 +161,7 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
         }
     }
     if has_new_input {
-        let why = "compare all voters. If a quorum agrees, this prints the steps that replace the other members";
+        let why = "compare all voters. If a quorum agrees, the output shows how to replace the other members";
         steps.push(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })));
     }
     steps

@@ -43,8 +43,8 @@ pub(super) fn settle(
         checked.origin.is_some() && given.restored_with_bump.is_none() && !given.is_source_proven();
     if is_unproven && doubts.lines(Origin::Input).any(|line| recovery.logs.contains(&line.path)) {
         let why = format!(
-            "confirm that the cluster was restored from {}, but only if you are sure. Replace N with the revision bump of that restore, \
-             or with 0. If the cluster began with other data, the result does not contain that data",
+            "confirm that the cluster was restored from {}, but only if you are sure. Replace N with the restore's revision \
+             bump, or 0. If the cluster started from different data, that data will be missing from the result",
             recovery.base
         );
         steps.push(step(why, doubts.recover(&doubts.request, Some(None))));
@@ -80,8 +80,8 @@ impl Doubts<'_> {
 
     fn unread(&self) -> Option<Step> {
         let paths = Some(self.paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
-        let why = "check who owns these files. etcdsnap can only read them with their owner's permissions, and needs the age identity if they \
-            are encrypted";
+        let why = "check who owns these files. etcdsnap requires the owner's permissions to read them. Encrypted files also require \
+            the age identity";
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 
@@ -134,7 +134,7 @@ impl Doubts<'_> {
             Path::new(path).is_file() && path.contains(".wal") && !self.is_evidence(path)
         }));
         let why = format!(
-            "move {} away if you know that the recovered data is newer. The next attempt then leaves out these entries",
+            "move {} away if you know that the recovered data is newer. The next attempt will then skip these entries",
             listed(&paths, NAMED)
         );
         (!paths.is_empty()).then(|| {
@@ -178,7 +178,7 @@ impl Doubts<'_> {
             && !gone.iter().any(|path| self.is_evidence(path))
         {
             let why = format!(
-                "leave out {} if you know that the recovered data is the right data",
+                "leave out {} if you know that the recovered data is correct",
                 listed(gone, NAMED)
             );
             steps.push(step(why, self.again(&rest)));
@@ -189,7 +189,7 @@ impl Doubts<'_> {
     fn look(&self, path: &str) -> Step {
         let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
         step(
-            format!("check what {path} contains. This leaves out all other inputs"),
+            format!("check what {path} contains. All other inputs are ignored"),
             (self.gathered.command)(&task),
         )
     }

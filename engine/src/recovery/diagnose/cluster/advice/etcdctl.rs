@@ -69,7 +69,7 @@ impl Etcdctl {
     /// A sentence about the variables that [`Etcdctl::directed`] cannot set, or an empty text.
     pub(super) fn to_export(&self) -> &'static str {
         if self.lacks_certificates {
-            ". The command needs ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY in its environment"
+            ". The command requires ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to be exported"
         } else {
             ""
         }
@@ -78,7 +78,7 @@ impl Etcdctl {
     /// A sentence about what the user must fill in, to be added to another one, or an empty text.
     pub(super) fn to_fill_in(&self) -> &'static str {
         if self.auth {
-            ". Authentication is enabled, so replace PASSWORD with the password of the root user"
+            ". Authentication is enabled, so replace PASSWORD with the root user's password"
         } else {
             ""
         }

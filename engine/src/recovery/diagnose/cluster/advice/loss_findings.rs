@@ -36,7 +36,7 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
     if let Some(salvage) = &checked.salvage {
         let told = |hole: &Finding| {
             format!(
-                "the newest data, at revision {}, has a hole: {}",
+                "the newest data (revision {}) is incomplete: {}",
                 salvage.revision, hole.message
             )
         };
@@ -53,7 +53,7 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
     }
     for place in &checked.apart {
         let message = format!(
-            "{} is on a diverged timeline, so do not start it. The recovered data is not missing any of its writes",
+            "{} is on a diverged timeline, so do not start it. The recovered data contains all of its writes",
             gathered.path(*place)
         );
         found.push(warning(Code::TwoHistories, message));

@@ -59,7 +59,7 @@ pub(super) fn recover(
     let what = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::TwoStates), _) => {
             both_states(gathered, chosen, steps);
-            "save the data of the db and of the WAL, and compare them"
+            "save the db data and the WAL data, then compare them"
         }
         (_, Some(recovery)) => {
             export_v2(gathered, chosen, steps);
@@ -85,7 +85,7 @@ pub(super) fn recover(
     {
         (
             "the nodes have no newer data dirs",
-            "only if the nodes have no newer data dirs (these are older copies, because they do not contain all writes of the snapshot)",
+            "only if the nodes have no newer data dirs (these copies are outdated: the snapshot contains writes that they are missing)",
         )
     } else if let Some(only_if) = &other_backup {
         ("both come from one backup", only_if.as_str())
@@ -100,7 +100,7 @@ pub(super) fn recover(
         }
         (
             "the other members are lost",
-            "only if so many voters are lost for good that there is no quorum",
+            "only if so many voters are gone for good that quorum is lost",
         )
     } else {
         return Some(what.to_owned());
@@ -119,8 +119,8 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
         }
     };
     let why = format!(
-        "salvage the data at revision {}{}{unverified}. It has the holes that the warnings list, so the cluster may never have had \
-         exactly this data",
+        "salvage the data at revision {}{}{unverified}. The data is incomplete (see the warnings) and may not match any past \
+         state of the cluster",
         salvage.revision,
         with_keys(salvage),
     );
@@ -129,7 +129,7 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
     let mut step = step(why, command(gathered, &given, None, &name, salvage.bump_revision));
     let only_if = match checked.recovery {
         Some(_) => {
-            "only if newer data matters more to you than the consistent data of the recovery above"
+            "only if you prefer newer data to the consistent data from the recovery above"
         }
         None => NOTHING_ELSE,
     };
@@ -138,7 +138,7 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
 }
 
 const NOTHING_ELSE: &str =
-    "only if there is no other member and no backup that you could pass as well";
+    "only if no other member or backup is available as an additional input";
 
 /// The step for a data dir with a damaged db and no log. Such a db is only joined on request, so its state is not known here.
 fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
@@ -229,7 +229,7 @@ fn other_backup(gathered: &Gathered<'_>) -> Option<String> {
     (!db.is_file && contained <= restored).then(|| {
         let (log, db) = (log.path.display(), db.path.display());
         format!(
-            "only if {db} was restored from the same backup as {log}{} (if it was not, pass that backup together with {log})",
+            "only if {db} was restored from the same backup as {log}{} (otherwise, specify that backup together with {log})",
             no_majority(gathered)
         )
     })
@@ -258,11 +258,11 @@ fn new_cluster(
     let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
     let has = match (recovery.is_whole(), is_complete, missing(gathered)) {
         (false, ..) if recovery.left_out.is_empty() => {
-            "The result may not contain the data that the warnings list".to_owned()
+            "The result may be missing the data listed in the warnings".to_owned()
         }
-        (false, ..) => "The result does not contain the data that the warnings list".to_owned(),
+        (false, ..) => "The result is missing the data listed in the warnings".to_owned(),
         (true, ..) if is_noted => {
-            "The result contains every write in these files, except those that the notes list"
+            "The result contains every write in these files, except those listed in the notes"
                 .to_owned()
         }
         (true, true, _) if several => {
@@ -270,14 +270,14 @@ fn new_cluster(
         }
         (true, true, _) => "No acknowledged write is lost".to_owned(),
         (true, false, missing) if missing > 0 && !majority => format!(
-            "The result contains every write in these files, but {} missing and may have had more. If you have another data dir, pass \
-             it too",
+            "The result contains every write in these files, but {} missing and may have had more writes. Include any other data \
+             dirs",
             counted(missing as u64, "voter is", "voters are")
         ),
         (true, false, _) => "The result contains every write in these files".to_owned(),
     };
     let quota = match (recovery.fits_quota(), recovery.quota_assumed) {
-        (true, true) => ". The data fits etcd's default quota of 2 GiB",
+        (true, true) => ". The data fits in etcd's default 2 GiB quota",
         _ => "",
     };
     let base = base(gathered, chosen);
@@ -289,16 +289,15 @@ fn new_cluster(
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
     let then = match (nodes.launch, voters.len()) {
         (None, _) => "",
-        (Some(_), 0 | 1) => ". The command prints the steps that put the data in place",
+        (Some(_), 0 | 1) => ". The command prints instructions for installing the data",
         (Some(_), _) => {
-            ". Run this on every node, with the same inputs and that node's own settings. It prints the remaining steps"
+            ". Run this command on each node with the same inputs and the node's own settings. It prints the next steps"
         }
     };
     steps.push(step(
         format!(
-            "recover {state} for a new cluster. {has}. The revision is bumped by {bump}, so that clients list all keys again instead \
-             of missing \
-             changes{quota}{then}"
+            "recover {state} for a new cluster. {has}. The revision is bumped by {bump} so that clients relist all keys instead \
+             of missing changes{quota}{then}"
         ),
         &command,
     ));
@@ -309,7 +308,7 @@ fn new_cluster(
     if nodes.launch.is_none() {
         start_by_hand(gathered, (checked, recovery, given), &base, steps);
         let start = format!(
-            "start each member on its node, as the output of the recovery shows{}",
+            "start each member on its node, as shown in the recovery output{}",
             membership_changes(gathered, checked)
         );
         let for_copy = vec![
@@ -323,7 +322,7 @@ fn new_cluster(
         vec![step(format!("recover {state} for a new cluster. {has}{then}"), command)]
     } else if nodes.are_ours() {
         let accept =
-            if recovery.is_whole() { "" } else { ". The command requires you to accept this" };
+            if recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
         applied(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
     } else {
         return;
@@ -439,7 +438,7 @@ fn export_v2(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
             wal_dir: chosen.given_wal_dir.clone(),
             output,
         };
-        let why = "export the keys of the v2 API to a file before you remove the old data dir. A new cluster does not get these keys";
+        let why = "export the v2 API keys to a file before you remove the old data dir. These keys are not copied to a new cluster";
         steps.push(step(why, (gathered.command)(&export)));
     }
 }
@@ -454,7 +453,7 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
         let output = PathBuf::from(format!("{base}-{number}.db"));
         let why = match (way, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
             (Way::FromWal, Some(log)) => format!(
-                "save what was written since a restore, which is only in the WAL{}",
+                "save the post-restore writes, which exist only in the WAL{}",
                 log.lacks_dependent()
             ),
             (way, _) => format!("save {}", what(way)),
@@ -467,7 +466,7 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
     }
     for output in outputs {
         let why = format!(
-            "check {} to see how to recover it, if it contains the right data",
+            "check {} for recovery instructions if its data is correct",
             output.display()
         );
         steps.push(step(
@@ -481,9 +480,9 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
 fn what(way: &Way) -> &'static str {
     match way {
         Way::Plain | Way::Received(_) => "the data of the db",
-        Way::NoWal => "the data of the db alone",
+        Way::NoWal => "the data in the db alone",
         Way::FromWal => "the data of the WAL alone",
-        Way::LogOf { .. } => "the data of the db with that WAL applied",
+        Way::LogOf { .. } => "the data in the db with that WAL applied",
         Way::To(_) => "the data up to the last intact WAL entry",
     }
 }

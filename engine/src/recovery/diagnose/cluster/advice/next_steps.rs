@@ -90,10 +90,10 @@ pub(super) fn next(
     let input_indexes: Vec<usize> = (0..gathered.facts.len()).collect();
     next.extend("check the data dir inside that path", nested_data_dir_step(gathered, given));
     if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
-        let why = "correct each path that cannot be read. Only leave it out if its data is lost for good. It may contain writes that \
-            the other paths do not contain, so etcdsnap does not suggest a new cluster yet";
+        let why = "correct each unreadable path. Omit a path only if its data is lost for good. An unreadable path may contain writes \
+            that exist nowhere else, so etcdsnap does not suggest a new cluster yet";
         next.extend(
-            "correct the paths, and check again",
+            "correct the paths and check again",
             [step(why, doctor_command(gathered, &input_indexes))],
         );
     }
@@ -129,7 +129,7 @@ pub(super) fn next(
         Kinship::Clusters(clusters) => {
             let why = |id: String| {
                 format!(
-                    "check the members of cluster {id} separately, which leaves out the other inputs"
+                    "check the members of cluster {id} separately, ignoring the other inputs"
                 )
             };
             // A member without its db needs the backup that fits it.
@@ -165,7 +165,7 @@ pub(super) fn next(
                 .filter(|group| !is_covered_by_choice(group))
                 .map(|group| step(why(group), doctor_command(gathered, group)));
             next.extend(
-                "choose a timeline, and check it alone",
+                "choose a timeline and check it alone",
                 candidate_state_steps(gathered, checked).into_iter().chain(others),
             );
         }
@@ -244,14 +244,14 @@ fn add_single_timeline_steps(
     }
     if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
         next.extend(
-            "pass the backup and the revision bump of the restore",
+            "pass the restore's source backup and revision bump",
             [restore_source_step(gathered, given, unsure)],
         );
     }
     match chosen {
         None if divergence.is_some_and(|found| needs_snapshots(gathered, found)) => {
             let mut steps = candidate_state_steps(gathered, checked);
-            limit(&mut steps, "only if no quorum agrees, and you know which data is right");
+            limit(&mut steps, "only if no quorum agrees and you know which data to keep");
             next.steps.extend(steps);
         }
         None => next.add(|steps| Some(add_steps_without_chosen_input(gathered, checked, steps))),
@@ -260,7 +260,7 @@ fn add_single_timeline_steps(
             let check = step("check the files again", doctor_command(gathered, &all));
             let mut again = [check.after(["stop etcd on every node"])];
             let only_if = match (divergence, &majority) {
-                (Some(_), None) => "only if no quorum agrees, so that you need a new cluster",
+                (Some(_), None) => "only if no quorum agrees and you need a new cluster",
                 _ => "only if the running members have no leader",
             };
             limit(&mut again, only_if);
@@ -381,8 +381,8 @@ fn restore_source_step(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -
         );
     }
     let why = format!(
-        "{first}. Replace N with the revision bump of that restore, or with 0 if it had none. You may find the restore command in the \
-         shell history of the node"
+        "{first}. Replace N with the restore's revision bump, or 0 if there was none. The restore command may still be in \
+         the node's shell history"
     );
     step(why, (gathered.command)(&task))
 }
@@ -451,7 +451,7 @@ fn nested_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> 
     gathered.facts.iter().find(|one| one.inside.is_some())?;
     let doctor = doctor_task_with_replacements(gathered, given, |one| one.inside.clone());
     let why =
-        "check the data dir inside the path that you passed. That path itself is not a data dir";
+        "check the data dir inside the specified path. The path itself is not a data dir";
     Some(step(why, (gathered.command)(&doctor)))
 }
 
@@ -509,12 +509,12 @@ fn add_ignored_file_steps(
             continue;
         }
         let StrayKind::Log { name, lacking } = stray.kind else {
-            let because = format!("it has data that {} does not contain", input.path.display());
+            let because = format!("it contains data missing from {}", input.path.display());
             steps.push(match stray.kind {
                 // It may continue the history of the dirs.
                 StrayKind::Db(_) => step(format!("check {shown} too, because {because}"), doctor_command_with_file(gathered, &stray.path)),
                 _ => step(
-                    format!("check {shown} instead, because {because}. This leaves out the current member"),
+                    format!("check {shown} instead, because {because}. The current member is ignored"),
                     doctor(
                         stray.path.clone(),
                         input.given_wal_dir.as_ref().map(|_| stray.path.join("wal")),
@@ -536,7 +536,7 @@ fn add_ignored_file_steps(
             folder.filter(|_| name.is_some_and(|it| stray.path.ends_with(it.to_string())))
         {
             let why = format!(
-                "check the WAL in {}, because it has entries that the member's WAL does not contain",
+                "check the WAL in {}, because it contains entries missing from the member's WAL",
                 folder.display()
             );
             let check = step(why, doctor(input.path.clone(), Some(folder.to_owned())));
@@ -560,7 +560,7 @@ fn add_ignored_file_steps(
             |paths: [&Path; 2]| shell::line(paths.map(|word| shell::operand(word).into_owned()));
         steps.push(step(
             format!(
-                "put {shown} back into the WAL, in a copy of {}. It has writes that the member's WAL does not contain",
+                "put {shown} back in the WAL in a copy of {}. The file contains writes missing from the member's WAL",
                 dir.display()
             ),
             format!(
@@ -571,7 +571,7 @@ fn add_ignored_file_steps(
         ));
         let is_separate_wal_dir = dir != &input.path;
         let path = if is_separate_wal_dir { input.path.clone() } else { copy.clone() };
-        let why = "check the copy. If it contains more writes, it is the one to recover from";
+        let why = "check the copy. If it contains more writes, use it for the recovery";
         steps.push(step(why, doctor(path, is_separate_wal_dir.then_some(copy))));
     }
 }
@@ -605,18 +605,18 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
         let all: Vec<String> = running.iter().flat_map(|one| urls(one)).collect();
         let etcdctl = Etcdctl::new(nodes, &all);
         let then = if running.iter().any(|one| one.differs_from_log()) {
-            "A member whose db differs from its WAL passes this check, and must still be replaced"
+            "A member whose db differs from its WAL passes this check but must still be replaced"
         } else {
-            "If they are, the cluster needs no recovery"
+            "If so, no recovery is required"
         };
         let why = format!(
-            "check whether the running members are healthy. There are enough of them for quorum. {then}{}",
+            "check whether the running members are healthy. Enough are running to form a quorum. {then}{}",
             etcdctl.to_fill_in()
         );
         let health = step(why, etcdctl.line(&["endpoint", "health"]));
         steps.push(nodes.asking(
             health,
-            "check whether the running members have a leader. There are enough of them for quorum",
+            "check whether the running members have a leader. Enough are running to form a quorum",
         ));
     }
     // The snapshot of one member is enough if all of them have the same data.
@@ -661,9 +661,9 @@ fn add_steps_without_chosen_input(
     if let [one, other, ..] = checked.choices.as_slice() {
         let why = match one.ledger.iter().chain(&other.ledger).any(|line| line.is_forked()) {
             true => {
-                "compare the inputs to see what each of them contains. Their timelines have diverged"
+                "compare the inputs to see what each one contains. Their timelines have diverged"
             }
-            false => "compare the inputs to see which one is right. One of them may be damaged",
+            false => "compare the inputs to see which is correct. One of them may be damaged",
         };
         let path = |input_index: usize| {
             Some(gathered.facts.get(input_index).filter(|it| it.usable().is_some())?.path.clone())
@@ -688,11 +688,11 @@ fn add_steps_without_chosen_input(
             let doctor = Task::Doctor { paths: vec![output.clone()], wal_dirs: Vec::new() };
             let (input, way) = (path.clone(), Way::Plain);
             let save = Task::Save { input, is_file: true, wal_dir: None, way, output };
-            let why = "save the db that a leader sent, if no other member has the data. If the cluster is still running, just start \
-                the member instead";
+            let why = "save the db sent by a leader if no other member has the data. If the cluster is still running, just start the \
+                member instead";
             steps.push(step(why, (gathered.command)(&save)));
             steps.push(step(
-                "check the saved db to see how to restore it",
+                "check the saved db for restore instructions",
                 (gathered.command)(&doctor),
             ));
         }
@@ -713,7 +713,7 @@ fn add_steps_without_chosen_input(
             output,
         };
         steps.push(step(
-            "list what can still be read from these files. If you have an intact backup, restore the newest one instead",
+            "list what can still be read from these files. If you have intact backups, restore the newest one instead",
             (gathered.command)(&survey),
         ));
     }
@@ -727,8 +727,8 @@ fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Ste
     let timelines = input_reports.filter(|line| {
         line.is_open() && line.kind == Part::History && line.origin != Origin::Input
     });
-    let why = "check this earlier timeline. It is the one to recover if the cluster was rolled back by mistake. This leaves out the \
-        later timeline and the other inputs";
+    let why = "check this earlier timeline, and recover it if the cluster was rolled back by mistake. The later timeline and the \
+        other inputs are ignored";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     timelines.map(|line| step(why, (gathered.command)(&doctor(&line.path)))).collect()
 }
@@ -781,8 +781,8 @@ fn add_writes_since_restore_step(
 
     let lacking = member.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
-        "save what was written to {} since it was restored. The result does not contain the older keys, which are only in the \
-         backup that it was restored from. To recover those too, etcdsnap needs that backup as a further input{lacking}",
+        "save the writes made to {} since the restore. The result omits older keys, which exist only in the original backup. \
+         To recover those keys too, specify that backup as an additional input{lacking}",
         member.path.display()
     );
     steps.push(step(why, (gathered.command)(&save)));

@@ -24,7 +24,7 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
         " once the members are running"
     };
     let mut reason = format!(
-        "{once}. The NOSPACE alarm is active, so the cluster refuses writes until you have disarmed it{}",
+        "{once}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm the alarm{}",
         all.to_fill_in()
     );
     // A server refuses to compact the same revision twice.
@@ -40,11 +40,11 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
         reason.clear();
     }
     steps.push(step(
-        format!("defragment each member to free the space{reason}. A member does not answer requests while it is defragmented"),
+        format!("defragment each member to free the space{reason}. A member does not answer requests during defragmentation"),
         again(&all.line(&[PATIENT, "defrag"])),
     ));
     steps.push(step(
-        "disarm the alarm. If it comes back, the data itself is too large, and the members need a larger --quota-backend-bytes",
+        "disarm the alarm. If the alarm recurs, the data itself is too large and members need a larger --quota-backend-bytes",
         again(&all.line(&["alarm", "disarm"])),
     ));
 }

@@ -80,17 +80,17 @@ impl<'r> Rest<'r> {
             .filter(|_| are_unknown || up.len().saturating_sub(nameless) >= self.conf.majority())?;
         let etcdctl = Etcdctl::new(self.nodes, &self.roster.client_urls(&up).concat());
         let why = format!(
-            "check whether the other members have a leader. If they do, they have every write, and a new cluster from these files \
-             would lose the later writes{}{}",
+            "check whether the other members have a leader. If so, they have all writes, and a new cluster built from these \
+             files would lose the later writes{}{}",
             if are_unknown {
-                ". These files do not list any other member, so run etcdctl on the node of one of them"
+                ". These files list no other members, so run etcdctl on another member's node"
             } else {
                 ""
             },
             etcdctl.to_fill_in()
         );
         let status = step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]));
-        let why = "check on a node of the cluster whether the other members have a leader. If they do, they have every write";
+        let why = "check from a cluster node whether the other members have a leader. If so, they have all writes";
         let mut first = vec![self.nodes.asking(status, why)];
         let (mut what, mut broken, mut intact) = (Vec::new(), Vec::new(), Vec::new());
         for (one, standing) in self.stopped() {
@@ -188,13 +188,13 @@ impl<'r> Rest<'r> {
     fn start(&self, one: &Facts) -> Step {
         let how = match one.verdict() {
             _ if one.has(Code::RefusingRelease) => {
-                ", with a release of etcd that is compatible with its files"
+                ", using an etcd release that is compatible with its files"
             }
             Some(Verdict::Healthy) => "",
-            _ => ", after you have dealt with the warnings",
+            _ => ", after you have addressed the warnings",
         };
         let why = format!(
-            "start {} on its node with its existing data dir{how}. It then catches up with the other members",
+            "start {} on its node with its existing data dir{how}. The member will catch up with the cluster",
             self.shown(one)
         );
         let names = self.names(one);
@@ -247,7 +247,7 @@ impl<'r> Rest<'r> {
             }
             None => step(
                 format!(
-                    "remove {shown} from the cluster. Its files do not contain its member id, so replace ID with the id that `{list}` prints"
+                    "remove {shown} from the cluster. The member id is missing from the files, so replace ID with the id shown by `{list}`"
                 ),
                 again(&etcdctl.line(&["member", "remove", "ID"])),
             ),
@@ -293,7 +293,7 @@ impl<'r> Rest<'r> {
             if known.is_none() { ". Take NAME and URL from its unit or manifest" } else { "" };
         let add = etcdctl.line(&["member", "add", name, &format!("--peer-urls={urls}")]);
         let start = format!(
-            "start etcd on its node, with the settings that `member add` printed{}",
+            "start etcd on that node with the settings printed by `member add`{}",
             self.nodes.start_caveat()
         );
         vec![

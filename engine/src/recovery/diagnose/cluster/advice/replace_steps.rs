@@ -95,7 +95,7 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
     let forced =
         gathered.facts.iter().any(|one| one.log.as_ref().is_some_and(|log| log.forced.is_some()));
     Some(if !checked.is_whole() {
-        "The data may not contain the writes that the warnings list".to_owned()
+        "The writes listed in the warnings may be missing".to_owned()
     } else if !old.is_empty() {
         // Dirs are usually copied together.
         format!(
@@ -109,7 +109,7 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
     } else if has(Code::RefusedTxn, Severity::Warning) {
         "No data is lost, but see the warning about a refused transaction".to_owned()
     } else if forced {
-        "No data that was written since --force-new-cluster is lost".to_owned()
+        "No data written since --force-new-cluster is lost".to_owned()
     } else {
         return None;
     })
@@ -211,7 +211,7 @@ pub(super) fn start(
     let mut waits = if voters == 1 || nodes.are_containers {
         ""
     } else {
-        ". The command blocks until there is quorum, so continue while it runs"
+        ". The command blocks until quorum is reached, so do not wait for it"
     };
     for id in ids() {
         let shown = roster.display_name(id);
@@ -248,7 +248,7 @@ pub(super) fn start(
 }
 
 /// People usually name copies of the data dirs, but these commands must run on the originals.
-const ORIGINAL: &str = "Use the path of its real data dir, not of a copy";
+const ORIGINAL: &str = "Use the path of the real data dir, not a copy";
 
 /// Adds the steps that replace lost members after a majority is running.
 pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &mut Vec<Step>) {
@@ -351,8 +351,8 @@ impl When {
         match here {
             _ if good.wrong.contains(&id) => Self::Always("it has diverged".to_owned()),
             None => Self::OnlyIf(format!(
-                "only if the data dir of {shown} is lost for good (if it is not, check it together with these paths before you start \
-                 that member)"
+                "only if the data dir of {shown} is lost for good (otherwise, check that data dir with these paths before starting \
+                 the member)"
             )),
             Some(one) if one.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
                 "only if the WAL of {shown} is lost for good (if etcd keeps it outside {} with --wal-dir, just start that member)",
@@ -362,7 +362,7 @@ impl When {
                 Self::Always("its data dir does not match the others".to_owned())
             }
             Some(one) if one.has(Code::RefusingRelease) => Self::OnlyIf(format!(
-                "only if {shown} cannot run a release of etcd that is compatible with its files"
+                "only if {shown} cannot run an etcd release that is compatible with its files"
             )),
             Some(one) if one.is_emptied() => Self::Always("its data dir is empty".to_owned()),
             Some(_) => Self::Always("its data dir is damaged".to_owned()),
@@ -411,7 +411,7 @@ impl Returning<'_> {
         add.push(&peer);
         steps.push(step(
             format!(
-                "add {shown} to the cluster again, {joins}. etcd refuses this for about five seconds after it starts, so the command \
+                "add {shown} back to the cluster {joins}. etcd rejects new members for about 5 seconds after startup, so the command \
                  retries"
             ),
             again(&etcdctl.line(&add)),
@@ -426,7 +426,7 @@ impl Returning<'_> {
             if *missing { ". For --initial-cluster, use what `member add` printed" } else { "" };
         steps.push(step(
             format!(
-                "start etcd on the node of {shown}, with an empty data dir and --initial-cluster-state existing. Use its unit or \
+                "start etcd on the node of {shown} with an empty data dir and --initial-cluster-state existing. Use its unit or \
                  manifest, or this command{cluster}"
             ),
             shell::line(words),
@@ -451,7 +451,7 @@ impl Returning<'_> {
             (self.etcdctl.line(&["member", "promote"]), self.etcdctl.line(&["member", "list"]));
         step(
             format!(
-                "promote {shown} to a voting member. etcd refuses this until the learner has caught up, so the command retries"
+                "promote {shown} to a voting member. Promotion fails until the learner has caught up, so the command retries"
             ),
             again(&format!("{promote} $({list} | {find})")),
         )
@@ -476,8 +476,8 @@ fn stop_before_move(shown: &str) -> String {
 
 /// The same for a member of which only a snapshot was given.
 fn move_unknown_dir_away(shown: &str) -> Step {
-    let why = "move the old data dir away on that node, together with its WAL dir if that is separate. Replace DATA-DIR with the path \
-        of the data dir";
+    let why = "move the old data dir away on that node, together with any separate WAL dir. Replace DATA-DIR with the path of the \
+        data dir";
     step(why, renamed(Path::new("DATA-DIR"), ".damaged")).after([stop_before_move(shown)])
 }
 

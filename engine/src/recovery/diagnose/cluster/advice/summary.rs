@@ -62,22 +62,22 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let votes = quorum.map(|quorum| {
         let damaged = gathered.damaged(&quorum.intact);
         match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
-            (1, _, false) if quorum.here.is_empty() => format!("the data dir of {} is not here", only_member(quorum)),
+            (1, _, false) if quorum.here.is_empty() => format!("the data dir of {} is not among the inputs", only_member(quorum)),
             (1, ..) => start_of_only_voter(gathered, checked, quorum),
             (voters, intact, true) if gathered.has_files_in_the_way(&quorum.intact) => {
                 format!("{intact} of {voters} voters can start after the damaged files are moved away")
             }
             (voters, intact, true) if damaged > 0 => {
-                format!("{intact} of {voters} voters have all their data, {damaged} of them with damaged files")
+                format!("{intact} of {voters} voters have all their data, including {damaged} with damaged files")
             }
             (voters, intact, true) => format!("{intact} of {voters} voters are intact"),
             (_, _, false) if !displaced(gathered).is_empty() => {
                 "the members have different cluster ids".to_owned()
             }
             (voters, intact, false) if quorum.here.len() >= quorum.conf.majority() => {
-                format!("there is no quorum with usable files ({intact} of {voters} voters)")
+                format!("too few voters have usable files to form a quorum ({intact} of {voters} voters)")
             }
-            (voters, intact, false) => format!("there is no quorum in these files ({intact} of {voters} voters)"),
+            (voters, intact, false) => format!("these files are not enough to form a quorum ({intact} of {voters} voters)"),
         }
     });
     let running = gathered.facts.iter().filter(|one| one.running).count() as u64;
@@ -88,7 +88,7 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         }
         _ if running > 0 => Some(counted(running, "member is running", "members are running")),
         (Some(Obstacle::Unsure(..)), _) => {
-            Some("the WAL does not show which backup the cluster was restored from".to_owned())
+            Some("cannot determine from the WAL which backup the cluster was restored from".to_owned())
         }
         (Some(Obstacle::TwoStates), _) => {
             Some("the db and the WAL contain different data".to_owned())
@@ -107,10 +107,10 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
             let open = recovery.ledger.iter().filter(|it| it.is_open());
             let mut paths = Vec::from_iter(open.map(|it| &it.path));
             paths.dedup();
-            Some(format!("the recovered data may not include every write of {}", listed(paths, 2)))
+            Some(format!("the recovered data may not include every write from {}", listed(paths, 2)))
         }
         (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
-            Some("there may be later writes that are in none of these files".to_owned())
+            Some("later writes may be missing from all of these files".to_owned())
         }
         (None, Some(recovery)) if recovery.is_joined() => {
             Some("the data can be recovered by combining the damaged files".to_owned())
@@ -130,7 +130,7 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let votes = votes.filter(|_| running == 0 || lacks_majority(gathered));
     let hindrances = [
         (Code::DbLocked, "another process has locked the db"),
-        (Code::RefusingRelease, "the files are not compatible with this release of etcd"),
+        (Code::RefusingRelease, "the files are not compatible with this etcd release"),
         (Code::Removed, "a member was removed"),
         (Code::Corrupt, "the CORRUPT alarm is active"),
         (Code::Nospace, "the NOSPACE alarm is active"),
@@ -179,7 +179,7 @@ fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quor
         (Some(StartOutcome::Fails), _) => format!("{member} cannot start"),
         (Some(StartOutcome::WrongData), _) => format!("{member} would serve wrong data"),
         (Some(StartOutcome::Unsupported), _) => {
-            "that release of etcd would be an unsupported downgrade".to_owned()
+            "using that etcd release would be an unsupported downgrade".to_owned()
         }
         (Some(StartOutcome::Starts), _) if quorum.majority => format!("{member} can start"),
         (_, Some(start)) if is_untested && quorum.majority => format!(
@@ -187,7 +187,7 @@ fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quor
             start.version
         ),
         (_, Some(ServerStart { why: Some(why), .. })) => {
-            format!("it is unknown whether {member} starts with the right data: {why}")
+            format!("cannot determine whether {member} will start with the correct data: {why}")
         }
         (_, None) if quorum.majority => format!("{member} has all its data"),
         _ => "do not start etcd on these files".to_owned(),
@@ -207,10 +207,10 @@ fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
     match gathered.survey.kinship {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",
-        Kinship::One if has_state => "the inputs differ, and nothing shows which one is right",
+        Kinship::One if has_state => "the inputs differ, and etcdsnap cannot determine which is correct",
         Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
             "nothing was ever stored here"
         }
-        Kinship::One => "none of the inputs has intact data",
+        Kinship::One => "none of the inputs contains intact data",
     }
 }

@@ -25,7 +25,7 @@ pub(super) fn lacks_log(one: &Facts) -> bool {
 /// The action that is needed before a recovered data dir replaces one whose WAL may have been in a separate directory.
 pub(super) fn unset_wal_dir(gathered: &Gathered<'_>) -> Option<&'static str> {
     let outside = |one: &Facts| one.given_wal_dir.is_some() || lacks_log(one);
-    let action = "remove --wal-dir from the unit or manifest, unless you put member/wal of the recovered data dir at that path";
+    let action = "remove --wal-dir from the unit or manifest, unless you put the recovered member/wal directory at that path";
     gathered.facts.iter().any(outside).then_some(action)
 }
 
@@ -47,8 +47,8 @@ pub(super) fn find_logs(gathered: &Gathered<'_>) -> Option<Step> {
         _ => ("WALs", "those directories"),
     };
     let why = format!(
-        "find the {logs} of {}, because the latest writes may be only there. If the unit or manifest of etcd sets --wal-dir, the WAL \
-         is outside the data dir. In that case, run this command with {directories}",
+        "find the {logs} of {}, because the latest writes may exist only there. If etcd's unit or manifest sets --wal-dir, \
+         the WAL is outside the data dir. In that case, run this command with {directories}",
         listed(&missing)
     );
     Some(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })))

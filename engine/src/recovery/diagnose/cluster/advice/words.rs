@@ -5,7 +5,7 @@ use crate::base::finding::first_of;
 pub(super) use crate::base::finding::joined_with_and as listed;
 
 /// The condition for every statement that several members have all acknowledged writes.
-pub(super) const NEWEST: &str = "these files are complete and are the newest of each member";
+pub(super) const NEWEST: &str = "these files are complete and current for each member";
 
 /// The situation in which a member cannot rejoin its cluster.
 pub(super) const QUORUM_IS_LOST: &str = "quorum is lost for good";

@@ -92,7 +92,7 @@ fn predict_starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> 
         let findings = inputs.facts.get(place)?.findings();
         let mut start = inputs.examined.get(place)?.start(inputs.given.release, findings)?;
         if contents.groups.len() > 1 && contents.groups.iter().flatten().any(|it| *it == place) {
-            let why = "its data differs from that of other members";
+            let why = "this member's data differs from that of other members";
             match contents.right() {
                 Some(right) if right.contains(&place) => {}
                 Some(_) => start.unless(StartOutcome::WrongData, why),
@@ -103,7 +103,7 @@ fn predict_starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> 
         if matches!(discount, Some(Discount::RolledBack | Discount::Forgetful))
             || best.apart.contains(&place)
         {
-            start.unless(StartOutcome::Unknown, "it is missing writes that another input has");
+            start.unless(StartOutcome::Unknown, "this member is missing writes found in another input");
         }
         Some(start)
     };
@@ -276,14 +276,14 @@ fn describe_recovery(
 fn wrong_restore_finding(origin: Origin) -> Option<Finding> {
     if let Some(bump) = origin.better_bump {
         let message = format!(
-            "the comparisons in the WAL fit a bump of {bump} better than the one that you passed, so some transactions may have taken \
+            "the comparisons in the WAL fit a bump of {bump} better than the specified bump, so some transactions may have taken \
              the wrong branch"
         );
         return Some(Finding::damage(Code::RestoreUnknown, Place::File, message));
     }
     let Origin { doubts, explained, .. } = origin;
     let message = format!(
-        "{doubts} of the revisions used in the WAL's transaction conditions do not match the backup, while {explained} do. If the cluster was restored from another backup, these writes are lost"
+        "{doubts} of the revisions in the WAL's transaction conditions do not match the backup ({explained} match). If the cluster was restored from a different backup, these writes are lost"
     );
     (doubts > explained.max(2)).then(|| Finding::damage(Code::RestoreUnknown, Place::File, message))
 }

@@ -61,7 +61,7 @@ pub(crate) fn overwritten_values(
     let keys = overwritten(opened.bytes(), &space, inputs.progress)?;
     let named = listed(keys.iter().map(|key| key.escape_ascii()), NAMED);
     let message = format!(
-        "a sector of {} looks overwritten, in the value of {named}",
+        "a sector of {} appears to be overwritten, affecting the value of {named}",
         inputs.path(candidate.base)
     );
     Ok((!keys.is_empty()).then(|| Finding::damage(Code::NotSettled, Place::File, message)))
@@ -139,7 +139,7 @@ fn stale_root_finding(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Find
         .filter_map(Facts::usable)
         .any(|it| (it.contained, it.revision) == (state.contained, state.revision));
     let message = format!(
-        "a page of {} has outdated content, and no other input shows that its leases and users are the newest",
+        "a page of {} is stale, and no other input confirms that the leases and users in this db are up to date",
         inputs.path(candidate.base)
     );
     (is_stale && !is_confirmed).then(|| Finding::damage(Code::NotSettled, Place::File, message))

@@ -115,10 +115,10 @@ fn doubt(inputs: &Inputs<'_>, found: &Conflict) -> Disagreement {
         Some(index) => format!(
             "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this is the cause"
         ),
-        None => "It is unknown which of the two dbs is damaged".to_owned(),
+        None => "etcdsnap cannot determine which of the two dbs is damaged".to_owned(),
     };
     let message = format!(
-        "{} differs from {} with the later WAL entries applied, in {}. {cause}",
+        "{} differs from {} (with the later WAL entries applied) in {}. {cause}",
         inputs.path(*new),
         inputs.path(*old),
         mismatch.in_words()

@@ -195,7 +195,7 @@ fn examine(
             }
             if let Some(data_dir) = holder(path).filter(|_| opened.report().is_none()) {
                 let message = format!(
-                    "this is the db of the member in {}. The WAL beside it was not read, and may contain later writes",
+                    "this db belongs to the member in {}. The member's WAL was not read and may contain later writes",
                     data_dir.display()
                 );
                 verdict = verdict.max(Verdict::RecoverableWithLoss);

@@ -216,7 +216,7 @@ impl LogFacts {
         match self.dependent {
             0 => String::new(),
             count => format!(
-                ". {} in this WAL, and without the restored data the result may be wrong. Look them up in the WAL, and repeat them too",
+                ". {} in this WAL, so the result may be wrong without the restored data. Find these writes in the WAL and repeat them too",
                 counted(
                     count,
                     "conditional update or deletion is",

@@ -28,7 +28,7 @@ impl Examined {
         let newer = self.opened.as_ref().and_then(Opened::newer_release);
         if let (Some(version), Ok(judged)) = (&newer, &mut self.facts.judged) {
             let message = format!(
-                "etcd {version} wrote this data, and etcdsnap has not been tested with that release"
+                "this data was written by etcd {version}, which etcdsnap has not been tested with"
             );
             judged.findings.push(Finding::note(Code::UntestedRelease, Place::File, message));
             finding::sort(&mut judged.findings);
@@ -72,8 +72,8 @@ impl Examined {
         let starts = self.starts();
         let Some((_, start)) = starts.iter().find(|(line, _)| *line == wanted) else {
             return (wanted != own).then(|| {
-                warning(format!("it is unknown whether etcd {wanted} starts on these files: etcd must repair them first, and only \
-                    etcd {own} is known to do that"))
+                warning(format!("cannot determine whether etcd {wanted} will start with these files: they require a repair that only etcd {own} is \
+                    known to perform"))
             });
         };
         let obstacle = start.as_ref().err()?;
@@ -82,7 +82,7 @@ impl Examined {
             [] => String::new(),
             others => format!(". The files are compatible with etcd {}", joined_with_and(others)),
         };
-        let message = format!("etcd {wanted} does not start on these files: {obstacle}{others}");
+        let message = format!("etcd {wanted} will not start with these files: {obstacle}{others}");
         Some(match obstacle {
             Obstacle::NoSegment(_) if wanted == own => {
                 Finding::damage(Code::WalPurged, Place::File, message)
