@@ -26,7 +26,7 @@ pub(crate) fn small_text(path: &Path, wanted: Wanted) -> Result<String, Error> {
         (None, Some(text)) => return Ok(text),
         (None, None) => match with_foreign_comments(&bytes) {
             Ok(text) => return Ok(text),
-            Err(line) => format!("line {line} is not UTF-8: save the file in that encoding"),
+            Err(line) => format!("line {line} is not UTF-8: save the file as UTF-8"),
         },
     };
     Err(Error::new(Cause::Option(message.into())).at(path))

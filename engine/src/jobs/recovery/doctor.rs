@@ -82,7 +82,7 @@ pub fn release_of(manifest: &Path) -> Result<Server, Error> {
     let text = small_text(manifest, Wanted::Manifest)?;
     if Kind::of(&text).is_some() {
         return Err(refused(
-            "the etcd release cannot be determined from the settings of a service".to_owned(),
+            "the etcd release cannot be determined from service settings".to_owned(),
         ));
     }
     release_in(&text).map_err(refused)
@@ -94,7 +94,7 @@ pub(super) fn release_in(pod: &str) -> Result<Server, String> {
     let image = crate::kubernetes::manifest::image(pod).map_err(|error| error.to_string())?;
     let named = image.split('@').next().and_then(|name| name.rsplit('/').next()?.split_once(':'));
     named.and_then(|(_, tag)| Server::of_version(tag)).ok_or_else(|| {
-        format!("the image {image:?} does not have the tag of an etcd release from 3.4 to 3.7")
+        format!("the image {image:?} is not tagged with an etcd release from 3.4 to 3.7")
     })
 }
 

@@ -281,7 +281,7 @@ fn database<'a>(
             Options { grouping: grouping(), revision: None, compaction: None, most: MOST };
         usage(store, &options, progress).map_err(|error| error.to_string())
     } else {
-        Err("The file is damaged, so it is not certain which records are live".to_owned())
+        Err("The file is damaged, so the live records cannot be identified reliably".to_owned())
     };
     let readable = readable(db, &map, &grouping(), revision, STRETCHES, progress)?;
     progress.go_on()?;

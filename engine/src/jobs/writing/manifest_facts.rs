@@ -155,7 +155,7 @@ pub(crate) fn compare(
     });
     let sha256 = hashed.digest().to_string();
     let checks = [
-        (has_index, "the key index does not list the live keys of the snapshot"),
+        (has_index, "the key index does not match the live keys in the snapshot"),
         (has_sums, "the page checksums do not match the snapshot"),
         (facts == manifest.facts, "the numbers in the metadata do not match the snapshot"),
         (
@@ -166,7 +166,7 @@ pub(crate) fn compare(
     let failed = checks.into_iter().filter(|(holds, _)| !holds);
     let damage = failed.map(|(_, text)| Finding::damage(Code::ManifestDiffers, Place::File, text));
     let note = states.filter(|states| states != hashed.states()).map(|_| {
-        let message = "the intermediate SHA-256 states in the metadata are wrong, which only makes verifying the checksum slower";
+        let message = "the intermediate SHA-256 states in the metadata are incorrect; the only effect is slower checksum verification";
         Finding::note(Code::DigestStates, Place::File, message)
     });
     Ok(damage.chain(note).collect())

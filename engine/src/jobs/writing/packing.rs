@@ -70,7 +70,7 @@ impl Packing {
         }
         if ["gz", "zip", "xz", "bz2"].into_iter().any(ends_in) {
             return refuse(
-                "snapshots are only compressed with zstd: choose a name that ends in .zst",
+                "snapshots can only be compressed with zstd: choose a name that ends in .zst",
             );
         }
         let implied = (ends_in("zst") || self.recipients.is_some()).then_some(0);

@@ -119,7 +119,7 @@ pub fn write_small(target: &Target, bytes: &[u8], mode: u32) -> Result<(), Error
 fn refuse_url(out: &Path) -> Result<(), Error> {
     if is_url(out) {
         let message =
-            "only a snapshot or a db can be written to an object store: pass a local path";
+            "only a snapshot or a db can be written to an object store: specify a local path";
         return Err(Error::new(Cause::Option(message.into())).at(out));
     }
     Ok(())

@@ -29,12 +29,12 @@ pub(crate) fn new_object<'u>(
     let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? else { return Ok(None) };
     if out.as_os_str().as_encoded_bytes().ends_with(b"/") {
         return Err(Error::new(Cause::Option(
-            "this URL is only a prefix: add the name of the object".into(),
+            "this URL is only a prefix: append an object name".into(),
         ))
         .at(out));
     }
     if unless_denied(stores.find(out)).map_err(of_archive(out))?.is_some() {
-        let message = "the object exists, and objects are never replaced: choose another name";
+        let message = "the object already exists, and objects are never replaced: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(out));
     }
     Ok(Some(stores))
@@ -51,8 +51,7 @@ pub(crate) fn unless_denied<T: Default>(found: io::Result<T>) -> io::Result<T> {
 /// Asks whether the plain output of an encrypted input may be staged for the object `out`.
 pub(crate) fn require_staging(out: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     unpacking.plaintext.require_disk().map_err(|_| {
-        let message = "output for an object store always passes through an unencrypted temporary file: write the output to a file in a place that you \
-         trust, then convert that file to the object store";
+        let message = "output for an object store always passes through an unencrypted temporary file: write the output to a file in a trusted location, then convert that file with the object store as the destination";
         Error::new(Cause::Option(message.into())).at(out)
     })
 }

@@ -283,5 +283,5 @@ impl PartialEq for Value<'_> {
 
 /// The error if a job needs the checksum of a value, and has not asked for it.
 pub(crate) fn without_sums() -> super::Error {
-    super::Error::Value { reason: "the file was read without the checksums of its values".into() }
+    super::Error::Value { reason: "value checksums were omitted when the file was read".into() }
 }

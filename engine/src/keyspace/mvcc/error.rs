@@ -59,7 +59,7 @@ pub enum Error {
     },
     /// Two reads of the same record gave different keys.
     #[error(
-        "the keys changed while they were being read: stop the process that writes to the file"
+        "the keys changed while they were being read: stop the process that is writing to the file"
     )]
     Changing,
     /// Like [`Error::Value`], if a problem of the machine is the cause.

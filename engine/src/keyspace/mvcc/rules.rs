@@ -89,13 +89,13 @@ fn first_of_key(record: &Record<'_>, compact: i64) -> Option<Finding> {
     }
     if record.key.tombstone {
         let message = format!(
-            "key {key} is deleted at {main}/{sub} but has no record before that: records are missing"
+            "key {key} is deleted at {main}/{sub} but has no earlier record: records are missing"
         );
         return Some(Finding::damage(Code::Generation, place, message));
     }
     if record.kv.version != 1 || record.kv.create_revision != main {
         let message = format!(
-            "key {key} first appears at {main}/{sub} with version {} and create revision {}, instead of as a newly created key: records are missing",
+            "key {key} first appears at {main}/{sub} with version {} and create revision {}, but its creation is not recorded: records are missing",
             record.kv.version, record.kv.create_revision
         );
         return Some(Finding::damage(Code::Generation, place, message));
@@ -289,7 +289,7 @@ impl Rules {
                 self.damage(
                     Code::Tombstone,
                     revision,
-                    format!("the deletion record at {revision} contains more than its key"),
+                    format!("the deletion record at {revision} contains unexpected data in addition to the key"),
                 );
             }
             return;
@@ -311,7 +311,7 @@ impl Rules {
         }
         if kv.mod_revision != revision.main {
             let message = format!(
-                "the record at {revision} has a different mod revision, {}",
+                "the record at {revision} has a mismatched mod revision ({})",
                 kv.mod_revision
             );
             self.damage(Code::ModRevision, revision, message);
@@ -370,12 +370,12 @@ impl<'a> Watch<'a> for Rules {
             at.main <= self.compact && next.kv.create_revision > previous.key.revision.main;
         let wrong = match (previous.key.tombstone, next.key.tombstone) {
             (true, true) if at.main > self.compact => {
-                Some(format!("key {key} is deleted at {at} and was already deleted at {}", previous.key.revision))
+                Some(format!("key {key} is deleted at {at} but was already deleted at {}", previous.key.revision))
             }
             (_, true) => None,
             (true, false) => (!regenerated && (next.kv.version != 1 || next.kv.create_revision != at.main)).then(|| {
                 format!(
-                    "key {key} at {at} has version {} and create revision {}, but it was deleted at {}, so it should start again as a new key",
+                    "key {key} at {at} has version {} and create revision {}, but a newly created key was expected after the deletion at {}",
                     next.kv.version, next.kv.create_revision, previous.key.revision
                 )
             }),

@@ -33,13 +33,13 @@ pub enum FollowError {
         found: u64,
     },
     /// Keys are out of order, or elements are not where bbolt puts them.
-    #[error("page {page}: keys are not in order, or not where bbolt puts them")]
+    #[error("page {page}: keys are out of order or do not follow the bbolt page layout")]
     Elements {
         /// The page.
         page: PageId,
     },
     /// A page refers to a child that is not the next page without a parent.
-    #[error("page {page} refers to page {child}, which is not the next one without a parent")]
+    #[error("page {page} refers to page {child}, which is not the next page without a parent")]
     Child {
         /// The page that refers to it.
         page: PageId,

@@ -76,7 +76,7 @@ pub enum Error {
     Changed,
     /// The new file is damaged when it is read back.
     #[error(
-        "the data was damaged when it was read back after writing, so the disk cannot be trusted"
+        "damage was detected when reading back the written data, so the disk cannot be trusted"
     )]
     Damaged(#[from] FollowError),
     /// The new file has different content when it is read back.

@@ -41,7 +41,7 @@ pub enum RecordError {
     #[error("not a version: {0:?}")]
     Version(String),
     /// The member id is not in lower-case hex.
-    #[error("not a member id in hex: {0:?}")]
+    #[error("invalid hexadecimal member id: {0:?}")]
     MemberId(String),
     /// The key and the value of a record contradict each other.
     #[error("the record's key contains {key}, but its value contains {value}")]

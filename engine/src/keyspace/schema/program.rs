@@ -50,7 +50,7 @@ impl fmt::Display for NotEtcd {
         let more = if self.more { " and more" } else { "" };
         write!(
             f,
-            "a bbolt file of another application: it has the bucket{plural} {}{more}",
+            "a bbolt file of another application: it contains the bucket{plural} {}{more}",
             names.join(", ")
         )
     }

@@ -144,13 +144,13 @@ pub enum Obstacle {
     #[error("a downgrade to {0} is in progress")]
     Downgrade(String),
     /// It cannot apply the entry with this raft index.
-    #[error("entry {0} of the WAL is a v2 request")]
+    #[error("WAL entry {0} is a v2 request")]
     V2Request(u64),
     /// The v2 store contains keys of users.
     #[error("the v2 store contains user data")]
     V2Content,
     /// The entry with this raft index is only known to later releases.
-    #[error("entry {0} of the WAL is a request from a later etcd version")]
+    #[error("WAL entry {0} is a request from a later etcd version")]
     LaterRequest(u64),
     /// It takes the members from the db, which lacks the one with this id.
     #[error("the db does not list member {0:x}")]

@@ -30,7 +30,7 @@ pub(super) fn plausible(meta: &MetaRecords) -> Vec<Finding> {
         findings.push(Finding::damage(Code::CompactionMarks, place(FINISHED_COMPACT), message));
     } else if meta.compaction_pending() {
         let message = format!(
-            "a compaction at {} was started but not finished; etcd resumes it when it starts",
+            "a compaction at {} was started but not finished; etcd resumes the compaction at startup",
             meta.compact_revision()
         );
         findings.push(Finding::note(Code::CompactionPending, place(SCHEDULED_COMPACT), message));
@@ -82,12 +82,12 @@ pub(super) fn record_at_mark(
     );
     let beyond = match newest_on_any_page(store.db(), progress)? {
         Some(newest) if newest > space.last_record() => format!(
-            ". Pages outside the tree have records up to revision {newest}, but the tree ends at revision {}",
+            ". Pages outside the tree contain records up to revision {newest}, but the tree ends at revision {}",
             space.last_record()
         ),
         _ => String::new(),
     };
-    let copied = "this may be a copy that was made while a server was writing";
+    let copied = "the db may have been copied while a server was writing to it";
     // Only 3.6 and later write a storage version.
     let why = if meta.storage_version.is_some() {
         "etcd 3.6 and later keep that record until a later compaction"
@@ -99,7 +99,7 @@ pub(super) fn record_at_mark(
             );
             return Ok(Some(Finding::warning(Code::MarkRecord, place(SCHEDULED_COMPACT), message)));
         }
-        "etcd deletes that record last, and superseded records before it are still here"
+        "etcd deletes that record last, but older superseded records are still present"
     };
     let message = format!("{missing}: {why}, so records are lost{beyond}; {copied}");
     Ok(Some(Finding::damage(Code::MarkRecord, place(SCHEDULED_COMPACT), message)))

@@ -145,7 +145,7 @@ fn trailer(
     let stored = image.original.and_then(|it| it.digest).map_or(image.trailer(), Trailer::Present);
     let behind = (image.behind() > 0).then(|| {
         let message = format!(
-            "{} the SHA-256 checksum. Copying from a block device or a tape, or with `dd conv=sync`, adds such bytes. `etcdutl snapshot restore` expects the checksum at the end of the file and refuses this file",
+            "{} the SHA-256 checksum. Trailing bytes are added when a file is copied from a block device or tape, or with `dd conv=sync`. `etcdutl snapshot restore` expects the checksum at the end of the file and refuses this file",
             counted(image.behind(), "byte follows", "bytes follow")
         );
         Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(32)), message)
@@ -182,11 +182,11 @@ fn trailer(
             ("sha256 differs".to_owned(), [Some(differs), behind].into_iter().flatten().collect())
         }
         (Trailer::Absent, _) => {
-            let message = "no SHA-256 checksum: this is a db file, or its checksum was cut off. The structure is checked, but a changed value can only be detected with a WAL";
+            let message = "no SHA-256 checksum: this is a db file, or a snapshot whose checksum was cut off. The structure is checked, but a changed value can only be detected with a WAL";
             let mut findings = vec![Finding::note(Code::NoTrailer, place, message)];
             if image.behind() > 0 {
                 let message = format!(
-                    "the file is {} longer than a multiple of 512: it was changed or cut off. etcd ignores an incomplete page",
+                    "the file is {} longer than a multiple of 512 bytes, so it was modified or truncated. etcd ignores an incomplete page",
                     counted(image.behind(), "byte", "bytes")
                 );
                 findings.push(Finding::warning(Code::OddLength, Place::File, message));
@@ -199,7 +199,7 @@ fn trailer(
         }
         (Trailer::Odd { .. }, _) if image.digest_part().is_some() => {
             let message = format!(
-                "the file ends after {} of the 32 bytes of its SHA-256 checksum: the snapshot was cut off, and a changed value would go unnoticed",
+                "the file ends after {} of the 32 bytes of its SHA-256 checksum: the snapshot was truncated, and a changed value would go unnoticed",
                 image.digest_part().unwrap_or_default()
             );
             let place = Place::Offset(db.size_bytes());
@@ -210,11 +210,11 @@ fn trailer(
         }
         (Trailer::Odd { extra }, _) => {
             let message = format!(
-                "the file is {} longer than a multiple of 512. A db file has no extra bytes and a snapshot has 32, so it was truncated or changed in transit",
+                "the file is {} longer than a multiple of 512. A db file has no extra bytes and a snapshot has 32, so this file was truncated or changed in transit",
                 counted(extra as u64, "byte", "bytes")
             );
             (
-                "the file has an impossible length".to_owned(),
+                "the file has an invalid length".to_owned(),
                 vec![Finding::damage(Code::OddLength, place, message)],
             )
         }
@@ -401,7 +401,7 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
         let place = Place::Element { page: item.page.0, index: item.index };
         if !item.is_bucket() {
             let message =
-                format!("{name:?} is a plain value among the buckets; {}", RecordError::Bucket);
+                format!("{name:?} is a plain value in the list of buckets; {}", RecordError::Bucket);
             findings.push(Finding::damage(Code::Bucket, place, message));
         } else if !bucket::ALL.contains(&name.as_str()) {
             findings.push(Finding::note(
@@ -425,7 +425,7 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
             Finding::note(
                 Code::BucketMissing,
                 Place::File,
-                message + ": etcd creates it when it starts",
+                message + ": etcd creates the bucket at startup",
             )
         });
     }
@@ -492,7 +492,7 @@ fn membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> 
     findings.extend(removed.findings);
     let place = |key: String| Place::Record { bucket: bucket::MEMBERS, key: key.into_bytes() };
     for member in members.records.iter().filter(|member| removed.records.contains(&member.id)) {
-        let message = format!("member {} is listed although it was removed", member.id);
+        let message = format!("member {} was removed but is still listed", member.id);
         findings.push(Finding::warning(Code::ZombieMember, place(member.id.to_string()), message));
     }
     let (meta, _) = MetaRecords::read(store)?;
@@ -506,7 +506,7 @@ fn membership(store: &Store<'_>) -> Result<(String, Vec<Finding>), mvcc::Error> 
         let db: BTreeSet<u64> = members.records.iter().map(|member| member.id.0).collect_set();
         if raft != db {
             let message = format!(
-                "the db lists members {}, but its conf state has {}; this is normal after a restore",
+                "the db lists members {}, but its conf state lists {}; this is normal after a restore",
                 hex_list(&db),
                 hex_list(&raft)
             );

@@ -33,7 +33,7 @@ pub enum Error {
         found: String,
     },
     /// The object has more values than any etcd request can contain.
-    #[error("an object of more than {values} values")]
+    #[error("an object with more than {values} values")]
     TooLarge {
         /// Maximum number of values.
         values: usize,

@@ -11,7 +11,7 @@ pub enum Error {
     Yaml(#[from] yaml::Error),
     /// The file is not the manifest of a Pod.
     #[error(
-        "kind is {found:?}, expected the manifest of a Pod, a systemd unit, an env file or an etcd configuration file"
+        "kind is {found:?}, expected a Pod manifest, a systemd unit, an env file or an etcd configuration file"
     )]
     Kind {
         /// Its `kind`; empty if it has none.
@@ -33,14 +33,14 @@ pub enum Error {
         found: String,
     },
     /// etcd reads its settings from another file.
-    #[error("etcd reads its settings from {path:?} and ignores the flags of this manifest")]
+    #[error("etcd reads its settings from {path:?} and ignores the flags in this manifest")]
     ConfigFile {
         /// The file.
         path: String,
     },
     /// etcd would create a new cluster at every start.
     #[error(
-        "--force-new-cluster removes all other members at every start: remove it from the manifest"
+        "--force-new-cluster removes all other members at every start: remove the flag from the manifest"
     )]
     ForceNewCluster,
     /// The value contains a variable that the kubelet replaces, or comes from another object.
@@ -52,7 +52,7 @@ pub enum Error {
         value: String,
     },
     /// The flag is missing, so etcd chooses a directory in the container.
-    #[error("{flag} is missing: etcd keeps its data in the container")]
+    #[error("{flag} is missing, so etcd keeps its data in the container")]
     NoDirectory {
         /// The flag.
         flag: &'static str,
@@ -69,7 +69,7 @@ pub enum Error {
     },
     /// The text cannot be changed at this place, because it is an alias or has an unusual format.
     #[error(
-        "{place} cannot be changed: write its value as plain text, without anchors and aliases"
+        "{place} cannot be changed: write its value as plain text, without anchors or aliases"
     )]
     Unchangeable {
         /// The place, such as `spec.volumes.0.hostPath.path`.
@@ -82,7 +82,7 @@ pub enum Error {
         problem: String,
     },
     /// A file that the settings name cannot be read.
-    #[error("it refers to {}, which cannot be read: {}", path.display(),
+    #[error("this file refers to {}, which cannot be read: {}", path.display(),
         if problem.is_empty() { "put a copy of the referenced file in the same directory as this file" } else { problem })]
     Named {
         /// The file.

@@ -47,7 +47,7 @@ impl Manifest {
         let refused = |reason: String| Error::Directory { flag, path: path.to_owned(), reason };
         let mounts = self.mounts();
         let mount = innermost(&mounts, path).ok_or_else(|| {
-            refused("no volume is mounted there: etcd keeps its data in the container. Set the flag to the mountPath of its volume, and set the hostPath to the directory on the node".to_owned())
+            refused("no volume is mounted there, so etcd keeps its data in the container. Set the flag to the mountPath of the data volume, and set the hostPath to the directory on the node".to_owned())
         })?;
         let name = mount["name"].as_str().unwrap_or_default();
         let volumes = self.pod["spec"]["volumes"].as_array().map_or(&[][..], Vec::as_slice);
@@ -59,7 +59,7 @@ impl Manifest {
             )));
         };
         if !mount["subPathExpr"].is_null() || !is_plain(host_path) {
-            return Err(refused(format!("the path of volume {name:?} is not plain text")));
+            return Err(refused(format!("the path of volume {name:?} must be an absolute path below /, without `..` or subPathExpr")));
         }
         let others = self.settings.all().filter(|other| {
             !matches!(other.flag.as_str(), "--data-dir" | "--wal-dir")
@@ -67,7 +67,7 @@ impl Manifest {
                 && innermost(&mounts, &other.value).is_some_and(|mount| mount["name"] == name)
         });
         if let Some(other) = others.last() {
-            let reason = format!("volume {name:?} also contains the file of {}", other.flag);
+            let reason = format!("volume {name:?} also contains the file specified by {}", other.flag);
             return Err(refused(reason));
         }
         let mounted_at = mount["mountPath"].as_str().unwrap_or_default();

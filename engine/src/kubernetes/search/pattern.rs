@@ -95,7 +95,7 @@ fn parse(line: &str, ignores_case: bool) -> Result<Hir, String> {
             regex_syntax::Error::Translate(error) => error.kind().to_string(),
             other => other.to_string(),
         };
-        format!("the pattern is not a valid regular expression: {reason}; put a backslash before the special character, or search for a fixed string")
+        format!("the pattern is not a valid regular expression: {reason}; escape the special character with a backslash, or search for a fixed string")
     })
 }
 
@@ -115,7 +115,7 @@ fn compile(lines: &[&str], is_fixed: bool, ignores_case: bool) -> Result<Regex, 
                 limit >> 20
             )
         }
-        _ => format!("the lines of the pattern cannot be joined: {DIVIDE}"),
+        _ => format!("the pattern lines cannot be combined into one expression: {DIVIDE}"),
     })
 }
 

@@ -295,7 +295,7 @@ impl<'w> Walk<'w> {
         let items = memchr::memchr3_iter(b'{', b'[', b',', bytes).count();
         let Some(left) = self.items_left.checked_sub(items) else {
             if bytes.contains(&b'\\') {
-                self.unopened("JSON with too many fields, whose escape sequences were not decoded");
+                self.unopened("JSON with too many fields (escape sequences were not decoded)");
             }
             return None;
         };

@@ -318,7 +318,7 @@ impl Found {
         let before = |one: &&Divergent| self.from.is_none_or(|from| one.revision < from);
         let first = divergent.iter().find(before)?;
         let message = format!(
-            "the db differs from the data rebuilt from its WAL, because entry {} is a transaction that members running etcd 3.6 or earlier can apply in different ways. etcd uses the db",
+            "the db differs from the data rebuilt from its WAL because entry {} is a transaction whose result can vary between members in etcd 3.6 or earlier. etcd uses the db",
             first.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
@@ -380,7 +380,7 @@ fn keys(
         Some(_) => Changed { count: difference.count, first: named }.finding(),
         None => {
             let message = format!(
-                "the db differs from the data rebuilt from its WAL, starting at revision {}, in {}: {}",
+                "the db differs from the data rebuilt from its WAL. The differences start at revision {} and affect {}: {}",
                 difference.first_revision.unwrap_or(to),
                 counted(difference.count, "key", "keys"),
                 first_of(difference.count, &named)
@@ -437,7 +437,7 @@ fn newest(db: i64, log: i64) -> Option<Found> {
         }
         Ordering::Greater => {
             let message =
-                format!("the db has {revisions} not recorded in its WAL ({first} to {last})");
+                format!("the db contains {revisions} not recorded in its WAL ({first} to {last})");
             Finding::damage(Code::LogDiffers, Place::File, message)
         }
     };

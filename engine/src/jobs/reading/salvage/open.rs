@@ -161,7 +161,7 @@ fn with_wal(
         // The WAL of another directory is only applied to a file that can be compared with it.
         let applied = salvage.input.report().cloned();
         if salvage.reading.wal_dir.is_some() && applied.is_none() {
-            account.not_applied("there is no proof that it continues from the damaged file");
+            account.not_applied("cannot verify that the WAL continues from the damaged file");
         }
         return Ok(State { source: saved, report: applied });
     };

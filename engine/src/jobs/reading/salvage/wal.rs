@@ -57,9 +57,9 @@ impl<'r> MemberLog<'r> {
 pub(crate) enum Apart {
     #[error("there is no WAL")]
     NoLog,
-    #[error("the db's consistent index is lost, so it is unknown which WAL entry comes next")]
+    #[error("the db's consistent index is lost, so the next WAL entry cannot be determined")]
     IndexLost,
-    #[error("it is missing the entries that follow entry {0}, the last one in the db")]
+    #[error("the db ends at entry {0}, and the next entries are missing from the WAL")]
     Gap(u64),
     #[error("{0}")]
     Refused(String),

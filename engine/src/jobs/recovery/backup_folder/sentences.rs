@@ -44,7 +44,7 @@ impl BackupFolder {
         let have_ids = self.series.iter().all(clusters::has_ids);
         let plural = if have_ids { "clusters" } else { "clusters or backup series" };
         let message = format!(
-            "it contains backups of {}, and no data dir shows which one you want. Choose one backup. The newest of each: {}",
+            "this directory contains backups of {}, and no data dir indicates which to use. Specify one backup. The newest backup of each is: {}",
             counted(self.series.len() as u64, "cluster", plural),
             listed(newest, NAMED)
         );

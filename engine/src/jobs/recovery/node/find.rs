@@ -40,7 +40,7 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
     let mut node = match &launcher {
         Launcher::Pod(..) if unit.is_some() => {
             return Err(
-                refused("the kubelet runs this pod, so do not pass a systemd unit").at(&path)
+                refused("a systemd unit cannot be specified for a pod that is run by the kubelet").at(&path)
             );
         }
         Launcher::Pod(pod, _) => {
@@ -63,7 +63,7 @@ fn given(path: &Path, kubelet: &Kubelet) -> Result<PathBuf, Error> {
 fn unit_file(name: &str) -> Result<PathBuf, Error> {
     let file = format!("{}.service", name.trim_end_matches(".service"));
     let found = systemd::units(Path::new("/")).remove(Path::new(&file).as_os_str());
-    found.ok_or_else(|| refused(format!("systemd has no unit {file:?} on this node")))
+    found.ok_or_else(|| refused(format!("systemd unit {file:?} was not found on this node")))
 }
 
 /// A unit that starts etcd.
@@ -201,7 +201,7 @@ fn installed(given: &Node, node: Node) -> Result<Node, Error> {
     {
         let file = node.manifest.display();
         let why = format!(
-            "this node runs {file}, which has different directories or addresses: pass that file"
+            "this node runs {file}, which has different directories or addresses: specify that file instead"
         );
         return Err(refused(why).at(&given.manifest));
     }

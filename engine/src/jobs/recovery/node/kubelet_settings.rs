@@ -180,7 +180,7 @@ impl Settings {
             .map_or(self.field("failSwapOn") == false, |it| it.starts_with(['f', 'F', '0']));
         let has_swap = read("/proc/swaps".as_ref()).is_some_and(|table| table.lines().count() > 1);
         (has_swap && !allows_swap)
-            .then(|| "it does not start while swap is on: run `swapoff -a`".to_owned())
+            .then(|| "the kubelet does not start while swap is on: run `swapoff -a`".to_owned())
     }
 }
 

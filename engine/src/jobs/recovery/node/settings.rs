@@ -28,7 +28,7 @@ impl Node {
             Launcher::Service(service, ..) => service.directory(flag),
         };
         let unset =
-            || refused("--data-dir is not set: set it, or pass the file that sets it").at(path);
+            || refused("--data-dir is not set: add the flag, or specify the file that contains it").at(path);
         let data_dir = directory("--data-dir").map_err(of)?.ok_or_else(unset)?;
         let peer_urls =
             PeerUrl::parse_list(&or("--initial-advertise-peer-urls", DEFAULT_PEER_URL)?).map_err(
@@ -134,7 +134,7 @@ impl Node {
         }
         if kubelet.reserves.is_none() {
             self.warnings.push(
-                "the kubelet's settings were not found, so the free disk space that the kubelet needs is not checked"
+                "the kubelet's settings were not found, so its free disk space requirement is not checked"
                     .to_owned(),
             );
         }
@@ -177,7 +177,7 @@ impl Node {
             |point: &Path| self.data_dir.starts_with(point) || self.log_dir().starts_with(point);
         match points.find(|point| point.parent().is_some() && holds_data(point) && !is_mount_point(point)) {
             Some(point) => Err(refused(
-                "/etc/fstab lists a disk for this directory, but it is not mounted: mount it, or remove its line",
+                "/etc/fstab lists a disk for this directory, but the disk is not mounted: mount it or remove the fstab entry",
             )
             .at(point)),
             None => Ok(()),

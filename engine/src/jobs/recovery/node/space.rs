@@ -58,12 +58,12 @@ impl Need {
         let kubelet = match reserve {
             0 => String::new(),
             _ => format!(
-                ", and the kubelet deletes images unless {threshold} ({}) stay free",
+                ", and the kubelet deletes images if free space falls below {threshold} ({})",
                 size(*reserve)
             ),
         };
         let message = format!(
-            "the disk is too full: free {lacking} bytes ({}). It has {} free, and etcd needs {}{kubelet}",
+            "the disk is too full: free up {lacking} bytes ({}). The disk has {} free; etcd needs {}{kubelet}",
             size(lacking),
             size(free),
             size(*for_etcd)

@@ -331,7 +331,7 @@ impl Node {
             let version = self.release.map_or("", |release| release.version());
             let (line, _patch) = version.rsplit_once('.').unwrap_or_default();
             return Err(refused(format!(
-                "this node's etcd {line} does not start on this data, which was written by a different etcd release"
+                "etcd {line} on this node cannot start with this data, which was written by a different etcd release"
             ))
             .hint(Hint::ForRelease));
         }

@@ -115,7 +115,7 @@ impl Found {
         let only = names.first().copied().filter(|_| names.len() == 1);
         let Some(name) = cluster.name.as_deref().or(only).or(newest) else {
             let message = format!(
-                "the cluster has the members {}: pass the name of the member that this data dir is for",
+                "the cluster members are {}: specify the member name for this data dir",
                 names.join(", ")
             );
             return Err(Cause::Option(message.into()).into());

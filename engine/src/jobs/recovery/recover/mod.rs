@@ -229,7 +229,7 @@ impl Found {
             && !warnings.iter().any(|it| it.code == Code::NoMajority)
         {
             let message = format!(
-                "no WAL continues from {}, so the members may have had later writes",
+                "no WAL continues from {}, so the members may have accepted later writes",
                 recovery.base
             );
             warnings.push(Finding::warning(Code::NoMajority, Place::File, message));

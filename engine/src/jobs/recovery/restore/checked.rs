@@ -132,7 +132,7 @@ impl InputChecks {
     pub fn sentence(&self) -> String {
         let is_one_file = self.ran.last() == Some(&InputCheck::Structure);
         if let Some(digest) = self.sha256.filter(|_| is_one_file) {
-            return format!("sha256 {digest} and structure: every byte is as it was saved");
+            return format!("sha256 {digest} and structure: every byte is as it was when saved");
         }
         let checks = listed(self.ran.iter().map(|check| self.name(*check)), self.ran.len());
         match self.blind_spot() {
@@ -170,10 +170,10 @@ impl InputChecks {
         Some(match self.source {
             Source::Wal => return None,
             _ if self.has_other_inputs || self.source == Source::Parts => {
-                "A changed value can go unnoticed if no other file has an intact copy of it"
+                "A changed value may go undetected unless another file contains an intact copy"
             }
             _ if self.has_own_wal => {
-                "A changed value can go unnoticed if the WAL has no intact copy of it"
+                "A changed value may go undetected unless the WAL contains an intact copy"
             }
             _ if has(InputCheck::ChunkChecksums) => {
                 "A value that changed before the file was compressed would go unnoticed"

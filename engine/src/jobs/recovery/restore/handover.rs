@@ -109,7 +109,7 @@ pub(crate) fn old_wal_dir(old: Option<&Path>, restored: &[DataDir]) -> Option<Fi
         false => "",
     };
     let message = format!(
-        "the WAL was in {}: etcd would apply it again to the new db, and serve wrong values. On every node, move the old WAL dir away. \
+        "the WAL was in {}. etcd would reapply that WAL to the new db and serve incorrect values. On every node, move the old WAL dir away. \
          Then move the member's new WAL dir, such as {}, into its place{or_none}",
         old.display(),
         new.wal_dir.display()

@@ -31,7 +31,7 @@ impl Restoring<'_> {
         let failed = |error| IoError::at("write", path)(error);
         if !outline.ahead.as_ref().is_some_and(|ahead| has_adopted && ahead.has(&layout)) {
             let filling = Filling::new(&layout, file).ok_or_else(|| {
-                failed(io::Error::other("the records overlap, or there are too many"))
+                failed(io::Error::other("records overlap or exceed the maximum count"))
             })?;
             outline.fill(&filling, progress).map_err(of_archive(&self.input.located().path))?;
             filling.finish().map_err(failed)?;

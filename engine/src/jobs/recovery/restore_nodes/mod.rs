@@ -267,7 +267,7 @@ fn unchecked(options: &Options, site: &Site<'_>) -> Result<Nodes, Error> {
     let cluster =
         InitialCluster::parse(&initial_cluster).map_err(crate::recovery::restore::Error::from)?;
     if cluster.names().count() > manifests.len() && given.initial_cluster_token.is_none() {
-        let message = "members that are restored one by one need the same --initial-cluster-token: choose one";
+        let message = "members that are restored separately require the same --initial-cluster-token: specify a token";
         return Err(refused(message));
     }
     let token = || format!("restored-{}", Time::from(SystemTime::now()).whole());
@@ -413,7 +413,7 @@ fn wal_root(nodes: &[Node], options: &Options) -> Result<Option<PathBuf>, Error>
         (0, None) => Ok(None),
         (0, Some(_)) => Err(refused(NO_WAL_DIR)),
         (some, _) if some < nodes.len() => {
-            Err(refused("only some of the manifests have --wal-dir: restore each node separately"))
+            Err(refused("only some of the manifests set --wal-dir: restore each node separately"))
         }
         (_, given) => Ok(Some(given.clone().unwrap_or_else(|| with_suffix(root, "-wal")))),
     }

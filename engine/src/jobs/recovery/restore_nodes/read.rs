@@ -125,7 +125,7 @@ impl Read {
             Launcher::Service(..) => {}
             Launcher::Pod(_, Ok(release)) => node.release = Some(*release),
             Launcher::Pod(_, Err(why)) => node.warnings.push(format!(
-                "cannot tell whether this node's etcd starts on the restored data: {why}. Compare the output of `etcd --version` with the release that wrote the data"
+                "cannot tell whether this node's etcd can start with the restored data: {why}. Compare the output of `etcd --version` with the release that wrote the data"
             )),
         }
         // With `existing`, a node without its data dir joins the others instead of starting an empty cluster.

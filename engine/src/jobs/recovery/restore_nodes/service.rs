@@ -27,7 +27,7 @@ pub(super) fn read(
 ) -> Result<(Service, Option<String>), Error> {
     if Distribution::named_in(&text).is_some() {
         return Err(refused(
-            "k3s or rke2 writes this file at every start, and restores only from a snapshot: run `etcdsnap doctor` on its data dir to list the steps",
+            "k3s or rke2 regenerates this file at startup and can only restore from a snapshot: run `etcdsnap doctor` on the data dir for instructions",
         ));
     }
     let path = &std::path::absolute(path).map_err(IoError::at("find", path))?;
@@ -37,7 +37,7 @@ pub(super) fn read(
     }
     let mut service = parse("etcd", kind, path, text, None)?;
     let Some((unit, whole)) = unit_of(path, site) else {
-        let doubt = "the unit or script that starts etcd was not read, and may override this file";
+        let doubt = "the unit or script that starts etcd was not read; its settings may override this file";
         service.doubts.push(doubt.to_owned());
         return Ok((service, None));
     };
@@ -48,7 +48,7 @@ pub(super) fn read(
     };
     if let Some(flag) = ["--data-dir", "--wal-dir"].into_iter().find(differs) {
         return Err(refused(format!(
-            "{} sets a different {flag} for etcd: pass that unit",
+            "{} sets a different {flag} for etcd: specify that unit instead",
             unit.display()
         )));
     }
@@ -107,7 +107,7 @@ fn read_unit(
     let installed = systemd::root_of(path);
     let loaded = installed.and_then(|root| systemd::units(root).remove(path.file_name()?));
     if let Some(loaded) = loaded.filter(|loaded| !is_same(loaded, path)) {
-        return Err(refused(format!("systemd loads {} instead: pass that unit", loaded.display())));
+        return Err(refused(format!("systemd loads {} instead: specify that unit file", loaded.display())));
     }
     let root = installed.or(site.root());
     let mut len_bytes = text.len();
@@ -123,7 +123,7 @@ fn read_unit(
     let mut service = parse(program, Kind::Unit, path, text, name)?;
     if root.is_none() || name.is_none() {
         service.doubts.push(format!(
-            "drop-ins on the node were not read, only those in {}.d",
+            "only the drop-ins in {}.d were read; the node's drop-ins were not checked",
             path.display()
         ));
     }
@@ -192,7 +192,7 @@ pub(super) fn move_service(
     let Some(old) = service.directory("--data-dir").map_err(of)?.or_else(|| given_data.clone())
     else {
         return Err(refused(
-            "--data-dir is not set here: pass the unit that sets it, or pass the new data dir",
+            "--data-dir is not set in this file: specify either the unit that sets the flag or the new data dir",
         ));
     };
     let new = given_data.unwrap_or_else(|| site.staged(&old));

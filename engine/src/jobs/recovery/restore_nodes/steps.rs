@@ -39,13 +39,13 @@ pub(super) fn steps(nodes: &[Node], made: Option<&Made<'_>>, site: &Site<'_>) ->
     steps.extend(each(nodes, settings));
     steps.extend(each(nodes, |node| {
         let Some(old) = old_data(node, site) else {
-            return Some(("start etcd, check it, and start its clients.".to_owned(), vec![start(node, &[])]));
+            return Some(("start etcd, check its health, and start its clients.".to_owned(), vec![start(node, &[])]));
         };
         let mut flags = vec![("--from", node.data_dir.as_path())];
         flags.extend(node.wal_dir.as_deref().map(|wal_dir| ("--from-wal", wal_dir)));
         flags.push(("--aside", &old));
         let why = format!(
-            "move the old data away, start etcd on the new data in {}, check it, and start its clients. If this is interrupted, repeat it.",
+            "move the old data away, start etcd on the new data in {}, check etcd, and start its clients. Repeat this step if interrupted.",
             node.old_data_dir.display()
         );
         Some((why, vec![start(node, &flags)]))
@@ -79,7 +79,7 @@ pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
     let starts = each(nodes, |node| {
         let (old, undone) =
             (old_data(node, site)?, aside(&node.old_data_dir, "undone", &site.stamp));
-        let why = "move the new data away, and start etcd on the old data.".to_owned();
+        let why = "move the new data away and start etcd on the old data.".to_owned();
         Some((why, vec![start(node, &[("--from", &old), ("--aside", &undone)])]))
     });
     if starts.is_empty() {
@@ -91,7 +91,7 @@ pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
 fn stop(node: &Node) -> Option<(String, Vec<String>)> {
     let first = match node.is_unit_unknown {
         true => {
-            "set UNIT to the name of this etcd's unit, which could not be determined from the files. Then "
+            "set UNIT to the name of the etcd unit, which could not be determined from the files. Then "
         }
         false => "",
     };
@@ -116,7 +116,7 @@ fn old_data(node: &Node, site: &Site<'_>) -> Option<PathBuf> {
 fn restart_clients(nodes: &[Node]) -> Step {
     let on = nodes.iter().map(|node| node.name.clone()).collect();
     if nodes.iter().any(|node| node.installed.is_some()) {
-        let why = "Restart every client that watches keys, because the revision goes backwards. In Kubernetes, these are all API servers, \
+        let why = "Restart every client that watches keys, because the revision goes backwards. In Kubernetes, this means all API servers, \
          controllers and kubelets.";
         return Step { why: why.to_owned(), commands: Vec::new(), on };
     }
@@ -128,7 +128,7 @@ fn restart_clients(nodes: &[Node]) -> Step {
 fn settings(node: &Node) -> Option<(String, Vec<String>)> {
     let (mut what, mut commands) = (Vec::new(), Vec::new());
     if let Some(installed) = node.installed.as_ref().filter(|_| node.needs_copy) {
-        what.push("install the changed copy of the settings, because the current settings do not specify a data dir (the old file is kept as a numbered backup)".to_owned());
+        what.push("install the modified copy of the settings, because the current settings do not specify a data dir (the old file is kept as a numbered backup)".to_owned());
         let copy = shell::quote(on_node(node, node.suffix()));
         commands.push(format!("cp -p --backup=numbered {copy} {}", shell::quote(installed)));
     }

@@ -75,10 +75,10 @@ fn label(name: &str) -> &'static str {
 fn why_omitted(name: &str, input: &Input) -> &'static str {
     match name {
         "replay" => {
-            "this report shows one point in time of the continuous archive; etcdsnap verify checks all of its files"
+            "this report shows one point in time; run etcdsnap verify to check all files in the continuous archive"
         }
         "wal" | "against-wal" if input.wal().is_none() => "no WAL was read",
-        "against-wal" => "this check needs an intact db, and a WAL that can be applied to it",
-        _ => "too little of the db can be read",
+        "against-wal" => "this check requires an intact db and a WAL that can be applied to it",
+        _ => "not enough of the db is readable",
     }
 }

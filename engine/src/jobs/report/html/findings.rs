@@ -75,7 +75,7 @@ pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime
     html! {
         section id=(scope.id("evidence")) {
             h2 { "Evidence" }
-            p.lead { "The following files were read, and are identified by their SHA-256 checksums. No file was changed, locked or renamed." }
+            p.lead { "The following files were read and are identified by their SHA-256 checksums. No file was changed, locked or renamed." }
             dl.facts {
                 dt { "Input" } dd { (strange(input.located().path.display().to_string().as_bytes())) }
                 dt { "Kind" } dd { (kind) }
@@ -104,7 +104,7 @@ pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime
                     }
                 }
             }
-            @if facts.files.len() > FILES { p.lead { "and " (several(facts.files.len().saturating_sub(FILES) as u64, "file", "files")) " more, which were read too." } }
+            @if facts.files.len() > FILES { p.lead { "and " (several(facts.files.len().saturating_sub(FILES) as u64, "file", "files")) " more, which were also read." } }
         }
     }
 }

@@ -85,17 +85,17 @@ fn uncommitted(input: &Input) -> Markup {
     let Some(report) = input.report() else {
         return match input.located().member {
             Some(_) => html! { "unknown: the WAL was not applied" },
-            None => html! { "none: only a WAL can contain them" },
+            None => html! { "none: such entries are only stored in a WAL" },
         };
     };
     let (entries, left_out) = (report.entries_uncommitted(), report.left_out());
     let to = report.applied_to();
     html! {
         @if entries > 0 {
-            "No file of this member proves that the cluster committed " b { (several(entries, "entry", "entries")) } ", up to entry " (grouped(to))
+            "This member's files do not confirm that the cluster committed " b { (several(entries, "entry", "entries")) } ", up to entry " (grouped(to))
             ". The data in this report includes "
-            @if entries == 1 { "it. It may have been acknowledged to a client, but the leader of a running cluster may overwrite it." }
-            @else { "them. They may have been acknowledged to clients, but the leader of a running cluster may overwrite them." }
+            @if entries == 1 { "this entry. The entry may have been acknowledged to a client, but the leader of a running cluster may overwrite it." }
+            @else { "these entries. The entries may have been acknowledged to clients, but the leader of a running cluster may overwrite them." }
         } @else { "none." }
         @if left_out > 0 {
             " " (several(left_out, "entry", "entries")) " after entry " (grouped(to)) @if left_out == 1 { " is" } @else { " are" } " not included in this report."

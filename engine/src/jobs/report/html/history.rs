@@ -122,7 +122,7 @@ pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Markup {
             h2 { "Writes over revisions" }
             p.lead {
                 "The charts show the records in the file by revision, " (several(timeline.width.unsigned_abs(), "revision", "revisions"))
-                " per bar. The upper chart shows bytes, at most " (size(heaviest)) " per bar. The lower chart shows the number of records, at most " (grouped(most)) ". "
+                " per bar. The upper chart shows the size in bytes, up to " (size(heaviest)) " per bar. The lower chart shows the number of records, up to " (grouped(most)) ". "
                 @if mark > 0 { "The history is compacted to revision " (revision(mark)) ". To the left of the line, only the newest record of each key remains." }
                 @else if db.meta_known { "The history was never compacted." }
             }
@@ -150,7 +150,7 @@ pub fn history(scope: &Scope, db: &DbFacts<'_>, clock: &Clock) -> Markup {
             @if timeline.parts.len() > 1 {
                 ul.plain {
                     @for (from, to, _) in axis.breaks() {
-                        li { "The axis skips revisions " (revision(from)) " to " (revision(to)) ", because the file has no records of them." }
+                        li { "The axis skips revisions " (revision(from)) " to " (revision(to)) ", because the file contains no records in that range." }
                     }
                 }
             }

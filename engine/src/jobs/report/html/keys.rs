@@ -61,7 +61,7 @@ pub fn buckets(scope: &Scope, db: &DbFacts<'_>) -> Markup {
     html! {
         section id=(scope.id("buckets")) {
             h2 { "Buckets" }
-            p.lead { "A large bucket has its own pages. A small bucket is stored inline, in the page that lists it." }
+            p.lead { "A large bucket has its own pages. A small bucket is stored inline in its parent page." }
             div.scroll {
                 table {
                     thead { tr { th { "Bucket" } th.num { "Elements" } th.num { "Pages" } th.num { "Filled" } th.num { "Depth" } th.num { "Damaged" } } }

@@ -147,7 +147,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
         section id=(scope.id("writers")) {
             h2 { "Writes by manager" }
             p.lead {
-                (several(writes, "write", "writes")) " of objects in the history of this file. Each write is attributed to the field manager whose entry in "
+                (several(writes, "write", "writes")) " to objects in this file's history. Each write is attributed to the field manager whose entry in "
                 code { "managedFields" } " shows the change. The number of writes in the tallest bar is " (grouped(highest)) "."
                 @if history.times.is_none() { " The file does not show when these writes happened." }
             }

@@ -97,7 +97,7 @@ fn document(title: &str, body: &Markup) -> String {
                 }
                 footer {
                     "Created by etcdsnap " (env!("CARGO_PKG_VERSION"))
-                    ". This page is self-contained, and makes no network requests."
+                    ". This page is self-contained and makes no network requests."
                 }
                 script { (PreEscaped(SCRIPT)) }
             }

@@ -25,10 +25,10 @@ pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark
             h2 { "Page map" }
             p.lead {
                 @if picture.shares {
-                    "The map shows the file from its first page to its last, in " (picture.columns) " strips of " (several(picture.per, "page", "pages"))
-                    " of " (page_size) ". In each strip, the colours show the share of each kind of page. Damage is enlarged so that it is visible."
+                    "The map shows all pages in file order, as " (picture.columns) " strips of " (several(picture.per, "page", "pages"))
+                    " of " (page_size) ". In each strip, the colours show the proportion of each page type. Damage is enlarged so that it is visible."
                 } @else { "Every square is a page of " (page_size) ", in file order." }
-                @if !marks.is_empty() { " A frame marks a finding. Click it to read the finding." }
+                @if !marks.is_empty() { " Findings are marked with frames. Click a frame for details." }
             }
             div.map style=(max) {
                 svg.cells.strips[picture.shares] viewBox={ "0 0 " (picture.columns) " " (picture.height) }

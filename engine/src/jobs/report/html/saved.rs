@@ -13,10 +13,10 @@ pub fn section(scope: &Scope, saved: Option<&Report>) -> Markup {
     html! {
         section id=(scope.id("saved")) {
             h2 { "What can be salvaged" }
-            p.lead { "Prefer a backup that passes " code { "etcdsnap verify" } ". If you have none, " code { "etcdsnap salvage" } " lists the unverified keys, and saves the following:" }
+            p.lead { "Prefer a backup that passes " code { "etcdsnap verify" } ". If you have none, " code { "etcdsnap salvage" } " lists the unverified keys and saves the following:" }
             @match saved {
                 Some(report) => { (found(report)) }
-                None => p { "Nothing, because no etcd key space was recognised." }
+                None => p { "Nothing can be salvaged because no etcd key space was recognised." }
             }
         }
     }
@@ -35,7 +35,7 @@ fn found(report: &Report) -> Markup {
                 " on pages that were recognised by their content."
             }
             @if pages > 0 { li { (several(pages, "page", "pages")) " of the page tree cannot be read." } }
-            @if report.records.lost > 0 { li { (several(report.records.lost, "record", "records")) " can only be read in part, and would be left out." } }
+            @if report.records.lost > 0 { li { (several(report.records.lost, "record", "records")) " can only be partially read and would be omitted." } }
             @if report.keys.hole_count > 0 { li { "The history may have gaps in " (several(report.keys.hole_count, "place", "places")) "." } }
             @if report.keys_are_whole() { li { "No record is missing." } }
         }

@@ -45,7 +45,7 @@ impl Judgement {
         let mut sentence = match (&answer.recover_from, &answer.reason) {
             (Some(path), Some(reason)) => format!("Recover from {path}: {reason}."),
             (Some(path), None) => format!("Recover from {path}."),
-            (None, _) => "None of these inputs is suitable to recover from.".to_owned(),
+            (None, _) => "None of these inputs is a suitable recovery source.".to_owned(),
         };
         if let Some(quorum) = answer.quorum.as_ref().filter(|quorum| quorum.majority)
             && answer.recover_from.is_some()
@@ -62,7 +62,7 @@ impl Judgement {
             };
             sentence = match is_healthy(answer) {
                 true => start,
-                false => format!("{start} Only if that cannot be done: {sentence}"),
+                false => format!("{start} Use this fallback only if that is not possible: {sentence}"),
             };
         }
         let lacks_majority = lacks_majority(answer);
@@ -117,12 +117,12 @@ fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
     let (class, meaning) = match verdict {
         Verdict::Healthy => match facts.start.as_ref().map(|start| start.outcome) {
             Some(StartOutcome::Starts) => {
-                ("good", "etcd starts on these files with all of its data.")
+                ("good", "etcd can start from these files without data loss.")
             }
             None => ("good", "No damage was found."),
             Some(_) => (
                 "warn",
-                "No damage was found, but it is unknown whether etcd starts with all data.",
+                "No damage was found, but it is unknown whether etcd can start without data loss.",
             ),
         },
         Verdict::Recoverable => (
@@ -131,7 +131,7 @@ fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
         ),
         Verdict::RecoverableWithLoss => (
             "bad",
-            "A snapshot can be made, but it may be missing writes that this member acknowledged.",
+            "A snapshot can be created, but it may be missing writes that this member acknowledged.",
         ),
         Verdict::SalvageOnly => ("bad", "The db is damaged: only parts of it can be read."),
         Verdict::Empty => ("warn", "No data was ever stored in this member."),

@@ -198,7 +198,7 @@ pub fn find<T, S: Sink<T>>(
     ask(path, &finder.reading(&options.reading), progress, |input| match search(input, true) {
         Err(error) if options.past && options.revision == 0 => {
             let consequence =
-                "the raw files were searched instead, so it is unknown whether a match is still current";
+                "the raw files were searched instead, so matches are not necessarily current";
             let finding = unusable_db(input, &error, consequence).ok_or(error)?;
             Ok((search(input, false)?.0, Some(finding)))
         }

@@ -21,6 +21,6 @@ pub(in crate::jobs) fn of(
 
 /// Why `entry` is not read.
 pub(in crate::jobs) fn reason(entry: &Entry) -> String {
-    let unused = "etcd does not use this file, but it may contain data: pass its path to search it";
+    let unused = "this file is not used by etcd but may contain data: specify its path to include it in the search";
     entry.read_error().unwrap_or(unused).to_owned()
 }

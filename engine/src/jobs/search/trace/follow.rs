@@ -152,7 +152,7 @@ impl<V: Content, T> Follower<'_, V, T> {
                 let answered = match answered.inspect_err(|error| bombs.count(error)) {
                     Err(error) if bombs.are_too_many() => {
                         return Err(error.while_doing(
-                            "the search stopped, because too many compressed files expand beyond their limit",
+                            "the search stopped because too many compressed files expand beyond the size limit",
                         ));
                     }
                     answered => answered,

@@ -71,7 +71,7 @@ impl Reader<'_> {
         let fetch = |keys: &[&[u8]]| -> Fetched {
             self.progress.go_on()?;
             let unusable =
-                || mvcc::Error::Value { reason: "the key index does not point to it".into() };
+                || mvcc::Error::Value { reason: "the key index does not point to the value".into() };
             Ok(indexed(container, &places, keys).ok_or_else(unusable)?)
         };
         let sorted = Vec::from_iter(places.iter().map(|(key, _)| key.as_slice()));

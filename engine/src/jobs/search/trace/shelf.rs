@@ -52,7 +52,7 @@ impl Shelf {
         let refuse = |why: &'static str| Err(Error::new(Cause::Option(why.into())).at(path));
         if reading.asks_for_log() || reading.moment.is_some() {
             return refuse(
-                "a revision or a part of a WAL can only be selected for a single backup: pass the path of that backup, or choose backups by time",
+                "a revision or WAL range can only be selected for a single backup: specify the backup's path, or select backups by time",
             );
         }
         let facts = describe_items(found.items.iter(), reading, progress);
@@ -69,7 +69,7 @@ impl Shelf {
             }
         }
         if items.is_empty() {
-            return refuse("none of its backups is from that period: choose a longer period");
+            return refuse("no backups were found in the requested period: specify a longer period");
         }
         let (unread, companions): (Vec<_>, _) = found
             .companions
@@ -77,7 +77,7 @@ impl Shelf {
             .filter(|it| !it.is_paired)
             .partition(|it| it.may_hold_data);
         let archive =
-            |path| (path, "a continuous archive, which is only read if you pass its own path");
+            |path| (path, "a continuous archive, which is only read if you specify its path directly");
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
         let unread = unread.chain(found.archives.into_iter().map(archive)).collect();
         Ok(Some(Self { items, members, unread, companions, options: options.clone() }))

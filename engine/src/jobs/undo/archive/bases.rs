@@ -60,7 +60,7 @@ impl Packed {
         archiver.remove(std::slice::from_ref(&path), Removal::Unfinished)?;
         Err(refused(
             &path,
-            "the base snapshot read back differs from what was written, so the store cannot be trusted",
+            "the base snapshot failed read-back verification, so the store cannot be trusted",
         ))
     }
 }
@@ -97,8 +97,8 @@ impl<'m, 'a> Maker<'m, 'a> {
         match replayed {
             Ok(Some(packed)) => Ok(packed),
             Ok(None) => {
-                archiver.report(Incident::Mismatch, "the continuous archive has a different HashKV than the member, so its data since the last base snapshot may be wrong. \
-                 Taking a snapshot from the member instead. Compare the member's HashKV with that of the other members");
+                archiver.report(Incident::Mismatch, "the continuous archive has a different HashKV than the member, so the data archived since the last base snapshot may be wrong. \
+                 Taking a snapshot from the member instead. Compare HashKV across all members");
                 self.sent(Made::Mismatch)
             }
             Err(error) if error.archive().is_some_and(|error| error.lacks_key()) => {
@@ -180,7 +180,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         if self.archiver.now().has_stepped(self.began) {
             return Err(refused(
                 &self.run.path,
-                "the clock jumped while the base snapshot was being made",
+                "the clock jumped while the base snapshot was being created",
             ));
         }
         let steps = &self.archiver.shared().turn.steps;
@@ -224,7 +224,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         }
         Err(refused(
             &self.run.path,
-            "the WAL chunks of this archiver run have not caught up with the member",
+            "the WAL chunks stored by this archiver run have not caught up with the member",
         ))
     }
 

@@ -150,7 +150,7 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
         Some(name) => Err(refused(
             path,
             format!(
-                "this is not a continuous archive, and it contains {name:?}: choose an empty directory or prefix"
+                "the destination contains {name:?} and is not a continuous archive: choose an empty directory or prefix"
             ),
         )),
         None => Ok(()),

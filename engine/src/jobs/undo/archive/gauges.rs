@@ -107,7 +107,7 @@ fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
         }
         Role::Standby => Ok("standby"),
         Role::Waiting | Role::Leaving => Err(
-            "this archiver does not have the lock, and has not detected another active archiver",
+            "this archiver does not hold the lock and has not detected another active archiver",
         ),
         Role::Writer if shared.newest.is_none() => {
             Err("the continuous archive has no base snapshot yet")
@@ -141,25 +141,25 @@ fn values(archiver: &Archiver<'_>) -> impl Iterator<Item = ((&'static str, &'sta
         ),
         (
             "base_timestamp_seconds",
-            "When the newest base snapshot was made.",
+            "Creation time of the newest base snapshot.",
             seconds(shared.turn.based.as_ref().map(|(_, time)| *time)),
         ),
         (
             "gaps",
-            "How often the continuous archive could not be continued, and restarted after a gap.",
+            "Number of times the continuous archive had to restart after a gap.",
             number(shared.gaps),
         ),
         (
             "mismatches",
-            "How often the continuous archive had a different HashKV than the member.",
+            "Number of times the continuous archive had a different HashKV than the member.",
             number(shared.mismatches),
         ),
     ];
     let own = [
-        ("writer", "Whether this archiver has the lock.", number((role == Role::Writer).into())),
+        ("writer", "Whether this archiver holds the lock.", number((role == Role::Writer).into())),
         (
             "clock_steps",
-            "How many clock jumps this archiver has detected.",
+            "Number of clock jumps detected by this archiver.",
             number(shared.clock_steps),
         ),
     ];

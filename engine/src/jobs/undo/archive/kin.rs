@@ -47,7 +47,7 @@ pub(super) fn admit(
             Some(end) if overlap(archiver, &end, &snapshot)?.common > 0 => return Ok(()),
             Some(_) => {}
             None => {
-                what = "nothing with the part of the continuous archive that this archiver can read"
+                what = "nothing with the part of the continuous archive readable by this archiver"
             }
         }
     }
@@ -55,7 +55,7 @@ pub(super) fn admit(
         .report(Incident::OtherCluster { cluster }, &format!("cluster {cluster} shares {what}"));
     Err(refused(
         &dest.path,
-        "this is the continuous archive of another cluster: choose another destination",
+        "this continuous archive belongs to another cluster: choose another destination",
     ))
 }
 

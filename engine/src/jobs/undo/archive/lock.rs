@@ -71,7 +71,7 @@ impl<'l> Lock<'l> {
             Some(Held::File(file)) if self.names(file)? => Ok(()),
             _ => {
                 *held = None;
-                Err(io::Error::other("the lock is gone, or another archiver has it"))
+                Err(io::Error::other("the lock no longer exists or is held by another archiver"))
             }
         }
     }

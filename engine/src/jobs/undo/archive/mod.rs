@@ -123,10 +123,10 @@ pub fn archive(
     if member::is_continuous(path, &options.reading.unpacking) {
         return Err(refused(
             path,
-            "this is the continuous archive: pass the data dir as the first argument",
+            "this path is a continuous archive: specify the data dir as the first argument",
         ));
     }
-    let no_member = || refused(path, "this is a file: pass the data dir of the running member");
+    let no_member = || refused(path, "this path is a file: specify the running member's data dir");
     let (_, member_dir) = datadir::locate(path)?.member.ok_or_else(no_member)?;
     let wal_dir = &options.reading.wal_dir.clone().unwrap_or_else(|| member_dir.join("wal"));
     let identity = datadir::raft_identity(wal_dir)

@@ -65,7 +65,7 @@ impl Outbox {
         {
             self.warned = Some(now.running);
             let text = format!(
-                "the destination took {:.1?} for one write, so the continuous archive lags behind",
+                "a write to the destination took {:.1?}, so the continuous archive lags behind",
                 now.since(began)
             );
             archiver.report(Incident::SlowStore, &text);

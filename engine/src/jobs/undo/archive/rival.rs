@@ -51,8 +51,7 @@ pub(super) fn watch(
     archiver.report(Incident::OtherCluster { cluster: own }, &text);
     Err(refused(
         &dest.path,
-        "two clusters use this continuous archive, as can happen after a test restore: stop the archiver of the copy, or choose another \
-         destination for it",
+        "two clusters use this continuous archive, as can happen after a test restore: stop the cloned cluster's archiver, or change its destination",
     ))
 }
 

@@ -237,7 +237,7 @@ impl Shipper {
         match self.short_since.is_some_and(|since| now.since(since) > PATIENCE) {
             true => Err(refused(
                 wal_dir,
-                "the WAL does not end at the member's current entry: it is damaged, or the member uses another data dir",
+                "the WAL does not end at the member's current entry: either the WAL is damaged or the member uses a different data dir",
             )),
             false => Ok(followed),
         }
@@ -270,11 +270,11 @@ impl Shipper {
         let End { index, current, .. } = end;
         match why {
             Break::Gap => archiver.report(Incident::Gap { after: index }, &format!(
-                "the WAL does not continue after entry {index}, because it was purged or the leader sent a snapshot: the continuous \
+                "the WAL does not continue after entry {index}, because it was purged or the leader sent a snapshot. The continuous \
                  archive has a gap from {current} until the next base snapshot"
             )),
             Break::Restored => archiver.report(Incident::HistoryEnded { history }, &format!(
-                "the cluster was restored or replaced, or has started empty: timeline {history} ends at {current}, and a new timeline begins"
+                "the cluster was restored, replaced or started with no data: timeline {history} ends at {current}, and a new timeline begins"
             )),
         }
         Ok(())
@@ -321,14 +321,14 @@ fn alert(archiver: &Archiver<'_>, step: &Step) {
     let is_long = to.since(from).saturating_sub(archiver.options.interval) > PAUSE;
     let text = match (step.is_back(), step.is_measured) {
         (true, _) => format!(
-            "the clock went back from {from} to {to}: check the clocks of all archivers. To restore data from near these times, choose it by revision"
+            "the clock went back from {from} to {to}: check the clocks of all archivers. To restore data from near these times, specify a revision"
         ),
         (false, true) => format!(
-            "the clock jumped from {from} to {to}: check the clock. The age of files is measured in the archiver's running time, so the jump does not cause any files to be removed"
+            "the clock jumped from {from} to {to}: check the clock. File age is measured in the archiver's running time, so the jump does not cause any files to be removed"
         ),
         (false, false) if is_long => format!(
-            "the continuous archive ends at {from}, but the clock says {to}: no archiver ran, or the clock jumped. That interval does \
-             not count towards the age of files"
+            "the continuous archive ends at {from}, but the clock reads {to}: either no archiver was running or the clock jumped. That interval does \
+             not count towards file age"
         ),
         (false, false) => return,
     };

@@ -45,14 +45,14 @@ impl Difference {
     fn describe(self, applied: &Applied) -> String {
         let name = |one: RaftIdentity| format!("member {} of cluster {}", one.member, one.cluster);
         match self {
-            Self::Gone => "it is gone, but the member is running".to_owned(),
+            Self::Gone => "the WAL no longer exists, but the member is running".to_owned(),
             Self::Owner(owner) => format!(
-                "it belongs to {}, but the endpoint is {}",
+                "the WAL belongs to {}, but the endpoint is {}",
                 name(owner),
                 name(applied.identity)
             ),
             Self::End(Last { index, term, .. }) => format!(
-                "it ends or is damaged after entry {index} of term {term}, but the member is at entry {} of term {}",
+                "the WAL ends or is damaged after entry {index} of term {term}, but the member is at entry {} of term {}",
                 applied.index, applied.term
             ),
         }
@@ -89,8 +89,7 @@ impl Lookout {
             return Ok(());
         }
         let why = format!(
-            "this is no longer the member's WAL: {}. Restart the archiver on the member's current directory (in a container, the restart \
-             mounts it again)",
+            "this is no longer the member's WAL: {}. Restart the archiver on the member's current directory (in a container, restarting remounts the directory)",
             difference.describe(&applied)
         );
         Err(refused(archiver.wal_dir, why))

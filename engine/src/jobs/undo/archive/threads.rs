@@ -120,7 +120,7 @@ fn turn(archiver: &Archiver<'_>, shipper: Shipper) -> Result<(), Error> {
             .is_none_or(|(run, _)| archiver.dest.contents(&run).is_ok_and(|it| it.bases.is_empty()))
     {
         let text =
-            "no base snapshot was stored yet, so the member's current data cannot be restored";
+            "no base snapshot has been stored yet, so the member's current data cannot be restored";
         archiver.report(Incident::NoBase, text);
     }
     Ok(())

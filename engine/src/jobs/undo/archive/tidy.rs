@@ -239,7 +239,7 @@ impl Tidier {
         if bytes.is_none() {
             archiver.report(
                 Incident::Damage,
-                &format!("{}; a new base snapshot will be made", piece.damaged()),
+                &format!("{}; a new base snapshot will be created", piece.damaged()),
             );
             self.has_damage = true;
         }

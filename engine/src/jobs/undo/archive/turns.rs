@@ -106,7 +106,7 @@ impl Candidate {
         let runs = archiver.dest.runs()?;
         // Below an empty mount point, a new archive would fill the wrong disk.
         if runs.is_empty() && self.has_stored {
-            let why = "the continuous archive is gone: mount it again, or restart the archiver to begin a new one";
+            let why = "the continuous archive is gone: remount it, or restart the archiver to create a new archive";
             return Err(of_archive(&archiver.dest.path)(io::Error::other(why)));
         }
         Ok(runs)
@@ -129,12 +129,12 @@ fn wait(archiver: &Archiver<'_>, seen: Seen) -> Result<(), Error> {
     let is_news = std::mem::replace(&mut archiver.shared().role, Role::Standby) != Role::Standby;
     match (archiver.options.standby, seen) {
         (false, Seen::Held) => {
-            let why = "another archiver is writing to this destination: stop it, choose another destination, or run this one as a standby";
+            let why = "another archiver is writing to this destination: stop that archiver, choose another destination, or run in standby mode";
             return Err(refused(&archiver.dest.path, why));
         }
         _ if !is_news => {}
         (true, _) => {
-            archiver.report(Incident::StandingBy, "standing by: another archiver has the lock")
+            archiver.report(Incident::StandingBy, "standing by: another archiver holds the lock")
         }
         (false, _) => archiver.note(&format!(
             "waiting {EXPIRY:?} to see whether the previous archiver is still running"
@@ -158,7 +158,7 @@ fn begin(archiver: &Archiver<'_>, cluster: ClusterId, runs: &[Run]) -> Result<Sh
         }
         let Some(base) = contents.bases.last().filter(|_| stored.is_some()) else { continue };
         if base.is_encrypted && archiver.options.recipients.is_none() {
-            let why = "the continuous archive is encrypted, but new files would be unencrypted: pass its recipient";
+            let why = "the continuous archive is encrypted, but new files would be unencrypted: specify the archive's recipient";
             return Err(refused(&dest.path, why));
         }
         break;
@@ -175,11 +175,11 @@ pub(super) fn is_over(archiver: &Archiver<'_>) -> bool {
     let (incident, text) = match shared.role {
         Role::Writer if !is_held => (
             Incident::LockLost,
-            "the archiver lost its lock: it was removed or taken over, or the destination is now a different directory. Checking the continuous archive again".to_owned(),
+            "the archiver lost its lock: the lock was removed or taken over, or the destination is now a different directory. Checking the continuous archive again".to_owned(),
         ),
         Role::Writer if lets_go(shared.turn.began, failing.into_iter().flatten().min(), now) => (
             Incident::LetGo,
-            format!("the archiver has been unable to follow the member for {PATIENCE:?}. Releasing the lock, so that the archiver of another member can take over"),
+            format!("the archiver has been unable to follow the member for {PATIENCE:?}. Releasing the lock so that another member's archiver can take over"),
         ),
         role => return role != Role::Writer,
     };

@@ -45,7 +45,7 @@ impl Applied {
         let unknown = || {
             Cause::Option(
                 format!(
-                    "the server reports the version {:?}, which is not a known etcd version",
+                    "the server reports an unknown etcd version: {:?}",
                     status.version
                 )
                 .into(),
@@ -67,7 +67,7 @@ impl Applied {
             .map(|one| format!("member {} of cluster {}", one.member, one.cluster));
         let why = || {
             format!(
-                "this is the WAL of {own}, but the endpoint is {other}: pass the data dir and the endpoint of the same member"
+                "this WAL belongs to {own}, but the endpoint is {other}: specify the data dir and endpoint of the same member"
             )
         };
         (owner == self.identity).then_some(()).ok_or_else(|| refused(wal_dir, why()))

@@ -98,7 +98,7 @@ impl Writer<'_> {
                 found.get(place).and_then(|one| one.response.as_ref())
             else {
                 return Err(io::Error::other(
-                    "the server's response to a transaction is not a valid etcd response",
+                    "the server returned an invalid response to a transaction",
                 ));
             };
             let now = range

@@ -11,7 +11,7 @@ use crate::kubernetes::kube::Encrypted;
 #[non_exhaustive]
 pub enum Refused {
     /// Only a KMS plugin has the key.
-    #[error("encrypted by KMS {version} plugin {plugin:?}, key id {}: only the plugin can decrypt it", key_id.as_deref().unwrap_or("unknown"))]
+    #[error("encrypted by KMS {version} plugin {plugin:?}, key id {}: only the plugin can decrypt this value", key_id.as_deref().unwrap_or("unknown"))]
     Kms {
         /// `v1` or `v2`.
         version: String,
@@ -21,14 +21,14 @@ pub enum Refused {
         key_id: Option<String>,
     },
     /// The configuration has no key for this provider.
-    #[error("encrypted by {provider}, for which the encryption configuration has no key")]
+    #[error("encrypted by {provider}, but the encryption configuration contains no key for that provider")]
     NoProvider {
         /// The provider of the value.
         provider: String,
     },
     /// The configuration has only other keys for this provider.
     #[error(
-        "encrypted by {provider} with key {key:?}, which the encryption configuration does not have"
+        "encrypted by {provider} with key {key:?}, which is missing from the encryption configuration"
     )]
     NoKey {
         /// The provider of the value.
@@ -38,7 +38,7 @@ pub enum Refused {
     },
     /// The configuration has a different key with this name.
     #[error(
-        "key {key:?} of the encryption configuration is not the key that encrypted the object ({provider})"
+        "key {key:?} in the encryption configuration is not the key that encrypted the object ({provider})"
     )]
     WrongKey {
         /// The provider of the value.
@@ -48,7 +48,7 @@ pub enum Refused {
     },
     /// The key is right, but the value was changed after it was encrypted.
     #[error(
-        "changed after it was encrypted ({provider}, key {key:?}), or copied from another etcd key"
+        "changed after it was encrypted ({provider}, key {key:?}) or copied from another etcd key"
     )]
     Changed {
         /// The provider of the value.
@@ -58,7 +58,7 @@ pub enum Refused {
     },
     /// The configuration does not name the KMS plugin for the value's resource.
     #[error(
-        "encrypted by KMS {version} plugin {plugin:?}, which the encryption configuration does not have for this resource"
+        "encrypted by KMS {version} plugin {plugin:?}, which is not listed for this resource in the encryption configuration"
     )]
     NoPlugin {
         /// `v1` or `v2`.

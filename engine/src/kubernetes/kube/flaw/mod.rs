@@ -23,7 +23,7 @@ use crate::formats::protobuf::{Fault, Reader};
 /// Maximum number of characters of a stored name in a reason. With a damaged length, a name includes what follows it.
 const LONGEST_NAME: usize = 60;
 /// The reason for a field that an API server takes for granted.
-const CRASHES: &str = "missing, which makes an API server panic";
+const CRASHES: &str = "missing, which causes the API server to panic";
 
 /// What is wrong with a value, or unknown in it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -197,13 +197,13 @@ impl Place<'_> {
 fn stranger(api_version: &str, kind: &str) -> Box<Flaw> {
     let (api_version, kind) = (quoted(api_version), quoted(kind));
     Flaw::fatal(format!(
-        "stored as kind {kind} of {api_version}, which does not match this resource"
+        "stored as kind {kind} in {api_version}, which does not match this resource"
     ))
 }
 
 fn unknown(api_version: &str, kind: &str) -> Option<Box<Flaw>> {
     Flaw::doubt(format!(
-        "kind {} of {} is unknown and not checked: it is damaged, or from a newer release or another API server",
+        "kind {} in {} is unknown and was not checked: the object is damaged, or comes from a newer release or another API server",
         quoted(kind),
         quoted(api_version)
     ))

@@ -144,7 +144,7 @@ fn flat<'a, const N: usize>(
 fn skip(reader: &mut Reader<'_>, mut key: Key, doubt: &mut Option<Box<Flaw>>) -> Result<(), Fault> {
     if doubt.is_none() {
         *doubt = Flaw::doubt(format!(
-            "field number {} is unknown: it is damaged, or from a newer release",
+            "field number {} is unknown: the object is damaged or comes from a newer release",
             key.number
         ));
     }

@@ -25,10 +25,10 @@ pub enum Error {
         expected: &'static str,
     },
     /// The text is not a valid field selector.
-    #[error("{0:?} is not a field selector: expected FIELD=VALUE or FIELD!=VALUE")]
+    #[error("{0:?} is not a valid field selector: expected FIELD=VALUE or FIELD!=VALUE")]
     FieldSelector(String),
     /// API servers cannot select objects of this resource by this field.
-    #[error("{resource} cannot be selected by {field}, only by {known}")]
+    #[error("{resource} cannot be selected by {field} (supported fields: {known})")]
     Field {
         /// The resource.
         resource: String,
@@ -39,7 +39,7 @@ pub enum Error {
     },
     /// There is no such output format.
     #[error(
-        "{0:?} is not an output format: expected table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH"
+        "{0:?} is not a supported output format: expected table, wide, yaml, json, jsonl, name, jsonpath=TEMPLATE or custom-columns=HEADER:PATH"
     )]
     Format(String),
     /// The text is not a valid JSONPath.
@@ -51,7 +51,7 @@ pub enum Error {
         rest: String,
     },
     /// The text is not a valid `HEADER:PATH`.
-    #[error("{0:?} is not a column: expected HEADER:PATH")]
+    #[error("{0:?} is not a valid column specification: expected HEADER:PATH")]
     Column(String),
     /// The path selects items of a value that is not a list.
     #[error("the JSONPath selects an item of {0}, which is not a list")]
@@ -71,7 +71,7 @@ pub enum Error {
     #[error("the JSONPath matches more than {0} values: use field names instead of `..`")]
     TooMany(usize),
     /// No object has the field to sort by.
-    #[error("cannot sort by {0}, because no object has that field")]
+    #[error("cannot sort by {0} because no object has that field")]
     SortBy(String),
     /// The output cannot be written.
     #[error(transparent)]

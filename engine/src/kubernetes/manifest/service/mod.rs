@@ -156,7 +156,7 @@ impl Service {
             flags.filter(|_| service.config.is_none()).find(|flag| is_set(&flag.name))
         {
             let problem = format!(
-                "{} and {} are both set, so etcd exits: remove one",
+                "{} and {} are both set, which causes etcd to exit: remove one of the two settings",
                 both.name,
                 variable(&both.name)
             );
@@ -195,7 +195,7 @@ impl Service {
         let whole = Path::new(working.unwrap_or_default()).join(&path);
         if !whole.is_absolute() {
             let reason =
-                "this relative path cannot be resolved without the systemd unit: pass the unit file".to_owned();
+                "this relative path cannot be resolved without the systemd unit: specify the unit file".to_owned();
             return Err(Error::Directory { flag, path, reason });
         }
         Ok(Some(whole.components().collect()))
@@ -241,7 +241,7 @@ impl Service {
             let before = text.get(..place.start).and_then(|before| before.rsplit('\n').next());
             if before.is_some_and(|before| before.trim() == "export") {
                 let taken = if file == 0 {
-                    "are read as a shell would read them, but"
+                    "are interpreted as shell syntax, but"
                 } else {
                     "are not used, because"
                 };

@@ -46,7 +46,7 @@ impl Service {
         let filled = |word: &str| specifiers(word, machine.unit.unwrap_or("etcd"), machine.host);
         if machine.unit.is_none() && (text.contains("%p") || text.contains("%N")) {
             self.doubts
-                .push("the name of the unit is unknown: %p and %N are read as \"etcd\"".to_owned());
+                .push("the unit name is unknown, so %p and %N are expanded to \"etcd\"".to_owned());
         }
         let mut unset = Vec::new();
         let (mut unit, mut command, mut env_files, mut is_service) =
@@ -77,7 +77,7 @@ impl Service {
                     if !OFF.iter().any(|off| value.eq_ignore_ascii_case(off)) =>
                 {
                     self.doubts.push(format!(
-                        "{key}={value} is not taken into account, and may make etcd use another directory"
+                        "{key}={value} is not taken into account, but may cause etcd to use a different directory"
                     ));
                 }
                 "User" => unit.user = Some(filled(value)?).filter(|user| !user.is_empty()),
@@ -178,7 +178,7 @@ impl Service {
 
 pub(super) fn other_program(program: &str) -> Error {
     let problem = format!(
-        "the unit starts {program:?} and not etcd itself: pass etcd's env file or configuration file"
+        "the unit starts {program:?}, not etcd itself: specify etcd's env file or configuration file"
     );
     Error::Service { problem }
 }
@@ -234,7 +234,7 @@ fn specifiers(word: &str, stem: &str, host: &str) -> Result<String, Error> {
             (_, Some('E')) => text += "/etc",
             (_, Some(other)) => {
                 let problem = format!(
-                    "only systemd can expand %{other} in {word:?}: write its value into a copy of the unit"
+                    "only systemd can expand %{other} in {word:?}: replace the specifier with its value in a copy of the unit"
                 );
                 return Err(Error::Service { problem });
             }

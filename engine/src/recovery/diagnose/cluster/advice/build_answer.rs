@@ -207,14 +207,14 @@ fn add_recovery_findings(
     match &checked.obstacle {
         Some(Obstacle::Unsure(place, why)) => {
             let message = format!(
-                "the WAL of {} was created by a restore, and was not applied: {why}",
+                "the WAL of {} was created by a restore and was not applied: {why}",
                 gathered.path(*place)
             );
             findings.push(Finding::damage(Code::RestoreUnknown, Place::File, message));
         }
         Some(Obstacle::Empty) if gathered.chosen().is_some_and(|one| !one.has_nothing()) => {
             let message = format!(
-                "no key was ever written to {chosen}, so a new cluster from it would be empty"
+                "no key was ever written to {chosen}, so a cluster restored from it would be empty"
             );
             findings.push(Finding::warning(Code::EmptyStore, Place::File, message));
         }
@@ -238,17 +238,17 @@ fn add_recovery_findings(
     let mut message = match given.is_source_proven() {
         true => format!("the cluster id of {chosen} shows that it was recovered from {base}"),
         false => format!(
-            "the WAL of {chosen} was created by a restore, and does not record which backup was restored. This recovery assumes that it was {base}"
+            "the WAL of {chosen} was created by a restore and does not record which backup was restored. This recovery assumes that the backup was {base}"
         ),
     };
     message += &match origin.bump {
         Some(bump) if origin.is_usual => format!(", with a bump of {bump}"),
-        Some(bump) => format!(", with a bump of {bump}. If that restore used a different bump, it was made from another backup"),
+        Some(bump) => format!(", with a bump of {bump}. If that restore used a different bump, its source was a different backup"),
         None => ". The WAL does not show the revision bump of that restore, so the revisions may differ from those that clients \
             saw".to_owned(),
     };
     if origin.explained == 0 && !given.is_source_proven() && recovery.is_whole() {
-        message += ". No WAL entry confirms this backup. If the restore used another one, the keys and values are wrong";
+        message += ". No WAL entry confirms this backup. If the restore used a different backup, the keys and values are wrong";
     }
     if origin.doubts > 0 {
         message += &format!(
@@ -280,7 +280,7 @@ fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> Option<Strin
             .and_then(|file| Some((file.ahead.as_ref()?, gathered.path(file.beside))));
         return Some(match lead_over_dir {
             Some((ahead, dir)) => format!(
-                "it is on the same timeline as {dir}, and is {} ahead",
+                "it is on the same timeline as {dir} and is {} ahead",
                 counted(ahead.entries, "revision", "revisions")
             ),
             None => "it is intact and has the newest revision".to_owned(),
@@ -302,7 +302,7 @@ fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> Option<Strin
         chosen.log.as_ref().is_none_or(|log| log.last().index < position.index || log.from_db);
     if ends_in_db {
         return Some(format!(
-            "its db contains every entry up to {}, all of them committed, and no WAL here continues from there",
+            "its db contains every entry up to {} (all committed), and no available WAL continues from that entry",
             position.index
         ));
     }
@@ -322,7 +322,7 @@ fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
     for parting in partings {
         let (one, other) = (gathered.path(parting.one), gathered.path(parting.other));
         let how = match parting.at {
-            Some(at) => format!("their committed entries differ from index {at} on"),
+            Some(at) => format!("their committed entries differ from index {at} onwards"),
             None => match gathered.contents.between(parting.one, parting.other) {
                 Some(difference) => format!(
                     "up to revision {}, {}{}",
@@ -332,10 +332,10 @@ fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
                 ),
                 None => match [parting.one, parting.other].map(is_restored) {
                     [true, false] => {
-                        format!("{one} was restored, so they diverge at the restored snapshot")
+                        format!("{one} was restored, so the timelines diverge at the restored snapshot")
                     }
                     [false, true] => {
-                        format!("{other} was restored, so they diverge at the restored snapshot")
+                        format!("{other} was restored, so the timelines diverge at the restored snapshot")
                     }
                     _ => {
                         "their revisions, raft indexes or members contradict each other".to_owned()
@@ -345,7 +345,7 @@ fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
         };
         let message = format!(
             "{one} and {other} have the same cluster id, but {how}. Their timelines have diverged, for example after \
-             --force-new-cluster, a restore with the old token, or a start on an older copy of a data dir"
+             --force-new-cluster, a restore with the old token, or a restart from an older copy of a data dir"
         );
         findings.push(Finding::damage(Code::TwoHistories, Place::File, message));
     }
@@ -365,7 +365,7 @@ fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
     times.dedup();
     if let Some(last) = last.filter(|_| times.len() > 1 && !times.contains(&None)) {
         let message = format!(
-            "the files of {} were modified last, but that does not prove that they are the right ones",
+            "the files of {} were modified most recently, but are not necessarily the correct files to use",
             gathered.paths(last)
         );
         findings.push(Finding::note(Code::WrittenLast, Place::File, message));
@@ -390,7 +390,7 @@ fn add_quorum_findings(
         findings.push(Finding::warning(Code::MembershipPending, Place::File, message));
     } else if let Some((index, before)) = quorum.outvoted.as_ref().filter(|_| intact > 0) {
         let message = format!(
-            "entry {index} changes the membership, but none of these WALs shows that it is committed. etcd would start with the earlier voters ({}), and too few of them are among the inputs to elect a leader",
+            "entry {index} changes the membership, but none of these WALs shows that the entry is committed. etcd would start with the earlier voters ({}), and too few of these voters are among the inputs to elect a leader",
             member_id_list(&before.voters)
         );
         findings.push(Finding::warning(Code::MembershipPending, Place::File, message));
@@ -406,7 +406,7 @@ fn add_quorum_findings(
     let here = in_words(voters, (intact, gathered.damaged(&quorum.intact)), quorum.conf.majority());
     if gathered.runs() {
         let message =
-            format!("{here}. The other members are not among the inputs, and may be running too");
+            format!("{here}. The other members are not among the inputs and may also be running");
         findings.push(Finding::note(Code::NoMajority, Place::File, message));
     } else if gathered.is_complete() && checked.is_whole() {
         let message = format!(
@@ -415,7 +415,7 @@ fn add_quorum_findings(
         findings.push(Finding::note(Code::NoMajority, Place::File, message));
     } else {
         let message =
-            format!("{here}. The other members may have had writes that are not in these files");
+            format!("{here}. The other members may have accepted writes that are not in these files");
         findings.push(Finding::warning(Code::NoMajority, Place::File, message));
     }
 }
@@ -438,14 +438,13 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
         findings.extend(unreadable_input_finding(gathered, input_index));
         if input.stranger {
             let message = format!(
-                "{path} has no WAL, and its db lists none of the members that the other data dirs list. It belongs to another \
-                 cluster, and was not compared"
+                "{path} has no WAL, and its db has no members in common with the other data dirs. The db belongs to another cluster and was not compared"
             );
             findings.push(Finding::damage(Code::Stranger, Place::File, message));
         } else if input.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
             let whose = match input.member {
                 Some(id) => format!(
-                    "its db lists {} as the only member whose data dir was not passed. The db either belongs to that member, or is a \
+                    "its db lists {} as the only member whose data dir was not specified. The db either belongs to that member or is a \
                      copy of another member's db",
                     Roster::new(gathered).display_name(id)
                 ),
@@ -457,7 +456,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
         if let Some(at) = input.log.as_ref().and_then(|log| log.forced) {
             let message = format!(
                 "{path} was started with --force-new-cluster at entry {at}, so it is missing any writes that had reached only the \
-                 other members by then. If their data dirs still exist, pass them too"
+                 other members by then. If their data dirs still exist, specify them as well"
             );
             findings.push(Finding::warning(Code::ForcedNewCluster, Place::File, message));
         }
@@ -472,14 +471,14 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
             }
             Some(Discount::Doubtful(other)) => {
                 let message = format!(
-                    "{path} is ignored, because {} is a damaged data dir of the same member ({member}) and may be newer",
+                    "{path} is ignored because {} is a damaged data dir of the same member ({member}) and may be newer",
                     gathered.path(other)
                 );
                 findings.push(Finding::warning(Code::OlderCopy, Place::File, message));
             }
             Some(Discount::Forgetful) => {
                 let message = format!(
-                    "{path} is missing votes or entries that this member ({member}) once had, according to the other WALs. Either it is an older copy, or etcd was once started with an empty data dir. Do not start it: it could help to elect a leader that is missing acknowledged writes"
+                    "{path} is missing votes or entries that this member ({member}) once had, according to the other WALs. Either this data dir is an older copy, or etcd was once started with an empty data dir. Do not start etcd on this data dir: the member could help elect a leader that is missing acknowledged writes"
                 );
                 findings.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -488,8 +487,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
                 let committed = quorum.map(|quorum| quorum.committed).unwrap_or_default();
                 let message = format!(
                     "{path} ends at entry {last}, but a quorum had entry {committed}, and too few of the other members can have that \
-                     entry. This data dir, or another one that ends earlier, is an older copy or has lost the end of its WAL. Do not \
-                     start it"
+                     entry. Either this data dir or one that ends earlier is an older copy or has lost the end of its WAL. Do not start etcd on this data dir"
                 );
                 findings.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -521,7 +519,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
                 && standing.discount.is_none()
                 && input.starts.is_some();
             let then = if can_catch_up {
-                ". It catches up once it is started. If these files are an older copy of the data dir, do not start etcd on them: it \
+                ". The member will catch up after it starts. If these files are an older copy of the data dir, do not start etcd on them: etcd \
                  would stop with \"tocommit is out of range\", or elect a leader that is missing acknowledged writes. Replace such a \
                  member as if it were lost"
             } else {
@@ -571,7 +569,7 @@ fn add_missing_entry_findings(
             counted(held.count, "key", "keys"),
             key_list(held.count, &held.keys),
             if diverged {
-                ". The leader of a later term did not have these entries, and too few voters are among the inputs to tell whether they were acknowledged to clients"
+                ". The leader of a later term did not have these entries, and too few voters are among the inputs to determine whether the entries were acknowledged to clients"
             } else {
                 ""
             },
@@ -618,7 +616,7 @@ fn add_snapshot_findings(gathered: &Gathered<'_>, checked: &Checked, findings: &
         if file.unrelated && file.differing.is_none() && checked.recovery.is_none() {
             let message = format!(
                 "{path} and {chosen} are from different clusters, or the cluster was restored between them. A compaction has removed \
-                 the revisions that would show what each of them is missing"
+                 the revisions needed to determine what each input is missing"
             );
             // Without a chosen dir, it is open which of them to use.
             let severity = match gathered.survey.chosen {
@@ -633,7 +631,7 @@ fn add_snapshot_findings(gathered: &Gathered<'_>, checked: &Checked, findings: &
             findings.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
         }
         if let Some(behind) = file.behind.as_ref().filter(|_| is_same_timeline) {
-            let message = format!("{path} is older than {chosen}, and is missing {}", held(behind));
+            let message = format!("{path} is older than {chosen} and is missing {}", held(behind));
             findings.push(Finding::note(Code::SnapshotOlder, Place::File, message));
         }
         if let Some(Differing { difference, .. }) = &file.differing {

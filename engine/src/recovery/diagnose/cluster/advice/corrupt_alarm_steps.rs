@@ -49,7 +49,7 @@ pub(super) fn disarm(gathered: &Gathered<'_>, etcdctl: &Etcdctl) -> [Step; 1] {
     );
     let mut steps = [step(why, again(&etcdctl.line(&["alarm", "disarm"])))];
     if !absent(gathered).is_empty() {
-        limit(&mut steps, "only if you have replaced each voter whose data dir is not here");
+        limit(&mut steps, "only if you have replaced each voter not among the inputs");
     }
     steps
 }

@@ -105,21 +105,21 @@ impl Distribution {
         let moved = data_dir.iter().filter(|dir| **dir != self.usual_dir());
         flags.extend(moved.map(|dir| format!("--data-dir={dir}")));
         let stop = match *program == EITHER.0 {
-            true => "stop every server. The files look like those of k3s or RKE2, but do not show which, so set PROGRAM and UNIT in \
-                each shell. If this is a plain etcd, restore the snapshot in the usual way instead"
+            true => "stop every server. The files appear to be from either k3s or RKE2, so set PROGRAM and UNIT in \
+                each shell. If this is plain etcd, restore the snapshot in the usual way instead"
                 .to_owned(),
             false => format!("stop {program} on every server"),
         };
-        let why = "restore the snapshot on that server, from a local copy. A new host also needs --token with the token of the old cluster";
+        let why = "restore the snapshot on that server, from a local copy. A new host also needs --token with the old cluster's token";
         let reset = step(why, format!("{program} server --cluster-reset {}", shell::line(flags)));
         vec![
             step(stop, format!("systemctl stop {unit}")),
             reset.after(["remove `server:` from the configuration of one server"]),
             step(
-                "start this server after that command has exited",
+                "start this server after the restore finishes",
                 format!("systemctl start {unit}"),
             ),
-            self.rejoin("on each other server, one at a time"),
+            self.rejoin("on all other servers, one at a time"),
         ]
     }
 }

@@ -16,7 +16,7 @@ pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &
     let wrong = gathered.paths(&wrong);
     match divergence.evidence() {
         Evidence::Quorum(agreeing) if divergence.has_snapshots() => format!(
-            "the members have diverged: {wrong} {have} different data from the {agreeing} inputs that agree"
+            "the members have diverged: {wrong} {have} different data from the {agreeing} matching inputs"
         ),
         Evidence::Quorum(agreeing) => format!(
             "{wrong} {have} diverged from the other members. {agreeing} of {} voters agree, which is a quorum",
@@ -27,11 +27,11 @@ pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &
             format!("the members contain different data, and {usual}")
         }
         Evidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
-            "the members have diverged, or one input is damaged. No quorum shows which one is right"
+            "the members have diverged, or one input is damaged. There is no quorum to determine which data is correct"
                 .to_owned()
         }
         Evidence::Missing => {
-            "the members have diverged, and no quorum shows which one is right".to_owned()
+            "the members have diverged, and there is no quorum to determine which member is correct".to_owned()
         }
     }
 }
@@ -55,14 +55,14 @@ pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<
     let damage = |message| Finding::damage(Code::ContentDiffers, Place::File, message);
     let mut found: Vec<Finding> = messages.into_iter().map(damage).collect();
     if divergence.has_distant_snapshots() {
-        let message = "the snapshots list the same members and show no restore, but their raft indexes are far apart. etcd 3.4 does not \
+        let message = "the snapshots list the same members and show no sign of a restore, but their raft indexes are far apart. etcd 3.4 does not \
                        store the index of a failed transaction. If the snapshots were taken at different times, the cluster may instead \
-                       have been started on older data between them";
+                       have been started on older data in the meantime";
         found.push(damage(message.to_owned()));
     }
     if divergence.evidence() == Evidence::Missing && gathered.survey.chosen.is_none() {
         let message = format!(
-            "a quorum is {} of the {} voters, and these files do not show that enough of them agree. A higher revision does not show which member is right",
+            "a quorum requires {} of the {} voters, but these files do not show that enough voters agree. A higher revision does not indicate which member is correct",
             divergence.quorum_size(),
             divergence.voters.len()
         );
@@ -75,7 +75,7 @@ pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<
 pub(super) fn reason(divergence: &Divergence, place: usize) -> Option<String> {
     let has_quorum = matches!(divergence.evidence(), Evidence::Quorum(_));
     (has_quorum && divergence.right().contains(&place))
-        .then(|| "it is the newest of the inputs that agree".to_owned())
+        .then(|| "it is the newest of the matching inputs".to_owned())
 }
 
 /// Says that the input at `place` is wrong, and what shows that.
@@ -83,12 +83,12 @@ fn blame(gathered: &Gathered<'_>, divergence: &Divergence, place: usize) -> Stri
     let (wrong, right) = (gathered.path(place), gathered.paths(divergence.right()));
     match divergence.evidence() {
         Evidence::Quorum(_) if divergence.has_snapshots() => format!(
-            "{wrong} differs from {right}. If these come from different voters, they are a quorum, and {wrong} is wrong"
+            "{wrong} differs from {right}. If the matching inputs come from different voters, they form a quorum, and {wrong} is wrong"
         ),
         Evidence::Quorum(_) => {
-            format!("{wrong} differs from {right}, which include a quorum: {wrong} is wrong")
+            format!("{wrong} differs from {right}, which form a quorum, so {wrong} is wrong")
         }
-        _ => format!("{wrong} differs from {right} and from the WAL: {wrong} is wrong"),
+        _ => format!("{wrong} differs from {right} and from the WAL, so {wrong} is wrong"),
     }
 }
 
