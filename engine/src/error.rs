@@ -223,7 +223,7 @@ pub enum Cause {
     #[error("{0}")]
     Server(std::io::Error),
     /// What is left of a damaged input does not answer the question; the text says what it lacks.
-    #[error("{0} (the input is damaged, and at most a part of it can be read)")]
+    #[error("{0} (the input is damaged, and at most part of it can be read)")]
     Incomplete(String),
 }
 

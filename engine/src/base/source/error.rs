@@ -37,7 +37,7 @@ pub enum Error {
         kind: Kind,
     },
     /// The file does not fit into memory or the address space.
-    #[error("{} has {len_bytes} bytes, more than this process can hold in memory: map the file, or raise the limit", path.display())]
+    #[error("{} is too large to load into memory ({len_bytes} bytes): memory-map the file or raise the limit", path.display())]
     TooLarge {
         /// The file.
         path: PathBuf,
@@ -47,7 +47,7 @@ pub enum Error {
         limit_bytes: u64,
     },
     /// The kernel refused to map the file; [`Source::read`](super::Source::read) may still work.
-    #[error("cannot map {} ({len_bytes} bytes) into memory; reading it instead may work", path.display())]
+    #[error("cannot map {} ({len_bytes} bytes) into memory; try reading the file instead", path.display())]
     Map {
         /// The file.
         path: PathBuf,
@@ -57,7 +57,7 @@ pub enum Error {
         source: io::Error,
     },
     /// The signal handler cannot watch more maps. [`Source::read`](super::Source::read) has no such limit.
-    #[error("cannot map {}: {limit} files are mapped already; read it instead", path.display())]
+    #[error("cannot map {}: {limit} files are already mapped; read the file instead", path.display())]
     TooManyMaps {
         /// The file.
         path: PathBuf,
@@ -85,7 +85,7 @@ pub enum Error {
         source: io::Error,
     },
     /// A mapped page could not be read, because the disk failed or the file was truncated. Readers saw zeros instead.
-    #[error("{} could not be read at offset {offset:#x}: the disk failed or the file was cut short", path.display())]
+    #[error("{} could not be read at offset {offset:#x}: the disk failed or the file was truncated", path.display())]
     Fault {
         /// The file.
         path: PathBuf,
@@ -132,7 +132,7 @@ impl Error {
         match &self {
             Self::Map { source, .. } if source.kind() != io::ErrorKind::OutOfMemory => {}
             Self::Map { path, len_bytes, .. } | Self::TooLarge { path, len_bytes, .. } => {
-                note_shortage(&format!("no room for the {len_bytes} bytes of {}", path.display()));
+                note_shortage(&format!("cannot allocate {len_bytes} bytes for {}", path.display()));
             }
             Self::NoMemory { .. } => note_shortage(&self),
             _ => {}
@@ -194,12 +194,12 @@ impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Change::Length { opened, now } => {
-                write!(f, "it had {opened} bytes when it was opened and has {now} now")
+                write!(f, "the size changed from {opened} to {now} bytes")
             }
-            Change::Replaced => f.write_str("it was replaced by another file"),
-            Change::Removed => f.write_str("it was removed from its path"),
+            Change::Replaced => f.write_str("the file was replaced"),
+            Change::Removed => f.write_str("the file was moved or deleted"),
             Change::Written => f.write_str("its modification time changed"),
-            Change::Status => f.write_str("its owner, mode, links or times were changed"),
+            Change::Status => f.write_str("the file's owner, mode, link count or timestamps changed"),
         }
     }
 }

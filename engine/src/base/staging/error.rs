@@ -60,34 +60,34 @@ pub enum Refusal {
     #[error("is a socket, which etcdsnap cannot write to; pass the name of a file to write")]
     Socket,
     /// A mount point, which a rename cannot replace.
-    #[error("is a mount point, which a new file cannot replace; pass the name of a file to write")]
+    #[error("is a mount point, which cannot be replaced; pass the name of a file to write")]
     MountPoint,
     /// Standard output, a FIFO or a device, although the output must be read back.
     #[error(
-        "is not a file: this command reads its output back, so pass the name of a file to write"
+        "is not a regular file, so the output cannot be read back; pass the name of a file to write"
     )]
     Stream,
     /// A link that the kernel's `protected_symlinks` does not let this user follow.
     #[error(
-        "is another user's symbolic link in a sticky, world-writable directory; the kernel's protected_symlinks forbids following it"
+        "is another user's symbolic link in a sticky, world-writable directory; the kernel's protected_symlinks setting forbids following such links"
     )]
     ForeignLink,
     /// A FIFO that the kernel's `protected_fifos` does not let this user open.
     #[error(
-        "is another user's FIFO in a sticky, world-writable directory; the kernel's protected_fifos forbids opening it"
+        "is another user's FIFO in a sticky, world-writable directory; the kernel's protected_fifos setting forbids opening such FIFOs"
     )]
     ForeignFifo,
     /// A file that only its owner may replace.
     #[error("is another user's file in a sticky directory; only its owner may replace it")]
     ForeignFile,
     /// More symbolic links than the kernel follows, or a cycle of them.
-    #[error("is a symbolic link that leads to itself, or through more than 40 links")]
+    #[error("is a symbolic link that leads to itself or exceeds the limit of 40 nested links")]
     TooManyLinks,
     /// A file descriptor in `/proc` that is not open.
     #[error("refers to a file descriptor that is not open")]
     NotOpen,
     /// The name is too long to append the suffix of the temporary file.
-    #[error("has a name that is too long to create a temporary file next to it")]
+    #[error("has a name that is too long to add a temporary file suffix")]
     LongName,
     /// The file was replaced by something else during the work.
     #[error("was replaced by something else in the meantime; nothing was overwritten")]

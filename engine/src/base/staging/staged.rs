@@ -10,7 +10,7 @@ use crate::base::progress::{Progress, Step};
 /// First check that the source did not change while it was read ([`Source::check`](crate::source::Source::check)), then
 /// call `Staged::publish`. If this value is dropped before that, the file is removed.
 #[derive(Debug)]
-#[must_use = "the file gets its name by `publish`"]
+#[must_use = "call `publish` to give the file its final name"]
 pub struct Staged<T> {
     stage: Stage,
     target: PathBuf,

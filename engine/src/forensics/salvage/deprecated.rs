@@ -106,7 +106,7 @@ impl CutRecord {
 
 impl Doubt {
     /// Returns a stable name for scripts.
-    #[deprecated(note = "`Serialize` gives the same name, and `Display` explains it")]
+    #[deprecated(note = "use `Serialize` for the name or `Display` for a description")]
     pub fn as_str(self) -> &'static str {
         match self {
             Doubt::LaterLost => "later-lost",

@@ -204,9 +204,9 @@ impl fmt::Display for Tree {
             }
             Tree::Recognised { root } => write!(
                 f,
-                "the tree below page {root}, which was identified as a root page by its content and may not be the newest"
+                "the tree at page {root}, which was detected as a root page from its content (a newer tree may exist)"
             ),
-            Tree::None => f.write_str("no tree: every page was recognised by its content"),
+            Tree::None => f.write_str("no tree: all pages were identified by their content"),
         }
     }
 }
@@ -402,12 +402,12 @@ impl fmt::Display for Doubt {
                 "later-lost: newer records are lost, so the key may have been changed or deleted"
             }
             Doubt::Unattached => {
-                "unattached: its page may not belong to the tree, so the record may be compacted or uncommitted"
+                "unattached: the page may not belong to the tree, so the record may be compacted or uncommitted"
             }
             Doubt::Freed => "freed: found on a free page, so the record was superseded or deleted",
             Doubt::Conflict => "conflict: two copies of the record differ",
             Doubt::Zeros => {
-                "zeros: its value contains a block of zeros, which may be a hole in the file"
+                "zeros: the value contains a block of zeros, which may be a hole in the file"
             }
             Doubt::Replayed => "replayed: the WAL was applied to an incomplete db",
         })

@@ -16,7 +16,7 @@ use crate::{
 #[non_exhaustive]
 pub enum Error {
     /// The file cannot hold the two meta pages.
-    #[error("file size too small {len}: a bbolt file needs at least two meta pages")]
+    #[error("file size too small {len}: a bbolt file requires at least two meta pages")]
     TooSmall {
         /// Length of the file in bytes.
         len: u64,
@@ -39,14 +39,14 @@ pub enum Error {
     },
     /// The file was written on a big-endian machine.
     #[error(
-        "big-endian bbolt file: magic 0xeddaced is byte-swapped at offset {offset:#x}. The file was written on s390x or ppc64, and can only be read on such a machine"
+        "big-endian bbolt file: magic 0xeddaced is byte-swapped at offset {offset:#x}. The file was written on s390x or ppc64 and can only be read on a big-endian machine"
     )]
     BigEndian {
         /// Offset of the byte-swapped magic number.
         offset: u64,
     },
     /// A valid meta has a page size that bbolt does not use.
-    #[error("meta {slot}: page size {found}, expected a power of two from 512 to 16777216")]
+    #[error("meta {slot}: invalid page size {found}, expected a power of two from 512 to 16777216")]
     PageSize {
         /// Which meta page.
         slot: u8,
@@ -63,7 +63,7 @@ pub enum Error {
     },
     /// The page is beyond the end of the file, although the database should contain it.
     #[error(
-        "page {page}: at offset {offset:#x}, beyond the end of the file at {len:#x}: the file's tail is missing"
+        "page {page}: offset {offset:#x} is beyond the end of the file ({len:#x}), so the file's tail is missing"
     )]
     BeyondEnd {
         /// The page referred to.
@@ -112,7 +112,7 @@ pub enum Error {
         high_water_mark: PageId,
     },
     /// The page is too small for its number of elements.
-    #[error("page {page}: {count} elements do not fit into its {len} bytes")]
+    #[error("page {page}: {count} elements do not fit into {len} bytes")]
     Elements {
         /// The page.
         page: PageId,
@@ -146,7 +146,7 @@ pub enum Error {
         page: PageId,
     },
     /// The tree is deeper than any real one, most likely because of a cycle.
-    #[error("page {page}: deeper than {limit} levels: the tree has a cycle or is damaged")]
+    #[error("page {page}: the tree exceeds {limit} levels, so it contains a cycle or is damaged")]
     TooDeep {
         /// The page at which reading stopped.
         page: PageId,
@@ -155,7 +155,7 @@ pub enum Error {
     },
     /// A traversal visited more pages than the file has, so some pages are referenced several times.
     #[error(
-        "page {page}: the tree refers to more than the {pages} pages that exist, so some are referenced several times"
+        "page {page}: the tree references more pages than exist ({pages}), so some references are duplicates"
     )]
     TooManyPages {
         /// The page at which reading stopped.
@@ -165,7 +165,7 @@ pub enum Error {
     },
     /// The elements of a leaf are together longer than the page, so some of them overlap.
     #[error(
-        "page {page} element {index}: the elements up to here need more bytes than the page has, so they overlap"
+        "page {page} element {index}: elements overlap because their combined size exceeds the page size"
     )]
     SharedBytes {
         /// The page.
@@ -206,7 +206,7 @@ pub enum Error {
         index: usize,
     },
     /// The caller stopped the operation. Only deprecated functions report it in this way.
-    #[deprecated(note = "match `ReadError::Interrupted`, or `Interrupted` of the error at hand")]
+    #[deprecated(note = "match `ReadError::Interrupted` or the `Interrupted` variant of the returned error")]
     #[error("interrupted")]
     Interrupted,
 }

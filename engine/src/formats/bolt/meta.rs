@@ -39,7 +39,7 @@ pub struct RawMeta {
 #[non_exhaustive]
 pub enum MetaError {
     /// The file ends before the meta does.
-    #[error("missing, because the file is too short")]
+    #[error("missing because the file is too short")]
     Missing,
     /// bbolt's "invalid database".
     #[error("invalid database (magic {magic:#010x}, expected 0xed0cdaed)")]

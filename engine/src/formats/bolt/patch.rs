@@ -36,7 +36,7 @@ pub enum PatchError {
     #[error(transparent)]
     Write(#[from] WriteError),
     /// The file ends before its high water mark, so new pages cannot be appended.
-    #[error("the file has only {} bytes, but the database needs {}", missing.found, missing.expected)]
+    #[error("the file is only {} bytes long, but the database requires {}", missing.found, missing.expected)]
     MissingTail {
         /// The actual and the expected length.
         missing: MissingTail,
@@ -54,7 +54,7 @@ pub enum PatchError {
         name: Vec<u8>,
     },
     /// The name belongs to a plain value, not to a bucket.
-    #[error("top-level {} is a plain value, expected a bucket", name.escape_ascii())]
+    #[error("top-level key {} is a plain value, not a bucket", name.escape_ascii())]
     NotBucket {
         /// The requested name.
         name: Vec<u8>,

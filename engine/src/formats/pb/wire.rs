@@ -19,7 +19,7 @@ const MAX_GROUPS: usize = 100;
 #[non_exhaustive]
 pub enum WireError {
     /// The message ends inside a field.
-    #[error("message ends inside the field at byte {offset}")]
+    #[error("unexpected end of message in the field at byte {offset}")]
     Truncated {
         /// Offset of the value that is cut off.
         offset: usize,
@@ -39,7 +39,7 @@ pub enum WireError {
         key: u64,
     },
     /// A known field has the wrong wire type.
-    #[error("field {field} has wire type {wire_type} at byte {offset}")]
+    #[error("field {field} has unexpected wire type {wire_type} at byte {offset}")]
     WireType {
         /// Offset of the field's value.
         offset: usize,

@@ -60,16 +60,16 @@ pub enum Damage {
         entries: Option<(u64, u64)>,
     },
     /// The log ends before an entry that the member had when it wrote a snapfile.
-    #[error("a raft snapshot of entry {snapshot} exists, but the WAL ends before that entry")]
+    #[error("the WAL ends before entry {snapshot}, but a raft snapshot exists for that entry")]
     LostEnd {
         /// Index of the snapshot's last entry.
         snapshot: u64,
     },
     /// The last record of a segment is incomplete, although more segments follow.
-    #[error("a record is cut short, although more segments follow")]
+    #[error("a record is truncated in a segment other than the last")]
     Cut,
     /// A segment has no record, not even the first one that every segment has, although more segments follow.
-    #[error("the segment contains no record, although more segments follow")]
+    #[error("the segment contains no records but is not the last segment")]
     Empty,
     /// The checksum at the start of a segment does not match the end of the previous one.
     #[error(
@@ -104,11 +104,11 @@ impl Damage {
             _ if self.is_refused() => "etcd refuses this WAL",
             // No checksum covers the type.
             Self::Record(Error::WrongKind { .. }) => {
-                "etcd refuses this WAL, or silently misreads the record"
+                "etcd refuses this WAL or silently misreads the record"
             }
-            Self::LostEnd { .. } => "etcd does not notice the loss when it starts on this WAL",
+            Self::LostEnd { .. } => "etcd starts with this WAL without detecting the loss",
             // That depends on the release, on the segment, and on how far the db is.
-            _ => "etcd either refuses this WAL, or silently truncates it here",
+            _ => "etcd either refuses this WAL or silently truncates it here",
         }
     }
 
@@ -129,7 +129,7 @@ impl Damage {
 fn length_said(says: u64, left: u64) -> String {
     let bytes = if says == 1 { "byte" } else { "bytes" };
     if says > left {
-        format!("{says} {bytes}, but the segment has only {left} left")
+        format!("{says} {bytes}, but the space left in the segment is only {left}")
     } else {
         format!("{says} {bytes}, which is wrong")
     }

@@ -28,7 +28,7 @@ pub enum Error {
         computed: u32,
     },
     /// The data of the record is not a message of its kind.
-    #[error("the data of the {kind} record cannot be decoded")]
+    #[error("cannot decode the data in the {kind} record")]
     Message {
         /// Offset of the record's length word.
         offset: u64,

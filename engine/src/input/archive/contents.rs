@@ -262,7 +262,7 @@ impl Search<'_> {
             unknown("a WAL segment that was renamed")
         } else if file.ends_with(".piece") {
             unknown(
-                "a WAL chunk that cannot be read, because it is outside the directory of its archiver run",
+                "a WAL chunk that cannot be read outside its archiver run directory",
             )
         } else if is_ruined && (names::promises_backup(file) || may_be_anything) {
             Some(Unapplied::ruined(name))
@@ -448,7 +448,7 @@ impl Search<'_> {
                 remarks.push(undone(&transit, is_proven));
             } else {
                 let message = format!(
-                    "{}. etcdsnap corrected for this while reading, but could not verify the result with a SHA-256 checksum",
+                    "{}. etcdsnap reversed the changes while reading but could not verify the result with a SHA-256 checksum",
                     causes(&transit)
                 );
                 checked = Checked {
@@ -486,10 +486,10 @@ impl Search<'_> {
             Kept::File(file) => {
                 let done =
                     counted(file.file.metadata().map_or(0, |file| file.len()), "byte", "bytes");
-                format!("decompression fails after {done} of the snapshot: {why}")
+                format!("decompression failed after {done} of the snapshot: {why}")
             }
             Kept::Series(_) => format!(
-                "files in the backup directory are truncated, changed or missing, so it may have contained later data: {why}"
+                "files in the backup directory are truncated, changed or missing, so newer data may be lost: {why}"
             ),
             Kept::Member(..) => {
                 format!("files in the data dir are truncated, changed or missing: {why}")
@@ -535,7 +535,7 @@ fn causes(transit: &[Transit]) -> String {
 
 fn undone(transit: &[Transit], is_proven: bool) -> Finding {
     let proof = if is_proven {
-        "etcdsnap corrected for this while reading, and the SHA-256 checksum confirms every byte"
+        "etcdsnap reversed the changes while reading, and the SHA-256 checksum confirms every byte"
     } else {
         "the text was skipped"
     };

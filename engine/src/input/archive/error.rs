@@ -49,7 +49,7 @@ pub enum Error {
     Undecodable(String),
     /// A small file holds so much that reading it could fill the disk or the memory.
     #[error(
-        "the file has {stored_bytes} bytes and expands to more than {most_bytes}, so it may be a decompression bomb"
+        "the file is {stored_bytes} bytes long but expands to more than {most_bytes} bytes, so it may be a decompression bomb"
     )]
     Bomb {
         /// The length of the compressed file.
@@ -59,7 +59,7 @@ pub enum Error {
     },
     /// A compressed file goes on long after the end of its database.
     #[error(
-        "the meta pages describe a db of {db_bytes} bytes, but it expands to more than {plain_bytes}, so it may be a decompression bomb"
+        "the meta pages describe a db of {db_bytes} bytes, but the file expands to more than {plain_bytes} bytes and may be a decompression bomb"
     )]
     Endless {
         /// The size of the database.
@@ -69,7 +69,7 @@ pub enum Error {
     },
     /// An archive has more than this many backups, or files of one member.
     #[error(
-        "the tar or zip file contains more than {0} databases or member files: unpack the one that you need with tar or unzip"
+        "the tar or zip file contains more than {0} databases or member files: use tar or unzip to extract the backup you need"
     )]
     TooMany(usize),
     /// The file can be unpacked, but holds something else. The text says what.
@@ -82,7 +82,7 @@ pub enum Error {
         names: Vec<String>,
     },
     /// An archive does not have the backup that the caller chose.
-    #[error("the tar or zip file contains no backup {wanted:?}, only {}", listed(names, NAMED))]
+    #[error("the tar or zip file contains no backup named {wanted:?}, only {}", listed(names, NAMED))]
     NoSuchEntry {
         /// The caller's choice.
         wanted: String,
@@ -90,7 +90,7 @@ pub enum Error {
         names: Vec<String>,
     },
     /// An entry of a zip archive has a password or a rare compression.
-    #[error("the entry {name} cannot be read ({why}): unpack it with `unzip` or `7z x`")]
+    #[error("cannot read entry {name} ({why}): extract it with `unzip` or `7z x`")]
     Closed {
         /// The name of the entry.
         name: String,
@@ -98,10 +98,10 @@ pub enum Error {
         why: String,
     },
     /// The path is a URL, and the caller has no object stores.
-    #[error("this build has no support for object stores")]
+    #[error("this build does not support object stores")]
     NoStores,
     /// The file is encrypted, and the caller has no identity.
-    #[error("the file is age-encrypted, and no identity was given")]
+    #[error("the file is age-encrypted, but no identity was specified")]
     NoIdentity,
     /// The file was encrypted for other recipients.
     #[error("wrong identity: the file is age-encrypted for another recipient")]
@@ -114,22 +114,22 @@ pub enum Error {
     Key(String),
     /// The header of an encrypted file does not match its authentication code.
     #[error(
-        "the age header fails authentication: the file was tampered with or damaged after it was encrypted"
+        "the age header failed authentication: the file was tampered with or damaged after it was encrypted"
     )]
     Header,
     /// A block of an encrypted file does not match its authentication code.
     #[error(
-        "the encrypted block containing byte {offset} of the content fails authentication: the file was tampered with or damaged after it was encrypted"
+        "the encrypted block containing plaintext offset {offset} failed authentication: the file was tampered with or damaged after it was encrypted"
     )]
     Tampered {
         /// An offset in the decrypted content.
         offset: u64,
     },
     /// An encrypted file does not end with a valid last block. age cannot tell the two causes apart.
-    #[error("the encrypted file has no valid end: it was truncated, or its last block was changed")]
+    #[error("the encrypted file is truncated, or its last block was modified")]
     Truncated,
     /// The caller does not let the content of an encrypted backup go to a temporary file on a disk.
-    #[error("the content of an encrypted backup cannot stay in memory, and would be written to {} unencrypted", directory.display())]
+    #[error("the decrypted backup cannot be kept in memory and would be written to {} unencrypted", directory.display())]
     Plaintext {
         /// The temporary directory.
         directory: PathBuf,

@@ -80,7 +80,7 @@ impl Identities {
             |line: &str| IdentityFile::from_buffer(line.as_bytes()).ok()?.into_identities().ok();
         let keys = each_line(&text, identities).map_err(|problem| {
             invalid(&Wanted::Identity.mistaken(&bytes).unwrap_or_else(|| {
-                format!("not an identity: {problem}; expected whole keys that begin with AGE-SECRET-KEY-, and comments that begin with #")
+                format!("not an identity: {problem}; expected complete keys starting with AGE-SECRET-KEY- or comments starting with #")
             }))
         })?;
         self.keys.extend(keys.into_iter().flatten().map(Arc::from));
@@ -144,7 +144,7 @@ impl Recipients {
             let bytes = key_file(word.as_ref())?;
             let keys = each_line(&edited::lossy_text(&bytes), recipient).map_err(|problem| {
                 Wanted::Recipients.mistaken(&bytes).unwrap_or_else(|| {
-                    format!("{problem}; expected whole public keys (age1…), and comments that begin with #")
+                    format!("{problem}; expected complete public keys (age1…) or comments starting with #")
                 })
             });
             all.extend(keys.map_err(|problem| Error::Key(format!("{word}: {problem}")))?);

@@ -53,13 +53,13 @@ impl fmt::Display for Transit {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::LineEnds => f.write_str(
-                "the file passed through a terminal, as with `kubectl exec -t` or `ssh -t`, which put a carriage return before each line feed",
+                "the file passed through a terminal (for example, `kubectl exec -t` or `ssh -t`), which converted every LF to CRLF",
             ),
-            Self::Text(bytes) => write!(f, "a shell or a program printed {bytes} bytes of text in front of the file"),
+            Self::Text(bytes) => write!(f, "the file starts with {bytes} bytes of unrelated text from a shell or another program"),
             Self::Split(parts) => {
                 let name = |part: Option<&PathBuf>| part.map(|it| it.display().to_string()).unwrap_or_default();
                 let (first, last) = (name(parts.first()), name(parts.last()));
-                write!(f, "the file is one of {} parts of a split file, {first} to {last}", parts.len())
+                write!(f, "the file is split into {} parts, {first} to {last}", parts.len())
             }
         }
     }

@@ -27,13 +27,13 @@ pub(crate) enum UnappliedKind {
 impl Unapplied {
     /// A backup beside the entry that the caller has chosen.
     pub fn declined(path: impl Into<PathBuf>) -> Self {
-        let why = "another backup in the same tar or zip file, which may be newer";
+        let why = "another, possibly newer backup in the same tar or zip file";
         Self { kind: UnappliedKind::Declined, ..Self::unknown(path, why) }
     }
 
     /// An entry of an archive that should be a backup, but is none.
     pub fn ruined(path: impl Into<PathBuf>) -> Self {
-        let why = "an entry that is named like a backup, but has no meta page";
+        let why = "an entry with a backup file name but no meta page";
         Self { kind: UnappliedKind::Ruined, ..Self::unknown(path, why) }
     }
 

@@ -29,7 +29,7 @@ pub(super) fn require_memory(factor: u8) -> Result<(), Error> {
         return Ok(());
     }
     let need = format!(
-        "decrypting with the passphrase needs {} MiB (scrypt work factor {factor})",
+        "decrypting with the passphrase requires {} MiB of memory (scrypt work factor {factor})",
         bytes >> 20
     );
     Err(Error::out_of_memory(need))

@@ -72,7 +72,7 @@ impl Nodes {
         let more = wrong.len().saturating_sub(MOST.1);
         let more = if more > 0 { format!(", and {more} more") } else { String::new() };
         let message = format!(
-            "the clocks of {} differ from the API server's: {}{more}",
+            "the clocks of {} differ from the API server's clock: {}{more}",
             counted(wrong.len() as u64, "node", "nodes"),
             named.join(", ")
         );
@@ -94,7 +94,7 @@ mod tests {
             }
         }
         let found = nodes.finding().unwrap();
-        let expected = "the clocks of 2 nodes differ from the API server's: fast 299 s ahead, slow 40 s behind";
+        let expected = "the clocks of 2 nodes differ from the API server's clock: fast 299 s ahead, slow 40 s behind";
         assert_eq!(found.message, expected);
     }
 }

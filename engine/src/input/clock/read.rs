@@ -199,12 +199,12 @@ fn findings(bounds: &Settled, nodes: &Nodes) -> Vec<Finding> {
     let at = |main| Place::Revision { main, sub: 0 };
     let warning = |revision, message| Finding::warning(Code::ClockSkew, at(revision), message);
     let odd = bounds.odd.map(|(revision, time)| {
-        warning(revision, format!("an object contains the impossible time {time}"))
+        warning(revision, format!("an object contains an impossible timestamp ({time})"))
     });
     let conflict = bounds.conflict.and_then(|conflict| {
         let by = conflict.first.since(conflict.then);
         let message = format!(
-            "this revision was written at {} or later, but a later revision at {} or earlier: a clock was set back, or two \
+            "this revision was written at {} or later, but a later revision was written at {} or earlier. Either a clock was set back, or two \
              clocks differ by at least {} s",
             conflict.first,
             conflict.then,

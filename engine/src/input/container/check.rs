@@ -106,8 +106,8 @@ impl Container {
         };
         let ranges: Vec<String> = lost.iter().map(range).collect();
         let keys = match (*keys, keys - names.len() as u64) {
-            _ if !knows_keys => "the key index cannot show which keys they contained".to_owned(),
-            (0, _) => "they did not contain the value of any live key".to_owned(),
+            _ if !knows_keys => "the affected keys cannot be determined from the key index".to_owned(),
+            (0, _) => "the damage does not affect the value of any live key".to_owned(),
             (keys, unnamed) => {
                 let more = (unnamed > 0).then(|| format!("{unnamed} that are not listed"));
                 let names: Vec<_> = names.iter().cloned().chain(more).collect();
@@ -132,7 +132,7 @@ impl Container {
         let end = self.frames.end.min(self.file.size());
         if !self.has_table && self.manifest().is_none() {
             let message = format!(
-                "the file has neither metadata nor a seek table, so it was truncated or its end is damaged. It contains {} of the snapshot before this offset",
+                "the metadata and seek table are missing, so the file is truncated or damaged at the end. The file contains {} of snapshot data before this offset",
                 counted(self.plain_bytes(), "byte", "bytes")
             );
             findings.push(Finding::damage(Code::ArchiveCut, Place::Offset(end), message));

@@ -53,7 +53,7 @@ impl Manifest {
         }
         match serde_json::from_slice(json) {
             Ok(Version { format }) if format != FORMAT => Err(io::Error::other(format!(
-                "the compressed snapshot has format {format}, but this version reads format {FORMAT}. You can still decompress it with `zstd -d`"
+                "the compressed snapshot uses format {format}, but this version supports only format {FORMAT}. You can still decompress the file with `zstd -d`"
             ))),
             _ => Ok(serde_json::from_slice(json).ok()),
         }

@@ -3,7 +3,7 @@
 use std::io;
 
 fn unsupported<T>() -> io::Result<T> {
-    Err(io::Error::new(io::ErrorKind::Unsupported, "this build has no support for zstd"))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "this build does not support zstd"))
 }
 
 pub fn compress_with_checksum(_: &[u8], _: i32, _: Vec<u8>) -> io::Result<Vec<u8>> {

@@ -47,7 +47,7 @@ impl<R: Read> Read for Stream<R> {
             match error.get_ref().and_then(|cause| cause.downcast_ref::<zstd::Error>()) {
                 Some(cause) if cause.is(ZSTD_ErrorCode::ZSTD_error_memory_allocation) => {
                     out_of_memory(
-                        "zstd cannot allocate the window that the file was compressed with",
+                        "zstd cannot allocate the decompression window for this file",
                     )
                 }
                 _ => error,

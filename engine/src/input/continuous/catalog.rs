@@ -34,7 +34,7 @@ pub fn runs(path: &Path, unpacking: &Unpacking) -> Result<Vec<Run>, Error> {
         folders.iter().filter_map(|folder| Run::format_of(folder)).find(|format| *format != FORMAT)
     {
         let message = format!(
-            "the continuous archive has format {format}, but this release reads format {FORMAT}: use a later release"
+            "the continuous archive uses format {format}, but this release supports only format {FORMAT}: use a newer release"
         );
         return Err(Error::Io(io::Error::other(message)));
     }

@@ -69,7 +69,7 @@ impl Piece {
 /// Names the entries between `reached` and the piece that follows `after`.
 pub fn missing(run: &Run, reached: u64, after: u64) -> String {
     format!(
-        "{} is missing the WAL chunk with the entries {} to {after}",
+        "{} is missing the WAL chunk for entries {} to {after}",
         run.path.display(),
         reached.saturating_add(1)
     )

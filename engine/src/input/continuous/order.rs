@@ -51,7 +51,7 @@ pub fn disorder(runs: &[Run]) -> Option<String> {
     let (one, next) =
         pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;
     Some(format!(
-        "the sequence numbers and the start times of two archiver runs disagree, possibly because of a late mount or a wrong clock. {} is treated as newer than {}",
+        "the sequence numbers and start times of two archiver runs are inconsistent, possibly because of a delayed mount or an incorrect clock. {} is treated as newer than {}",
         next.path.display(),
         one.path.display()
     ))

@@ -97,7 +97,7 @@ impl Foreign {
                 format!("pass the data dir instead: {}", data_dir.display())
             }
             (Advice::NameDataDir, None) => {
-                "pass the data dir that it belongs to, which contains member/snap and member/wal"
+                "pass the data dir instead (the directory containing member/snap and member/wal)"
                     .to_owned()
             }
             (Advice::Other(words), _) => words.replace("FILE", &quoted),
@@ -124,13 +124,13 @@ pub fn foreign(bytes: &[u8]) -> Option<Foreign> {
         })
 }
 
-const EMPTY: &str = "the copy or download ended before its first byte, so look for another copy (`etcdctl snapshot save` writes to NAME.part, and only renames that file when it has finished)";
+const EMPTY: &str = "the copy or download stopped before writing any data, so look for another copy (`etcdctl snapshot save` writes to NAME.part and renames the file only on completion)";
 const ZEROS: &str =
-    "its space was reserved, but its content was never written or was lost: look for another copy";
+    "disk space was allocated, but the data was lost or never written; look for another copy";
 const SQLITE: &str = "k3s keeps its data in SQLite (kine) unless it runs etcd. Copy the database with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
-const ANSWERED: &str = "a server sent this instead of the file: download it again";
-const RECODED: &str = "PowerShell's `>` or `|` treated the file as text and replaced bytes, which cannot be undone; copy it again with `kubectl cp`, `scp` or `cmd /c`";
-const PART: &str = "put all parts into one directory under the names that `split` gave them, or join them in order with `cat`";
+const ANSWERED: &str = "a server returned this response instead of the requested file; retry the download";
+const RECODED: &str = "PowerShell's `>` or `|` re-encoded the file as text, which cannot be undone; copy the original again with `kubectl cp`, `scp` or `cmd /c`";
+const PART: &str = "put all parts in one directory with their original `split` names, or concatenate them in order with `cat`";
 const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.decompress(sys.stdin.buffer.read()))' < FILE > OUT";
 
 /// Compressed and encrypted files, archives, and other databases.
@@ -161,7 +161,7 @@ fn packed(bytes: &[u8]) -> Option<Foreign> {
             b"LUKS\xba\xbe",
             Class::Other,
             "a LUKS-encrypted volume",
-            Other("open it with `cryptsetup open` and mount it"),
+            Other("unlock the volume with `cryptsetup open` and mount it"),
         ),
     ];
     if let Some((_, class, name, advice)) =
@@ -309,7 +309,7 @@ fn text(bytes: &[u8]) -> Option<Foreign> {
             ("GPG-encrypted", Decrypt("gpg --output OUT --decrypt FILE"))
         }
         () if starts("-----BEGIN ") => {
-            ("a PEM file", Other("it contains a key, a certificate or a message"))
+            ("a PEM file", Other("the file contains a key, a certificate or a message"))
         }
         () if starts("<!doctype html") || starts("<html") => ("an HTML page", Other(ANSWERED)),
         () if starts("<?xml") || starts("<error") => ("an XML document", Other(ANSWERED)),
@@ -325,9 +325,9 @@ fn text(bytes: &[u8]) -> Option<Foreign> {
             ("base64 text", Unpack("base64 -d FILE > OUT"))
         }
         () if starts("{") || starts("[") => {
-            ("JSON text", Other("it was not made by `etcdctl snapshot save`"))
+            ("JSON text", Other("the file was not created by `etcdctl snapshot save`"))
         }
-        () => ("a text file", Other("it was not made by `etcdctl snapshot save`")),
+        () => ("a text file", Other("the file was not created by `etcdctl snapshot save`")),
     };
     let encoded = matches!(advice, Unpack(_) | Decrypt(_));
     let says = (!encoded).then(|| words(head));
@@ -433,7 +433,7 @@ mod tests {
         let html = b"<!DOCTYPE html>\n<html><head><title>404 Not\n Found</title></head>";
         assert_eq!(name(html), Some("an HTML page"));
         assert!(
-            said(html).ends_with("download it again; it says \"404 Not Found\""),
+            said(html).ends_with("retry the download; it says \"404 Not Found\""),
             "{}",
             said(html)
         );

@@ -103,7 +103,7 @@ pub enum Error {
     Io(#[from] IoError),
     /// This user may not search one of the directories in the path.
     #[error(
-        "{}: permission denied: this user is not allowed to access {} (mode {mode:04o}, owner uid {owner}); run as that owner or as root",
+        "{}: permission denied: the current user cannot access {} (mode {mode:04o}, owner uid {owner}); run as the owner or as root",
         path.display(), directory.display()
     )]
     Denied {

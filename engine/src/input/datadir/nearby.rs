@@ -131,9 +131,9 @@ impl fmt::Display for Nearby {
         let databases: Vec<_> = self.paths(|near| *near == Near::Database).collect();
         match databases.as_slice() {
             [] => {}
-            [only] => parts.push(format!("it contains the snapshot or db file {}", only.display())),
+            [only] => parts.push(format!("the directory contains the snapshot or db file {}", only.display())),
             [newest, ..] => parts.push(format!(
-                "it contains {} snapshots or db files, of which the newest is {}",
+                "the directory contains {} snapshots or db files, of which the newest is {}",
                 databases.len(),
                 newest.display()
             )),
@@ -149,7 +149,7 @@ impl fmt::Display for Nearby {
             };
             parts.push(match newest.is_opened() {
                 true => format!(
-                    "it contains {}, which is {}{more}: pass that file if it is the backup",
+                    "the directory contains {}, which is {}{more}: pass that file if it is the backup",
                     path.display(),
                     newest.name
                 ),
@@ -159,16 +159,16 @@ impl fmt::Display for Nearby {
         match self.denied.as_slice() {
             [] => {}
             [only] => parts.push(format!(
-                "permission denied: this user is not allowed to list {}",
+                "permission denied: the current user cannot list {}",
                 only.display()
             )),
             several => parts.push(format!(
-                "permission denied: this user is not allowed to list {}",
+                "permission denied: the current user cannot list {}",
                 list(several)
             )),
         }
         if self.cut_short {
-            parts.push("it has too many files to search all of them".to_owned());
+            parts.push("the directory contains too many files to search all of them".to_owned());
         }
         f.write_str(&parts.join("; "))
     }
@@ -369,7 +369,7 @@ mod tests {
         assert!(
             nearby
                 .to_string()
-                .starts_with("it contains 2 snapshots or db files, of which the newest is"),
+                .starts_with("the directory contains 2 snapshots or db files, of which the newest is"),
             "{nearby}"
         );
         assert_eq!(nearby.found.len(), 3, "a text is nothing that somebody meant: {nearby:?}");

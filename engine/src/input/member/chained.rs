@@ -65,10 +65,10 @@ impl Links {
             let why = match chain.history.cmp(&own.history) {
                 Ordering::Equal => continue,
                 Ordering::Less => {
-                    "written before the revision went backwards: to read that timeline, pass its last file"
+                    "belongs to an earlier timeline, before the revision went backwards; to read that timeline, specify its last file"
                 }
                 Ordering::Greater => {
-                    "written later, after the revision went backwards: to read that timeline, pass its last file"
+                    "belongs to a later timeline, after the revision went backwards; to read that timeline, specify its last file"
                 }
             };
             parts.extend(chain.files().map(|file| Unapplied::unknown(&file.path, why)));
@@ -78,7 +78,7 @@ impl Links {
         let orphans =
             self.orphans.iter().filter(|file| !Link::of(&file.path).is_some_and(is_older));
         parts.extend(
-            orphans.map(|file| Unapplied::unknown(&file.path, "a delta without its full snapshot")),
+            orphans.map(|file| Unapplied::unknown(&file.path, "a delta whose full snapshot is missing")),
         );
         for dir in &self.chunks {
             let last_revision = Link::of_chunks(dir).map(|link| link.last);
@@ -106,7 +106,7 @@ pub(super) fn open_folder(
     let own = links.chains.iter().filter(|chain| Some(chain.history) == history);
     let chain =
         own.clone().rfind(|chain| *chain.revisions().start() <= end(options)).ok_or_else(|| {
-            let why = format!("every full snapshot is later than revision {}", end(options));
+            let why = format!("all full snapshots are newer than revision {}", end(options));
             Error::NoMoment { path: path.to_owned(), why }
         })?;
     let mut opened = open(path, chain, options, progress)?;
@@ -154,7 +154,7 @@ pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking
         chains.iter().filter(|chain| chain.history == own.history).flat_map(|chain| &chain.deltas);
     let later = Vec::from_iter(deltas.filter(|delta| last(delta) > revision));
     let message = format!(
-        "{} next to this {what}, with the revisions {} to {}: to apply them, pass the last one, {}",
+        "{} next to this {what} (revisions {} to {}); to apply those revisions, specify the last delta, {}",
         counted(later.len() as u64, "delta is", "deltas are"),
         revision.saturating_add(1),
         last(later.last()?),
@@ -163,7 +163,7 @@ pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking
     opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
     opened.unapplied.extend(
         later.into_iter().map(|delta| {
-            part(delta, "a delta snapshot that is newer than the file that you passed")
+            part(delta, "a delta snapshot that is newer than the specified file")
         }),
     );
     Some(())
@@ -174,7 +174,7 @@ fn unread_tags(chain: &Chain, unpacking: &Unpacking, path: &Path) -> Option<Find
     let is_object = is_url(&chain.full.path)
         && !path.starts_with("file://")
         && unpacking.series_in(path).is_none();
-    let message = "the tag x-etcd-snapshot-exclude was not read: the data includes objects that have this tag";
+    let message = "the x-etcd-snapshot-exclude tag was not read, so objects with this tag are not excluded";
     is_object.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 
@@ -201,7 +201,7 @@ pub(super) fn open(
         }));
     }
     if let Some(revision) = revision.filter(|revision| options.to.is_some() && *revision != to) {
-        let message = format!("the chain of deltas reaches revision {revision}, not {to}");
+        let message = format!("the delta chain reaches revision {revision}, not {to}");
         opened.remarks.push(Finding::warning(Code::MomentNotReached, Place::File, message));
     }
     let is_rival = |(one, next): &(&Stored, &Stored)| {
@@ -210,7 +210,7 @@ pub(super) fn open(
     };
     let rivals = chain.deltas.iter().zip(chain.deltas.iter().skip(1)).filter(is_rival);
     let why =
-        "revisions that overlap with the previous delta snapshot, and were not compared with it";
+        "revisions that overlap the previous delta snapshot (the two copies were not compared)";
     opened.leave_out(rivals.map(|(_, next)| Unapplied::unknown(&next.path, why)).collect());
     Ok(opened)
 }

@@ -14,7 +14,7 @@ use crate::{
     keyspace::schema::NotEtcd,
 };
 
-const WRONG_DIGEST: &str = "the SHA-256 checksum of the snapshot does not match its database: the snapshot is damaged, and no WAL was applied to it";
+const WRONG_DIGEST: &str = "the SHA-256 checksum of the snapshot does not match its database. The snapshot is damaged, so no WAL was applied";
 const UNUSABLE_DELTAS: &str = "its deltas cannot be applied";
 
 /// Why a path could not be opened.
@@ -225,7 +225,7 @@ fn loss(broken: &replay::Broken) -> String {
         ),
         (true, _) => {
             format!(
-                "the db contains the entries that were lost there: no write up to entry {good_to} is missing, but the WAL cannot confirm all values"
+                "the db contains the lost entries, so no write up to entry {good_to} is missing, but the WAL cannot confirm all values"
             )
         }
         (false, Some((first, last))) if first == last => {
@@ -235,7 +235,7 @@ fn loss(broken: &replay::Broken) -> String {
             format!("entries up to {good_to} are good, but entries {first} to {last} are lost")
         }
         (false, None) => {
-            format!("entries up to {good_to} are good, but everything after them is lost")
+            format!("entries up to {good_to} are good, but all later entries are lost")
         }
     }
 }

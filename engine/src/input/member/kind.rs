@@ -90,7 +90,7 @@ impl InputKind {
     pub(super) fn of_series(path: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
         let none = || {
             archive::Error::NoBackup(
-                "the tar or zip file contains deltas, but no full snapshot".to_owned(),
+                "the tar or zip file contains deltas but no full snapshot".to_owned(),
             )
         };
         Self::of_folder(path, unpacking).ok_or_else(|| Error::of_archive(path, none()))

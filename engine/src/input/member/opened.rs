@@ -312,7 +312,7 @@ impl Opened {
         let unpack = |outline: &Outline| {
             if outline.is_continued(self.bytes()) {
                 return Err(archive::Error::Undecodable(
-                    "decompressing it would drop the WAL entries that were applied".into(),
+                    "decompressing the snapshot would discard the applied WAL entries".into(),
                 ));
             }
             let (spool, checked, _) = archive::decompress(

@@ -56,14 +56,14 @@ pub(super) fn within(
     };
     let part = |entry: Entry| {
         let what = match entry.kind {
-            EntryKind::Run => "an archiver run of a continuous archive".to_owned(),
+            EntryKind::Run => "an archiver run from a continuous archive".to_owned(),
             EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
             EntryKind::Unread(why) | EntryKind::UnreadCompanion { error: why, .. } => {
                 format!("something that cannot be read ({why})")
             }
             _ => "another backup".to_owned(),
         };
-        Unapplied::unknown(entry.path, format!("{what} in the same directory, which may be newer"))
+        Unapplied::unknown(entry.path, format!("{what} in the same directory (possibly newer)"))
     };
     let has_data = |entry: &Entry| entry.may_hold_data() || Link::of(&entry.path).is_some();
     Ok(entries.into_iter().filter(has_data).map(part).collect())
@@ -74,7 +74,7 @@ pub(super) fn unlisted(dir: &Path, error: &archive::Error) -> Unapplied {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     Unapplied::unknown(
         dir,
-        format!("the directory cannot be searched for later deltas or backups ({error})"),
+        format!("cannot search the directory for newer deltas or backups ({error})"),
     )
 }
 
@@ -90,7 +90,7 @@ pub(super) fn after_base(path: &Path, unpacking: &Unpacking) -> Vec<Unapplied> {
         |_| vec![run.to_owned()],
         |it| it.folders.into_iter().filter(has_later).collect(),
     );
-    let why = "the entries after this base snapshot: to apply them, pass the directory of the continuous archive";
+    let why = "entries newer than this base snapshot; to apply them, specify the continuous archive directory";
     folders.into_iter().map(|folder| Unapplied::unknown(folder, why)).collect()
 }
 
@@ -117,6 +117,6 @@ pub(super) fn name_archives(mut error: Error) -> Error {
     let is_rival =
         |(_, near): &(PathBuf, Near)| !matches!(near, Near::Foreign(file) if !file.is_opened());
     let only = archives.pop().filter(|_| archives.is_empty() && !nearby.found.iter().any(is_rival));
-    nearby.judged = Some((only, format!("it contains a continuous archive in {names}{rest}")));
+    nearby.judged = Some((only, format!("the directory contains a continuous archive in {names}{rest}")));
     error
 }

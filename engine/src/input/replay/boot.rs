@@ -87,7 +87,7 @@ pub enum BootError {
     Gap(#[from] IndexGap),
     /// The log belongs to another member.
     #[error(
-        "the WAL belongs to member {member}, which the db does not list: the WAL or the db comes from another member"
+        "the WAL belongs to member {member}, which is not listed in the db: either the WAL or the db comes from another member"
     )]
     Foreign {
         /// The member in the log.
@@ -113,7 +113,7 @@ pub enum BootError {
     },
     /// The log was created by a restore, and no entry contains the restored data.
     #[error(
-        "a restore created this WAL, so the WAL does not contain the restored data. The db that contained that data is missing, damaged or older"
+        "this WAL was created by a restore and does not contain the restored data. The restored db is missing, damaged or out of date"
     )]
     RestoredLog {
         /// Index of the last entry that the restore wrote.
@@ -121,7 +121,7 @@ pub enum BootError {
     },
     /// The db has more revisions than the entries of the log can have created.
     #[error(
-        "the db is at revision {revision}, but the entries up to its consistent index {consistent_index} can produce at most revision {}: the db was restored, and the WAL is from before the restore", consistent_index.saturating_add(1)
+        "the db is at revision {revision}, but the entries up to its consistent index {consistent_index} can produce at most revision {}. The db was restored, and the WAL predates the restore", consistent_index.saturating_add(1)
     )]
     OtherHistory {
         /// Revision of the db.
@@ -139,7 +139,7 @@ pub enum BootError {
     },
     /// According to the db, its last entry has a later term than the log says.
     #[error(
-        "the db has entry {index} in term {db}, but the WAL has it in term {log} at most: the db and the WAL have diverged"
+        "entry {index} has term {db} in the db but at most term {log} in the WAL: the db and the WAL have diverged"
     )]
     OtherTerm {
         /// Consistent index of the db.
@@ -151,7 +151,7 @@ pub enum BootError {
     },
     /// The db lacks values that the log wrote before the last entry in the db.
     #[error(
-        "the WAL wrote {keys} keys up to entry {index}, the last entry in the db, but the db has a matching value for only {found} of them: the db and the WAL have diverged"
+        "the db matches only {found} of the {keys} keys written in the WAL up to entry {index} (the last entry in the db): the db and the WAL have diverged"
     )]
     NotKin {
         /// Consistent index of the db.
@@ -163,7 +163,7 @@ pub enum BootError {
     },
     /// The db already contains entries after the requested one.
     #[error(
-        "the db already contains entries up to {db}: to show the data at entry {to}, the WAL must begin at entry 1"
+        "the db already contains entries up to {db}, so reading the data at entry {to} requires a WAL that begins at entry 1"
     )]
     DbAhead {
         /// Consistent index of the db.
@@ -181,7 +181,7 @@ pub enum BootError {
     },
     /// The log ends before the last committed entry.
     #[error(
-        "entries up to {committed} were committed, but the WAL ends at entry {last}: its end is missing, or it belongs to another db"
+        "entries up to {committed} were committed, but the WAL ends at entry {last}. The WAL is truncated or belongs to another db"
     )]
     LogBehind {
         /// Index up to which entries are known to be committed.
@@ -191,11 +191,11 @@ pub enum BootError {
     },
     /// There is no usable db, and the log was begun beside a db that already had data.
     #[error(
-        "etcd created this WAL next to an older db, so the WAL does not contain the earlier data"
+        "etcd created this WAL for an existing db, so the WAL does not contain the earlier data"
     )]
     NewLog,
     /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.
-    #[deprecated(note = "a damaged log is no error; see `Boot::broken`")]
+    #[deprecated(note = "a damaged WAL is no longer an error; see `Boot::broken`")]
     #[error("the WAL is damaged at {at}: {damage}; entries up to {good_to} are good")]
     Damaged {
         /// The place of the damage.

@@ -87,7 +87,7 @@ impl<'a> Deltas<'a> {
             Some(has) if has == last => {}
             has => {
                 return Err(format!(
-                    "ends at revision {}, although its name says {last}",
+                    "ends at revision {}, but the file name indicates {last}",
                     has.unwrap_or_default()
                 ));
             }
@@ -113,7 +113,7 @@ impl<'a> Deltas<'a> {
             };
             let record = kv
                 .record(r#type)
-                .ok_or_else(|| format!("has an invalid event at revision {}", at.main))?;
+                .ok_or_else(|| format!("contains an invalid event at revision {}", at.main))?;
             records.push((RecordKey { revision: at, tombstone: r#type == 1 }, record));
         }
         self.revision = at.main;

@@ -12,7 +12,7 @@ use crate::formats::pb::kvpb::{PutRequest, Request, TxnRequest};
 impl Boot<'_> {
     /// Whether a db with this consistent index ends before the entries, so that the db that a leader sent must take
     /// its place.
-    #[deprecated(note = "`base` says which db the entries are applied to")]
+    #[deprecated(note = "use `base` to determine which db the entries are applied to")]
     pub fn needs_received(&self, consistent_index: u64) -> bool {
         self.start > consistent_index
     }
@@ -33,7 +33,7 @@ pub fn as_replayed(mut txn: TxnRequest, line: Line) -> TxnRequest {
 ///
 /// # Errors
 /// If a page or record is damaged.
-#[deprecated(note = "`State::apply` and `apply` check each put themselves")]
+#[deprecated(note = "`State::apply` and `apply` already validate each put request")]
 pub fn check_put(
     keys: &KeyValues<'_>,
     leases: &Leases,

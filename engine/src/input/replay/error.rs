@@ -31,7 +31,7 @@ pub enum Error {
         findings: Vec<Finding>,
     },
     /// A server of this release line exits when it applies this entry, so it cannot have written later entries.
-    #[error("entry {index} is {what}: etcd {line} stops when it applies this entry")]
+    #[error("entry {index} is {what}: etcd {line} exits when applying this entry")]
     ServerEnds {
         /// Raft index of the entry.
         index: u64,
@@ -42,7 +42,7 @@ pub enum Error {
     },
     /// Puts that keep the old value copy it, and together these copies exceed the memory limit.
     #[error(
-        "put requests that reuse the existing value add up to {bytes} bytes, more than the limit of {limit}"
+        "put requests that reuse the existing value total {bytes} bytes, exceeding the limit of {limit}"
     )]
     Copies {
         /// Total length of the copied values in bytes.
@@ -189,6 +189,6 @@ pub enum Refusal {
         member: MemberId,
     },
     /// The data of the membership change cannot be decoded.
-    #[error("the member of a conf change cannot be read")]
+    #[error("cannot decode the member data in a configuration change")]
     MemberContext,
 }

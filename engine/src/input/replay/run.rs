@@ -336,10 +336,10 @@ impl Report {
         match self.entries_uncommitted() {
             0 => None,
             1 => Some(format!(
-                "1 entry after the commit index is included, and is possibly uncommitted (entry {last}). It may have been acknowledged to a client, but the leader of a running cluster may overwrite it"
+                "1 entry after the commit index is included and is possibly uncommitted (entry {last}). It may have been acknowledged to a client, but the leader of a running cluster may overwrite it"
             )),
             count => Some(format!(
-                "{count} entries after the commit index are included, and are possibly uncommitted (entries {first} to {last}). They may have been acknowledged to clients, but the leader of a running cluster may overwrite them"
+                "{count} entries after the commit index are included and are possibly uncommitted (entries {first} to {last}). They may have been acknowledged to clients, but the leader of a running cluster may overwrite them"
             )),
         }
     }

@@ -7,7 +7,7 @@ use crate::formats::{v2tree::json::NotAStore, wal::IndexGap};
 #[non_exhaustive]
 pub enum Error {
     /// The newest matching snapfile does not contain a v2 store.
-    #[error("the raft snapshot of entry {index} has no readable v2 store")]
+    #[error("the raft snapshot at entry {index} contains no readable v2 store")]
     Json {
         /// Index of the last entry that the snapfile contains.
         index: u64,
@@ -15,7 +15,7 @@ pub enum Error {
         source: NotAStore,
     },
     /// Entries after the snapfile are missing.
-    #[error("the WAL is missing entries of the v2 store")]
+    #[error("the WAL is missing v2 store entries")]
     Gap(#[from] IndexGap),
     /// There is neither a matching snapfile nor the first entry.
     #[error(

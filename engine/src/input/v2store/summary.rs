@@ -36,10 +36,10 @@ impl Summary {
     pub fn finding(&self) -> Option<Finding> {
         let message = match self.content() {
             Some(content) => format!(
-                "{content} of the v2 API are in the raft snapshot and the WAL, not in the db. They are not included in a save or a restore, and etcd 3.6.16 does not start on these files. Use export-v2 to list them"
+                "{content} from the v2 API are in the raft snapshot and the WAL, not in the db. This data is not saved or restored, and etcd 3.6.16 does not start on these files. Use export-v2 to list the v2 data"
             ),
             None if self.requests > 0 => format!(
-                "the v2 store is empty, but the WAL has {} of the v2 API: etcd 3.6.16 does not start on these files",
+                "the v2 store is empty, but the WAL has {} to the v2 API. As a result, etcd 3.6.16 does not start on these files",
                 counted(self.requests, "request", "requests")
             ),
             None => return None,
@@ -60,7 +60,7 @@ mod tests {
 
     #[test]
     fn content_is_counted_in_words() {
-        let where_they_are = "of the v2 API are in the raft snapshot and the WAL, not in the db";
+        let where_they_are = "from the v2 API are in the raft snapshot and the WAL, not in the db";
         assert_eq!(said(1, 0, 0, 0), format!("1 key {where_they_are}"));
         assert_eq!(
             said(3, 1, 2, 9),
@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(said(0, 2, 0, 0), format!("2 directories {where_they_are}"));
         assert_eq!(
             said(0, 0, 0, 1),
-            "the v2 store is empty, but the WAL has 1 request of the v2 API"
+            "the v2 store is empty, but the WAL has 1 request to the v2 API"
         );
         assert_eq!(said(0, 0, 0, 0), "");
     }

@@ -118,21 +118,21 @@ impl Disagreement {
     pub(super) fn finding(&self) -> Finding {
         let position = |one: &Reading| {
             let Reading { member_id, revision, applied_index, .. } = one;
-            format!("member {member_id} has revision {revision} at applied index {applied_index}")
+            format!("member {member_id} reports revision {revision} at applied index {applied_index}")
         };
         let others = Vec::from_iter(self.differing.iter().map(position)).join(", and ");
         let (id, own) = (self.own.member_id, position(&self.own));
         let verdict = match self.right {
             Right::Others => {
                 format!(
-                    "member {id} has diverged from a quorum of members, so its snapshot contains wrong data"
+                    "member {id} has diverged from a quorum of members, so its snapshot contains incorrect data"
                 )
             }
             Right::Sender => {
-                format!("another member has diverged, while a quorum agrees with member {id}")
+                format!("another member has diverged, but a quorum agrees with member {id}")
             }
             Right::Unknown => format!(
-                "member {id} has diverged from another member, and there is no quorum to confirm whether its snapshot is correct"
+                "member {id} has diverged from another member, and there is no quorum to confirm whether the snapshot is correct"
             ),
         };
         Finding::warning(

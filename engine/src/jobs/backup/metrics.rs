@@ -18,10 +18,10 @@ use crate::{
 const MODE: u32 = 0o644;
 /// Name and help of the metrics about the last snapshot that was saved. A failure keeps their values.
 const OF_SUCCESS: [(&str, &str); 4] = [
-    ("last_success_timestamp_seconds", "When the last snapshot was saved."),
-    ("size_bytes", "Size of the last snapshot as it is stored."),
+    ("last_success_timestamp_seconds", "Time when the last snapshot was saved."),
+    ("size_bytes", "Stored size of the last snapshot."),
     ("revision", "Revision of the last snapshot."),
-    ("keys", "Live keys in the last snapshot."),
+    ("keys", "Number of live keys in the last snapshot."),
 ];
 
 /// What a verification found.
@@ -128,14 +128,14 @@ impl Metrics {
             (
                 (
                     "revision_falls",
-                    "Backups that are kept because a later backup has a lower revision.",
+                    "Number of backups kept because a later backup has a lower revision.",
                 ),
                 self.falls,
             ),
             (
                 (
                     "uncounted_backups",
-                    "Backups that are kept, but do not count towards any retention rule.",
+                    "Number of retained backups that do not count towards any retention rule.",
                 ),
                 self.uncounted,
             ),
@@ -191,7 +191,7 @@ impl Metrics {
                 Time::from(SystemTime::now()).seconds().to_string(),
             ),
             (
-                ("duration_seconds", "How long the last run took."),
+                ("duration_seconds", "Duration of the last run."),
                 format!("{:.3}", self.started.elapsed().as_secs_f64()),
             ),
         ]
@@ -227,7 +227,7 @@ impl Labels {
             }
             () if self.0.iter().any(|(other, _)| other == name) => "was passed twice",
             () if value.is_empty() => {
-                "needs a value: Prometheus ignores labels with an empty value"
+                "requires a value: Prometheus ignores labels with an empty value"
             }
             () => {
                 let value = value.replace('\\', r"\\").replace('"', "\\\"").replace('\n', r"\n");

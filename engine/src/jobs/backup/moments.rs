@@ -165,7 +165,7 @@ pub(super) fn verify(
         Some(states) => {
             format!("the WAL entries after {}", counted(states, "base snapshot", "base snapshots"))
         }
-        None => "not replayed, because no identity was passed to decrypt it".to_owned(),
+        None => "not replayed because no identity was specified for decryption".to_owned(),
     };
     verification.add("replay", detail, failed);
     Ok(verification)
@@ -189,7 +189,7 @@ fn replay(
         next.filter(|next| next.revision != reached.revision && next.made != Made::Mismatch);
     let differs = |next: &Base| {
         format!(
-            "replaying the WAL entries before {} leads to revision {}, which is not the revision of that base snapshot",
+            "replaying the WAL entries before {} produces revision {}, which does not match that base snapshot",
             next.path(&start.run).display(),
             reached.revision
         )
@@ -245,7 +245,7 @@ impl Survey<'_> {
         if found.spans.last().is_none_or(|span| runs.last().is_some_and(|run| run.path != span.run))
         {
             let newest = runs.last().map_or(path, |run| &run.path).display();
-            found.findings.push(lost(format!("{newest} has no intact base snapshot (an archiver that has just started is still taking its first one)")));
+            found.findings.push(lost(format!("{newest} has no intact base snapshot (if the archiver has just started, the first snapshot is still in progress)")));
         }
         Ok(found)
     }
@@ -282,7 +282,7 @@ impl Survey<'_> {
                 (base.made, contents.bases.get(place.wrapping_sub(1)))
             {
                 let message = format!(
-                    "the data from {} to {} may be wrong: replaying the WAL chunks gave different keys than the member had",
+                    "the data from {} to {} may be wrong: replaying the WAL chunks produced keys that do not match the member's keys",
                     before.time, base.time
                 );
                 found.findings.push(Finding::damage(Code::ArchiveMismatch, Place::File, message));

@@ -210,7 +210,7 @@ pub fn prune_beside(
         Error::new(Cause::Option(format!("{why}, so nothing was removed").into())).at(path)
     };
     let (new, dir) = Name::of(path).zip(path.parent()).ok_or_else(|| {
-        refusal("the name of the backup does not contain a time, a cluster and a revision")
+        refusal("the backup name does not contain a timestamp, cluster id and revision")
     })?;
     if let Some(suspect) = new.suspect {
         return Err(refusal(&format!("the new backup is {}", suspect.as_str())));

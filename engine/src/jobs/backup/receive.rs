@@ -94,19 +94,19 @@ impl Sender {
         let lag = match (self.leader, self.leader_revision) {
             // The revisions of members that have diverged say nothing about lag.
             (Some(leader), _) if disagreement.is_some_and(|found| found.includes(leader)) => None,
-            (None, _) => Some("has no leader, so other members may have later writes".to_owned()),
+            (None, _) => Some("has no leader, so other members may have newer writes".to_owned()),
             // A learner does not say where its leader is.
             (_, None) if self.is_learner => None,
             (Some(leader), None) => {
-                Some(format!("may be behind: its leader {leader} did not answer"))
+                Some(format!("may be behind: its leader {leader} did not respond"))
             }
             (_, Some(theirs)) => (theirs > revision).then(|| {
                 let lag = counted(theirs.abs_diff(revision), "revision", "revisions");
-                format!("lags {lag} behind its leader, which had revision {theirs}")
+                format!("lags {lag} behind its leader, which was at revision {theirs}")
             }),
         };
         let learner =
-            self.is_learner.then(|| "is a learner, so the cluster does not wait for it".to_owned());
+            self.is_learner.then(|| "is a learner, so the cluster does not wait for it to catch up".to_owned());
         let warning = |what| {
             Finding::warning(
                 Code::SenderBehind,

@@ -129,7 +129,7 @@ pub fn save(
         let (cluster, member) =
             input.raft_identity(&options.reading).map(|raft| (raft.cluster, raft.member)).unzip();
         let cluster = stated.and_then(|facts| facts.cluster_id).or(cluster).ok_or_else(|| {
-   let message = "the input does not contain its cluster id, so the snapshot cannot be named automatically: pass a file name, not a directory";
+   let message = "the input does not contain its cluster id, so the snapshot cannot be named automatically: specify a file name instead of a directory";
    Error::new(Cause::Option(message.into())).at(out)
  })?;
         let member = stated.and_then(|facts| facts.member_id).or(member);
@@ -207,7 +207,7 @@ impl<'o> Order<'o> {
         }
         // Creating it could hide a mount that is missing.
         if is_local(out) && !out.is_dir() {
-            let message = "there is no such directory: create or mount it, or remove the trailing slash to write a file";
+            let message = "the directory does not exist: create or mount it, or remove the trailing slash to write a file";
             return Err(Error::new(Cause::Option(message.into())).at(out));
         }
         let is_encrypted = options.packing.recipients.is_some();

@@ -188,7 +188,7 @@ fn of_state(
     let (mut verification, is_usable) = of_input(input, known, &options.reading, progress)?;
     if options.against_log && verification.checks.iter().all(|check| check.name != AGAINST_WAL) {
         verification
-            .skip(AGAINST_WAL, "not compared: there is no WAL that can be applied to the db");
+            .skip(AGAINST_WAL, "not compared: no WAL can be applied to the db");
     }
     let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
     of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
@@ -310,7 +310,7 @@ fn of_input(
     let is_sound = findings.iter().all(|it| it.code == Code::DigestStates);
     findings.extend(input.remarks().iter().filter(|it| it.code == Code::ArchiveEntry).cloned());
     let detail = match (has_loss, is_sound) {
-        (true, _) => "a part of the snapshot is lost",
+        (true, _) => "part of the snapshot is lost",
         (false, false) => "damaged, but the snapshot in it is complete",
         (false, true) => "unpacked, all checksums match",
     };

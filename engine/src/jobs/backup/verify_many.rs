@@ -166,7 +166,7 @@ pub fn verify_jobs(
 }
 
 fn miss_node_files(verified: &mut Verified, are_needed: bool) {
-    let message = "its certificate and configuration bundle is missing, so this backup alone cannot rebuild a lost machine";
+    let message = "the certificate and configuration bundle is missing, so a lost machine cannot be rebuilt from this backup alone";
     verified.findings.push(match are_needed {
         true => Finding::damage(Code::NodeFiles, Place::File, message),
         false => Finding::warning(Code::NodeFiles, Place::File, message),
@@ -328,7 +328,7 @@ fn verify_part(
             Reached { next_chunk: (first + done) % all, has_passed_end: first + done >= all };
         let mut verification = Verification::default();
         let detail = format!(
-            "only checksums: {done} of {all} chunks from chunk {first} on, the index and the metadata"
+            "checksums only: {done} of {all} chunks (from chunk {first} onward), the index and the metadata"
         );
         verification.add("archive", detail, checked.findings);
         Ok(Some((verification, kind)))

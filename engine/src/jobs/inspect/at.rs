@@ -45,11 +45,11 @@ impl At {
         let Self { revision, certain, possible, .. } = *self;
         let uncertain = (certain != Some(possible)).then(|| {
             let first = certain.map_or(1, |certain| certain.saturating_add(1));
-            let message = format!("revision {revision} is used for {time}, but the revisions {first} to {possible} may have been written before or after that time");
+            let message = format!("using revision {revision} for {time}, but revisions {first} to {possible} may have been written before or after that time");
             Finding::warning(Code::MomentUncertain, Place::File, message)
         });
         let short = self.next.is_none().then(|| {
-            let message = format!("the input ends at revision {revision}, and it is unknown whether it contains every write before {time}");
+            let message = format!("the input ends at revision {revision} and may not contain every write made before {time}");
             Finding::warning(Code::MomentNotReached, Place::File, message)
         });
         uncertain.into_iter().chain(short).collect()
@@ -136,7 +136,7 @@ pub(crate) fn choose(
         clock.known_by(time).max(measured).max(stored).map(|certain| certain.min(possible));
     if clock.written(possible).not_before.is_none() && certain.is_none() {
         let message = format!(
-            "the revision at {time} is unknown, because the file does not contain enough timing information"
+            "cannot determine the revision at {time} because the file does not contain enough timing information"
         );
         let error = refused(Cause::Option(message.into()));
         return Err(if input.is_wal_only() { error.hint(Hint::PastVersions) } else { error });
@@ -146,7 +146,7 @@ pub(crate) fn choose(
 Wanted::Earliest => certain.unwrap_or(oldest).max(oldest),
         Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
             let message = format!(
-                "no revision in the file is known to have been written before {time}: revisions {oldest} to {possible} may be earlier or later. Look at their changes, and choose one by its number"
+                "no revision in the file is known to have been written before {time}: revisions {oldest} to {possible} may be earlier or later. Review their changes and specify a revision number"
             );
             refused(Cause::Option(message.into()))
         })?,
@@ -166,7 +166,7 @@ fn too_early(space: &KeySpace<'_>, clock: &Clock, time: Time) -> Cause {
             "no revision from {time} is still available: the history is compacted to revision {compacted}, written {since}"
         )
     } else {
-        format!("there was no revision at {time}: the first one was written {since}")
+        format!("there was no revision at {time}: the first revision was written {since}")
     };
     Cause::Option(message.into())
 }

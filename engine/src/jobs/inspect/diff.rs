@@ -72,7 +72,7 @@ impl Options {
         let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
         let [one, other] = [before, after].map(|path| LogClaim::of(path, &self.reading));
         if self.reading.wal_dir.is_some() && one == other && one != LogClaim::File {
-            let message = "a separate WAL dir cannot be used when comparing these two data dirs, because it could belong to either";
+            let message = "cannot use a separate WAL dir in this comparison because the WAL could belong to either data dir";
             return Err(Cause::Option(message.into()).into());
         }
         Ok([one < other, other < one]
@@ -219,7 +219,7 @@ pub(crate) fn ask_both<T>(
     {
         if options.from.is_none() && options.to.is_none() {
             let message =
-                "both sides of the comparison are the same: pass a revision or a second input";
+                "both sides of the comparison are the same: specify a revision or a second input";
             return Err(Cause::Option(message.into()).into());
         }
         let both = member::Options {

@@ -106,7 +106,7 @@ fn list<T, S: Sink<T>>(
 ) -> Result<Long<Head, S>, Error> {
     let path = &input.located().path;
     let store = input.v2_store().ok_or_else(|| {
-        let message = "only a member's .snap files and WAL contain the keys of the v2 API";
+        let message = "v2 API keys are stored only in a member's .snap files and WAL";
         Error::new(Cause::Option(message.into())).at(path).hint(Hint::MemberWithLog)
     })?;
     let store = store.map_err(|error| Error::new(error).at(path))?;

@@ -233,7 +233,7 @@ impl Store<'_> {
         let path = &self.input.located().path;
         if self.input.is_wal_only() {
             let message =
-                "no record of the db can be read, so only the WAL can contain Kubernetes objects";
+                "no record in the db can be read, so only the WAL can contain Kubernetes objects";
             return Err(Error::new(Cause::Option(message.into())).at(path).hint(Hint::Past));
         }
         self.layout.require_objects(path)
@@ -318,7 +318,7 @@ pub(super) fn ask_checked_past_store<T>(
                 let error =
                     Error::new(snapshot::Error::Damaged { findings: vec![damage] }).at(path);
                 Err(error
-                    .while_doing("nothing was written, because the SHA-256 checksum does not match")
+                    .while_doing("nothing was written because the SHA-256 checksum does not match")
                     .hint(Hint::WrongDigest))
             }
             damage => Ok((question(store)?, damage)),

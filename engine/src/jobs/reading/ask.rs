@@ -340,7 +340,7 @@ pub(crate) fn named(input: &Input, error: Error) -> Error {
 /// If it is negative.
 pub(crate) fn not_negative(revision: i64) -> Result<i64, Error> {
     if revision < 0 {
-        let message = format!("invalid revision {revision}: revisions are never negative");
+        let message = format!("invalid revision {revision}: must not be negative");
         return Err(Cause::Option(message.into()).into());
     }
     Ok(revision)

@@ -138,7 +138,7 @@ impl Input {
                 (why.boot(), self.db_state())
             {
                 let message = format!(
-                    "the WAL alone cannot rebuild the data, because it begins after entry {start}"
+                    "cannot rebuild the data from the WAL alone because the WAL begins after entry {start}"
                 );
                 return Err(Error::new(Cause::Option(message.into()))
                     .at(&self.located().path)
@@ -209,7 +209,7 @@ impl Input {
             return Ok(None);
         }
         let place = Place::Offset(image.database().len() as u64);
-        let message = "the SHA-256 checksum of the snapshot does not match, so any key or value in it may be wrong; use another copy";
+        let message = "the SHA-256 checksum of the snapshot does not match, so any key or value may be wrong; use another copy";
         Ok(Some(Finding::damage(Code::Digest, place, message)))
     }
 

@@ -123,7 +123,7 @@ impl<'a> Exact<'a, '_> {
         for id in &freelist.ids {
             if id.0 < 2 || *id >= high_water_mark {
                 let message = format!(
-                    "page {}: the freelist contains page {id}, which is not in [2, {high_water_mark})",
+                    "page {}: the freelist contains page {id}, which is outside the valid range [2, {high_water_mark})",
                     freelist.page
                 );
                 self.report(Code::FreelistEntry, Place::Page(freelist.page.0), message);
@@ -300,7 +300,7 @@ impl<'a> Exact<'a, '_> {
         let first = *self.first_leaf.get_or_insert(own);
         let ((low, page), (high, other)) = (first.min(own), first.max(own));
         self.uneven = (low != high).then(|| {
-            let message = format!("page {page}: leaf at depth {low}, but leaf {other} of the same bucket is at depth {high}");
+            let message = format!("page {page}: leaf is at depth {low}, but leaf {other} in the same bucket is at depth {high}");
             Finding::damage(Code::LeafDepth, Place::Page(page.0), message)
         });
     }

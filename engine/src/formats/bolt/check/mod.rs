@@ -86,7 +86,7 @@ pub(crate) fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
             }
             (Err(meta), header) => {
                 let mut message = format!(
-                    "meta {slot}: {meta}; using meta {} of transaction {}: the last commit may have been interrupted",
+                    "meta {slot}: {meta}; using meta {} from transaction {} (the last commit may have been interrupted)",
                     active.slot, active.txid
                 );
                 if let Err(error @ (Error::PageIdDiffers { .. } | Error::UnknownFlags { .. })) =

@@ -72,11 +72,11 @@ impl Why {
             Why::OutOfBounds => "out of bounds",
             Why::NoNode => "neither branch nor leaf",
             Why::OtherKeys => "its keys belong elsewhere",
-            Why::Shallow => "a leaf where a branch belongs",
+            Why::Shallow => "expected a branch page, found a leaf",
             Why::Again => "referenced twice",
-            Why::Elements => "some of its elements are damaged",
+            Why::Elements => "some elements are damaged",
             Why::TooDeep => "too deep",
-            Why::Costly => "not examined: too many references are wrong",
+            Why::Costly => "not examined: too many invalid references",
         }
     }
 }

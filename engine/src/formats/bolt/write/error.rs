@@ -26,7 +26,7 @@ impl fmt::Display for BucketName {
 #[non_exhaustive]
 pub enum WriteError {
     /// The page size is not supported.
-    #[error("page size {found}, expected a power of two from 1024 to 65536")]
+    #[error("invalid page size {found}, expected a power of two from 1024 to 65536")]
     PageSize {
         /// The requested page size.
         found: u32,
@@ -44,7 +44,7 @@ pub enum WriteError {
         bucket: BucketName,
     },
     /// A key or bucket name is longer than bbolt allows.
-    #[error("{bucket}: key of {len} bytes, at most {} are allowed", layout::MAX_KEY)]
+    #[error("{bucket}: key is too long ({len} bytes, maximum {})", layout::MAX_KEY)]
     KeyTooLong {
         /// The bucket that should contain it.
         bucket: BucketName,
@@ -52,7 +52,7 @@ pub enum WriteError {
         len: usize,
     },
     /// A value is longer than bbolt allows, either alone or together with its key.
-    #[error("{bucket} key {}: value of {len} bytes, at most {limit} are allowed", key.escape_ascii())]
+    #[error("{bucket} key {}: value is too long ({len} bytes, maximum {limit})", key.escape_ascii())]
     ValueTooLong {
         /// The bucket that should contain it.
         bucket: BucketName,
@@ -65,7 +65,7 @@ pub enum WriteError {
     },
     /// A key or bucket name is not greater than the previous one.
     #[error(
-        "{bucket}: key {} after {}, expected ascending keys",
+        "{bucket}: key {} follows {}, but keys must be in ascending order",
         key.escape_ascii(),
         previous.escape_ascii()
     )]
@@ -106,6 +106,6 @@ pub enum WriteError {
         source: io::Error,
     },
     /// An earlier write failed, so the file is incomplete.
-    #[error("the file is incomplete, because an earlier write was refused")]
+    #[error("the file is incomplete because an earlier write failed")]
     Broken,
 }

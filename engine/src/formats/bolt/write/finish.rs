@@ -28,7 +28,7 @@ pub struct Summary {
 
 /// A complete file without metas. No reader accepts it as a database until [`Unsealed::seal`] writes them.
 #[derive(Debug)]
-#[must_use = "without its metas the file is not a database"]
+#[must_use = "the file is not a valid database until the meta pages are written"]
 pub struct Unsealed<W> {
     out: W,
     meta: Meta,

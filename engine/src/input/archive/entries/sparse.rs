@@ -50,7 +50,7 @@ impl Sparse {
 }
 
 fn invalid() -> io::Error {
-    io::Error::other("the map of a sparse entry is invalid")
+    io::Error::other("a tar entry has an invalid sparse map")
 }
 
 fn number(digits: &[u8]) -> io::Result<u64> {

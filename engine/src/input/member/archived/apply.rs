@@ -231,7 +231,7 @@ impl Start {
                 let (index, (earliest, latest)) = (entry.index, entry.written);
                 if shown.since(latest) > STEP && !clocks.went_back(run, reached.index) {
                     reached.backwards.get_or_insert_with(|| format!(
-                        "the archiver's clock ran backwards from {shown} to {latest} before entry {index}: the later times may be wrong"
+                        "the archiver's clock ran backwards from {shown} to {latest} before entry {index}, so later timestamps may be wrong"
                     ));
                     if matches!(goal.moment, Some(Moment::Before(_))) {
                         break 'log;

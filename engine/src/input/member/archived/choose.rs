@@ -45,7 +45,7 @@ pub(in crate::input::member) fn open(
     };
     if options.from_wal {
         return Err(chooser.refused(
-            "the WAL chunks of a continuous archive cannot be read alone, because they must be applied to a base snapshot".to_owned(),
+            "WAL chunks in a continuous archive cannot be read without a base snapshot".to_owned(),
         ));
     }
     let mut remarks = Vec::from_iter(doubts.into_iter().map(|it| warning(Code::ArchiveClock, it)));
@@ -135,7 +135,7 @@ impl Chooser<'_> {
                     Err(error @ Error::Unusable { .. }) if start.base.made != Made::Mismatch => {
                         remarks.push(warning(
                             Code::ArchiveLost,
-                            format!("{error}; another base snapshot is used instead"),
+                            format!("{error}; using another base snapshot instead"),
                         ));
                         damage = Some(error);
                         continue;
@@ -183,14 +183,14 @@ impl Chooser<'_> {
     fn too_early(&self, oldest: Option<&Start>) -> Error {
         self.refused(match oldest {
             Some(Start { base, .. }) => format!(
-                "the oldest point in time is {}, with revision {} and entry {}{}",
+                "the earliest available point in time is {} (revision {}, entry {}){}",
                 base.time,
                 base.revision,
                 base.index,
                 self.other_histories()
             ),
             None => {
-                "the continuous archive has no base snapshot; the archiver stores one soon after it starts"
+                "the continuous archive has no base snapshot; the archiver saves the first base snapshot shortly after startup"
                     .to_owned()
             }
         })
@@ -216,7 +216,7 @@ impl Chooser<'_> {
         match self.is_numbered() && !self.runs.is_sorted_by(|one, next| one.history == next.history)
         {
             true => {
-                " in its newest timeline; to read an earlier timeline, pass a time or the directory of its archiver run"
+                " in its newest timeline; to read an earlier timeline, specify a time or an archiver run directory"
             }
             false => "",
         }
@@ -229,7 +229,7 @@ impl Chooser<'_> {
     fn remarks(&self, start: &Start, reached: &Archived) -> Vec<Finding> {
         let Archived { index, revision, current, .. } = *reached;
         let message = format!(
-            "read the continuous archive at revision {revision} (entry {index}, timeline {}): the base snapshot of {} and {}{}",
+            "read the continuous archive at revision {revision} (entry {index}, timeline {}) using the base snapshot from {} and {}{}",
             start.run.history,
             start.base.time,
             counted(reached.applied, "entry", "entries"),
@@ -241,7 +241,7 @@ impl Chooser<'_> {
         let mut remarks = vec![Finding::note(Code::ArchiveMoment, Place::File, message)];
         if let Some(lost) = &reached.lost {
             let message = format!(
-                "{lost}; the data ends at entry {index}, and includes every write before {current}"
+                "{lost}; the data ends at entry {index} and includes every write before {current}"
             );
             remarks.push(Finding::damage(Code::ArchiveLost, Place::File, message));
             return remarks;
@@ -276,7 +276,7 @@ impl Chooser<'_> {
                 })
             }
             (None, ..) if self.runs.last() != Some(&start.run) => Some(format!(
-                "the newest archiver run has no base snapshot, so this is the data as of {current}"
+                "the newest archiver run has no base snapshot, so the data is only current as of {current}"
             )),
             _ => None,
         };

@@ -70,7 +70,7 @@ impl Wal<'_> {
                 opened.remarks.push(Finding::note(Code::ArchiveMoment, Place::File, message));
             }
             Self::Untimed(dir) => {
-                let why = "the continuous archive ends before the requested time, and it is unknown which entries of this WAL are earlier than that time: pass a revision instead";
+                let why = "the continuous archive ends before the requested time, and the entries in this WAL cannot be selected by time; specify a revision instead";
                 let message = format!("not applied: {}: {why}", dir.display());
                 opened.remarks.push(warning(Code::MomentNotReached, message));
                 opened.unapplied.push(Unapplied::unknown(dir, why));

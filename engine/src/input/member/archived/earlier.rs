@@ -45,7 +45,7 @@ pub(super) fn histories(
             None => format!("pass {}", run.path.display()),
         };
         let message = format!(
-            "this data is from timeline {}, and timeline {} {what}: to read that timeline, {way}",
+            "this data is from timeline {}. Timeline {} {what}. To read that timeline, {way}",
             own.history, last.history
         );
         findings.push(match is_contained {
@@ -67,7 +67,7 @@ fn compare(
     let (keys, lacking) = lacking(&end, state, progress).map_err(|error| start.failed(error))?;
     end.check()?;
     let what = format!(
-        "{} revision {} with {} ({}), of which this data is missing {lacking}",
+        "{} revision {} with {} ({}), including {lacking} missing from this data",
         if reached.lost.is_some() { "is damaged after" } else { "ends at" },
         reached.revision,
         counted(keys, "key", "keys"),

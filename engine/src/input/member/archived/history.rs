@@ -50,7 +50,7 @@ pub(super) fn joined(
     if (earlier == 0 || changes.since.is_none())
         && runs.iter().any(|run| run.history < last.run.history)
     {
-        let message = "the changes before the cluster was restored are left out: to see them, pass an earlier time or the directory of an earlier archiver run";
+        let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
     }
     let path = &last.run.path;
@@ -169,7 +169,7 @@ impl Joiner<'_> {
                     .cloned(),
             );
             let message = format!(
-                "the continuous archive is missing changes between the revisions {} and {compacted}. Deletions during that gap are shown at the end of the gap",
+                "the continuous archive is missing changes between revisions {} and {compacted}. Deletions during that gap are shown at the end of the gap",
                 self.revision
             );
             self.remarks.push(warning(Code::ArchiveGap, message));

@@ -69,7 +69,7 @@ pub fn against_rest(
         && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
     {
         let message = format!(
-            "the WAL has a different value for {}: {named}. This is correct if etcd refused those writes, but the files do not show whether it did",
+            "the WAL has a different value for {}: {named}. The difference is expected if etcd rejected those writes, which cannot be determined from the files",
             counted(count, "record", "records")
         );
         findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
@@ -438,7 +438,7 @@ impl Writes {
         });
         let keys = set_of(needed.flatten().map(|it| &it.key));
         let message = format!(
-            "the db is missing keys that, according to its WAL, were written and never deleted: {}",
+            "the db is missing keys that the WAL records as written and never deleted: {}",
             listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
         );
         (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
@@ -472,7 +472,7 @@ impl Writes {
         });
         let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
         let message = format!(
-            "the db is missing a revision that is recorded in the WAL: entry {index} repeats a put, and the db has too few records of it"
+            "the db is missing a revision recorded in the WAL: entry {index} repeats a put request, but the db contains too few matching records"
         );
         Some(Finding::damage(Code::WriteNotInDb, Place::File, message))
     }

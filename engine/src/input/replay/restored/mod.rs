@@ -49,16 +49,16 @@ pub(crate) struct Origin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unsure {
     #[error(
-        "its transactions depend on the revision bump of that restore, and their revisions are consistent with more than one bump"
+        "the WAL's transactions depend on the revision bump used in the restore, and more than one bump value is possible"
     )]
     Bump,
-    #[error("it matches more than one of the backups")]
+    #[error("the WAL matches more than one backup")]
     Backup,
-    #[error("{} that neither the WAL nor the backup contains: clients were out of date, or this is the wrong backup",
+    #[error("{} not found in the WAL or the backup: either clients were out of date, or this is the wrong backup",
         counted(*.0 as u64, "transaction condition refers to a revision", "transaction conditions refer to revisions"))]
     Doubts(usize),
     #[error(
-        "its revisions show that the cluster began at revision {0}, which does not match this backup and this revision bump"
+        "the WAL shows that the cluster began at revision {0}, which does not match this backup and this revision bump"
     )]
     Contradicted(i64),
 }

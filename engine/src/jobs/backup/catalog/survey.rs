@@ -59,7 +59,7 @@ impl Companion {
 }
 
 const UNREAD: &str = "cannot be read";
-const FOREIGN: &str = "not checked: another program must unpack or decrypt it";
+const FOREIGN: &str = "not checked: the file must be unpacked or decrypted with another tool";
 
 /// What an item is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -226,7 +226,7 @@ impl Survey<'_> {
                 self.add_companion(path, "data that etcdsnap moved away", true)
             }
             (EntryKind::Member, _) if self.is_empty_beside_backup(path) => {
-                self.add_companion(path, "a copy of the v2 store without keys", false);
+                self.add_companion(path, "a copy of the v2 store that contains no keys", false);
             }
             (EntryKind::Member, _) => {
                 let data_dir = if path.ends_with("member") { path.parent() } else { None };

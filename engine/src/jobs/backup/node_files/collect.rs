@@ -202,7 +202,7 @@ impl Collector<'_> {
             refused(
                 path,
                 format!(
-                    "with this file, the node's configuration exceeds {}: move the file away",
+                    "the node's configuration exceeds {} when this file is included: move the file elsewhere",
                     size(MOST_BYTES)
                 ),
             )
@@ -243,7 +243,7 @@ impl Collector<'_> {
             let next = normal(&done.join(part));
             match next.parent().and_then(|_| fs::read_link(below(self.root, &next)).ok()) {
                 Some(_) if links == MOST_LINKS => {
-                    return Err(io::Error::other("its symbolic links form a loop"));
+                    return Err(io::Error::other("too many levels of symbolic links"));
                 }
                 Some(target) => {
                     links += 1;

@@ -117,7 +117,7 @@ impl NodeFiles {
                 self.0.get(*above).is_some_and(|it| it.content != Content::Directory)
             };
             if let Some(above) = path.ancestors().skip(1).find(is_file) {
-                return Err(format!("{path:?} is below {above:?}, which is a link or a file"));
+                return Err(format!("{path:?} is under {above:?}, which is a link or a file"));
             }
             if let Content::Link(target) = &entry.content
                 && link_target(path, target).is_none()

@@ -123,14 +123,14 @@ impl Keys {
                 in_pem(object.json()["data"][field].as_str().unwrap_or_default().as_bytes());
             let Some((last, _)) = named.last() else { continue };
             let message = format!(
-                "the node's CA belongs to another cluster: the data has the CA {:?} of {} in the ConfigMap {name}",
+                "the node's CA belongs to another cluster: ConfigMap {name} contains the CA {:?}, valid from {}",
                 last.subject, last.not_before
             );
             let fits = named.iter().any(|(_, key)| self.authorities.contains(key));
             return Ok((!fits).then(|| Finding::damage(Code::NodeAuthority, Place::File, message)));
         }
         let message = format!(
-            "the node's CA was not checked: no readable ConfigMap below {:?} contains a CA",
+            "the node's CA was not checked: no readable ConfigMap under {:?} contains a CA",
             self.prefix
         );
         Ok(Some(Finding::warning(Code::NodeAuthority, Place::File, message)))
@@ -174,7 +174,7 @@ impl Keys {
                 Unopened::Kms(why) => Finding::warning(
                     Code::NodeKey,
                     Place::File,
-                    format!("the encryption key of {objects}, was not checked: {why}"),
+                    format!("the encryption key for {objects}, was not checked: {why}"),
                 ),
             }
         });

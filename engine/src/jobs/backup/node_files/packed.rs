@@ -60,12 +60,12 @@ fn read_tar(plain: &[u8]) -> Result<NodeFiles, String> {
         let mut entry = entry.or(Err(BROKEN))?;
         let name = entry.path().or(Err(BROKEN))?.into_owned();
         if !is_possible(&name) || files.0.len() > 2 * MOST_ENTRIES {
-            return Err("the tar file contains an invalid path, or too many paths".to_owned());
+            return Err("the tar file contains an invalid path or too many paths".to_owned());
         } else if !name
             .components()
             .all(|it| matches!(it, Component::Normal(_) | Component::CurDir))
         {
-            return Err(format!("the path {name:?} escapes from its directory"));
+            return Err(format!("the path {name:?} points outside the target directory"));
         }
         let entry = read_entry(&mut entry).map_err(|why| format!("{name:?} {why}"))?;
         if name.file_name().is_some() && files.0.insert(normal(&name), entry).is_some() {

@@ -33,7 +33,7 @@ use crate::{
     keyspace::snapshot::{Digest, Verification},
 };
 
-const UNENCRYPTED: &str = "the certificates and configuration give full access to the cluster, so they must be encrypted: pass a recipient or a passphrase";
+const UNENCRYPTED: &str = "the certificates and configuration grant full access to the cluster and must be encrypted: specify a recipient or a passphrase";
 
 /// The node files that were saved with a snapshot, or would be.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -135,7 +135,7 @@ pub(in crate::jobs) fn check(
             let finding = Finding::warning(
                 Code::NodeFiles,
                 Place::File,
-                "the certificate and configuration bundle was not checked, because no identity was passed to decrypt it",
+                "the certificate and configuration bundle was not checked because no identity was specified for decryption",
             );
             checks.skip(NODE_FILES, "not read");
             checks.add_findings([finding]);
@@ -169,8 +169,8 @@ impl NodeFiles {
         if !is_beside(backup, unpacking)? {
             return Err(refused(
                 path,
-                "the certificate and configuration bundle is missing or not accessible: pass one backup that was saved with a bundle, \
-                 not its directory, and keep both files together",
+                "the certificate and configuration bundle is missing or not accessible: specify a backup file that was saved with a bundle, \
+                 not a directory, and keep both files together",
             ));
         }
         let stored = fetch(path, unpacking, progress)?;
@@ -179,7 +179,7 @@ impl NodeFiles {
             return Err(refused(
                 path,
                 format!(
-                    "its SHA-256 checksum is {digest}, not the required one. Either the checksum that you passed does not belong to this backup's certificate and configuration bundle, or somebody has replaced the bundle"
+                    "the SHA-256 checksum is {digest}, not the required one. Either the specified checksum is not for this backup's certificate and configuration bundle, or the bundle has been replaced"
                 ),
             ));
         }
@@ -218,13 +218,13 @@ impl NodeFiles {
         if let Err(why) = self.etcd_manifest() {
             let message = format!(
                 "the certificate and configuration bundle is not enough to rebuild this node: {why}. Back up etcd's settings and \
-                 certificates in another way"
+                 certificates separately"
             );
             findings.push(Finding::warning(Code::NodeFiles, Place::File, message));
         }
         let expired = self.expired(SystemTime::now().into());
         if !expired.is_empty() {
-            let message = format!("certificates of the node have expired: {}", expired.join(", "));
+            let message = format!("node certificates have expired: {}", expired.join(", "));
             findings.push(Finding::warning(Code::NodeCertificate, Place::File, message));
         }
         Ok(findings)
@@ -242,7 +242,7 @@ fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles
         refused(
             path,
             format!(
-                "the certificate and configuration bundle cannot be used: {why}. Use the bundle of another backup"
+                "the certificate and configuration bundle cannot be used: {why}. Use the bundle from another backup"
             ),
         )
     };

@@ -122,7 +122,7 @@ fn change(root: &Path, path: &Path, entry: &Entry) -> Result<Change, Error> {
         if above.symlink_metadata().is_ok_and(|it| !it.is_dir()) {
             return Err(refused(
                 &above,
-                "this is not a directory, and certificates and configuration are never written through a link: replace it with a \
+                "not a directory. Certificates and configuration are never written through a link, so replace this path with a \
                  directory or a bind mount",
             ));
         }

@@ -7,7 +7,7 @@ use crate::base::time::Time;
 
 pub(super) const IS_BUILT: bool = false;
 const LACKING: &str =
-    "certificate and configuration bundles need a build with the features `archives` and `zstd`";
+    "certificate and configuration bundles require a build with the `archives` and `zstd` features";
 
 pub(super) fn pack(_: &NodeFiles, _: Time) -> io::Result<Vec<u8>> {
     Err(io::Error::other(LACKING))

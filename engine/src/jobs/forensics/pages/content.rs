@@ -116,7 +116,7 @@ fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error>
         let last = (db.bytes().len() as u64 / db.page_size()).saturating_sub(1);
         let size = db.page_size();
         let message = format!(
-            "page {id} is not in the file, which has pages 0 to {last}, of {size} bytes each"
+            "page {id} is not in the file, which has pages 0 to {last} ({size} bytes each)"
         );
         Error::new(Cause::Option(message.into()))
     })?;

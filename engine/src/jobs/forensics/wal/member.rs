@@ -52,7 +52,7 @@ pub(super) fn lost_end(opened: &Opened) -> Option<String> {
     let last = marks.chain(log.last_index()).max().unwrap_or_default();
     (committed > last).then(|| {
         format!(
-            "the WAL ends at entry {last}, but entries up to {committed} were committed: its end is missing, or it belongs \
+            "the WAL ends at entry {last}, but entries up to {committed} were committed. The WAL is truncated or belongs \
              to another db"
         )
     })

@@ -64,7 +64,7 @@ fn later_leases(revision: i64, newest: i64, orphans: usize) -> Finding {
     );
     if orphans > 0 {
         let keys = counted(orphans as u64, "key has", "keys have");
-        message += &format!("; {keys} a lease that has ended, and will not expire");
+        message += &format!("; {keys} a lease that no longer exists; such keys will not expire");
     }
     Finding::warning(Code::MomentNotReached, Place::File, message)
 }
@@ -85,7 +85,7 @@ pub(crate) fn exactly(
         let revision = match moment {
             Moment::Revision(revision) => revision,
             _ if input.archived.is_some() => return Ok(None),
-            _ => return refused("only a continuous archive records when they changed: for a WAL, pass a revision or a raft index".to_owned()),
+            _ => return refused("only a continuous archive records the time of each change; for a WAL, specify a revision or a raft index".to_owned()),
         };
         let space = input.key_space(progress)?;
         let revision = space.readable(Some(revision))?;
@@ -94,7 +94,7 @@ pub(crate) fn exactly(
             Some(entry) => Ok(Some(entry.index)),
             None if revision == space.current_revision() => Ok(None),
             None => refused(format!(
-                "no WAL contains the entry that wrote revision {revision}: pass a backup of that point in time, or a continuous archive"
+                "no WAL contains the entry that wrote revision {revision}; specify a backup from that point in time or a continuous archive"
             )),
         }
     })?;
@@ -107,7 +107,7 @@ pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(
     if has_it || opened.archived.is_none() {
         return Ok(());
     }
-    let why = "when a continuous archive is combined with other inputs, only its newest data is used. To go back in time, pass the continuous archive alone. If it ends too early, add the WAL dir of its member";
+    let why = "when a continuous archive is combined with other inputs, only its newest data is used. To read older data, pass the continuous archive alone. If the archive ends too early, add the member's WAL dir";
     Err(Error::new(Cause::Option(why.into()))
         .at(&opened.located().path)
         .while_doing("nothing was written"))

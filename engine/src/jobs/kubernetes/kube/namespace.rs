@@ -67,7 +67,7 @@ pub(super) fn keys<'k>(store: &Store<'k>, namespace: &str) -> Result<Vec<Named<'
         ),
         0 | 1 => return Ok(keys),
         _ => format!(
-            "several clusters have a namespace {namespace:?}: choose one of the prefixes {:?}",
+            "several clusters contain the namespace {namespace:?}: choose one of the prefixes {:?}",
             store.layout.coverage.clusters
         ),
     };

@@ -17,7 +17,7 @@ use crate::{
     kubernetes::kube::Held,
 };
 
-const CONSEQUENCE: &str = "only the WAL was searched, and objects that were last written before its first entry are missing or incomplete";
+const CONSEQUENCE: &str = "only the WAL was searched, so objects last written before the first WAL entry are missing or incomplete";
 
 /// Asks `question` about an empty store and the WAL at `path`, after a job has failed with `error`. Returns that error if the db
 /// is not its cause, or there is no WAL.

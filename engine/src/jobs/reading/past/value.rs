@@ -44,7 +44,7 @@ impl<'a> Past<'a> {
             let (first, last) = (next.logged.index, last_possible.logged.index);
             if first != last {
                 return Err(format!(
-                    "several WAL entries from {first} to {last} may have changed it, and it is unknown which of them had taken effect by then"
+                    "several WAL entries from {first} to {last} may have changed the key, and it is unknown which entries had taken effect at that revision"
                 ));
             }
             let what = if next.logged.took_effect() { "revision" } else { "outcome" };
@@ -54,7 +54,7 @@ impl<'a> Past<'a> {
             if self.is_absent_before(revision, next) {
                 return Ok(None);
             }
-            return Err("the WAL contains no write to it up to that revision".to_owned());
+            return Err("the WAL contains no writes to the key up to that revision".to_owned());
         };
         if !self.reaches(logged.run, revision) {
             return Err(format!("the WAL may be missing changes after entry {}", logged.index));

@@ -53,7 +53,7 @@ impl Damage {
         if input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) {
             return Ok(Some(Self {
                 is_cut: true,
-                ..Self::of("a part of the file cannot be unpacked")
+                ..Self::of("part of the file cannot be unpacked")
             }));
         }
         if let Some(damage) = Self::in_db(input, progress)? {

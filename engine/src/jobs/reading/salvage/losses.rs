@@ -46,7 +46,7 @@ impl Account {
     pub fn nothing_read(&mut self) {
         self.losses.wal_only = true;
         self.losses.committed = Some(Committed::default());
-        self.warn("no record of the db can be read, so only the WAL shows changes");
+        self.warn("no record in the db can be read, so only changes from the WAL are shown");
     }
 
     /// Notes which pages the salvage could not read.
@@ -82,7 +82,7 @@ impl Account {
         });
         let partial = joined(partial, |main| main.saturating_add(1));
         if !partial.is_empty() {
-            self.warn(format!("further records of {} may be lost", named("revision", &partial)));
+            self.warn(format!("additional records from {} may be lost", named("revision", &partial)));
         }
         if !report.source.tree.is_newest() || keys.holes.iter().any(|hole| hole.before.is_none()) {
             self.warn(format!("revisions after {} may be lost", report.revision));
@@ -92,10 +92,10 @@ impl Account {
             let ranges = runs.map(|run| (run.first.revision.main, run.last.revision.main));
             let revisions = named("revision", &joined(ranges, |main| main.saturating_add(1)));
             self.warn(match doubt {
-                Doubt::Zeros => format!("values of {revisions} contain zeros, which may indicate damage"),
+                Doubt::Zeros => format!("values in {revisions} contain zeros, which may indicate damage"),
                 Doubt::Conflict => format!("two copies of {revisions} differ"),
                 _ => format!(
-                    "the records of {revisions} were found outside the page tree, and may be compacted or uncommitted"
+                    "records from {revisions} were found outside the page tree and may be compacted or uncommitted"
                 ),
             });
         }
@@ -114,8 +114,8 @@ impl Account {
         let Filled { mending, committed, .. } = filled;
         let records = counted(mending.from_logs, "record", "records");
         self.from_wal = Some(match mending.from_logs {
-            0 => "what is left of the db, and from the WAL".to_owned(),
-            _ => format!("what is left of the db, and from {records} that the WAL still has"),
+            0 => "the readable part of the db and from the WAL".to_owned(),
+            _ => format!("the readable part of the db and from {records} in the WAL"),
         });
         (self.losses.records_from_wal, self.losses.complete) = (mending.from_logs, true);
         let open = mending.holes.iter().chain(&mending.unsettled);
@@ -125,7 +125,7 @@ impl Account {
                 joined(left_out.iter().map(|main| (*main, *main)), |it| it.saturating_add(1));
             let revisions = named("revision", &ranges);
             self.warn(format!(
-                "records of {revisions} are left out, because their keys were changed or deleted at an unknown revision"
+                "records from {revisions} are omitted because their keys were changed or deleted at an unknown revision"
             ));
         }
         if filled.replayed > 0 && !mending.holes.is_empty() {
@@ -156,7 +156,7 @@ impl Account {
             (self.losses.replayed_after, self.losses.db_index) = (None, None);
         }
         self.warn(format!(
-            "the history ends at revision {}, because the outcome of WAL entry {} may depend on lost records",
+            "the history ends at revision {} because the outcome of WAL entry {} may depend on lost records",
             end.revision,
             end.index.saturating_add(1)
         ));
@@ -165,7 +165,7 @@ impl Account {
     /// Notes why the WAL was not applied.
     pub fn not_applied(&mut self, why: impl Display) {
         self.warn(format!(
-            "the newest changes may be missing, because the WAL was not applied: {why}"
+            "the newest changes may be missing because the WAL was not applied: {why}"
         ));
     }
 
@@ -183,7 +183,7 @@ impl Account {
             let revisions = named("revision", &missing);
             let fate = if self.knows_compaction { "lost" } else { "lost or compacted" };
             self.warn(format!(
-                "the records of {revisions} are {fate}, so any older value may be outdated"
+                "the records from {revisions} are {fate}, so any older value may be outdated"
             ));
         }
         missing.truncate(limits.max_findings);
@@ -203,7 +203,7 @@ impl Account {
         } else {
             if let Some(revision) = self.losses.replayed_after {
                 self.warn(format!(
-                    "revisions after {revision} come from applying the WAL to the incomplete db, and may differ from the member's"
+                    "revisions after {revision} were rebuilt by applying the WAL to the incomplete db and may differ from the member's revisions"
                 ));
             }
             self.warn(

@@ -24,7 +24,7 @@ impl Question<'_> {
         let revision = self.options.objects.revision;
         if asked.iter().any(|one| one.name.is_none()) {
             let message = format!(
-                "revision {revision} is compacted, so objects can only be read by name: pass TYPE/NAME"
+                "revision {revision} is compacted, so objects can only be read by name: specify TYPE/NAME"
             );
             return Err(Error::new(Cause::Option(message.into())).hint(Hint::PastVersions));
         }
@@ -47,7 +47,7 @@ impl Question<'_> {
                     one.name.as_deref().unwrap_or_default()
                 );
                 let message = format!(
-                    "the files do not prove the state of {name:?} at revision {revision}: neither the db nor the WAL has a version of it"
+                    "the files do not prove the state of {name:?} at revision {revision}: neither the db nor the WAL contains a version of the object"
                 );
                 return Err(Error::new(Cause::Option(message.into())));
             }

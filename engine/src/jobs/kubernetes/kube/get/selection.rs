@@ -270,7 +270,7 @@ impl<'a> Selection<'a> {
         }
         if let Some(version) = other_version {
             let why = format!(
-                "stored as {version}, and only an API server can convert it to another version"
+                "stored as {version}; conversion to another version requires an API server"
             );
             return Ok(Some(Chosen::Shown(Shown::Not { why, is_encrypted: false, piece: None })));
         }
