@@ -103,7 +103,7 @@ impl Context {
 
     /// The words that limit a statement that something is absent. They are empty unless a reported state may lack records.
     pub fn in_readable_part(&self) -> &'static str {
-        if self.has_holes.load(Ordering::Relaxed) { " in what could be read" } else { "" }
+        if self.has_holes.load(Ordering::Relaxed) { " in the readable data" } else { "" }
     }
 
     /// Whether a reported state has left out a damaged db.

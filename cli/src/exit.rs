@@ -217,7 +217,7 @@ pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode
 fn shortage(text: &str, os_error: io::ErrorKind) -> Option<String> {
     // The first text is that of `std`, the second that of tokio.
     if text.contains("failed to spawn thread") || text.contains("can't spawn worker thread") {
-        Some(format!("the system refuses to start a thread; {}", hint::THREADS))
+        Some(format!("failed to start a thread; {}", hint::THREADS))
     } else if os_error == io::ErrorKind::OutOfMemory {
         Some(format!("out of memory: {text}; {}", hint::MEMORY))
     } else {

@@ -5,7 +5,7 @@ use etcdsnap_engine::{
     finding::{Action, Code},
 };
 
-const SALVAGE: &str = "`etcdsnap salvage` saves what can still be read";
+const SALVAGE: &str = "`etcdsnap salvage` saves the data that is still readable";
 
 const ORPHANS: &str = "pass --orphan-leases with keep (etcd logs an error for each of these keys and never expires them), \
                        drop-keys (omits the keys) or detach (keeps the keys without their lease). To list all of the keys, pass \
@@ -18,15 +18,15 @@ pub fn said(hint: Hint) -> String {
         Hint::CheckAndSalvage => format!("see `etcdsnap check`; {SALVAGE}"),
         Hint::VerifyAndSalvage => format!("see `etcdsnap verify`; {SALVAGE}"),
         Hint::WrongDigest => "use another backup, or add --skip-hash-check and review the objects before you apply them".to_owned(),
-        Hint::DiskImage => "if this is a disk image, `etcdsnap salvage IMAGE --output NEW.db` saves the keys in it".to_owned(),
-        Hint::Doctor => "run `etcdsnap doctor` on the data dir for the next step".to_owned(),
+        Hint::DiskImage => "if this is a disk image, `etcdsnap salvage IMAGE --output NEW.db` extracts the keys from the image".to_owned(),
+        Hint::Doctor => "run `etcdsnap doctor` on the data dir to see the next step".to_owned(),
         Hint::Verify => "see `etcdsnap verify`".to_owned(),
         Hint::DbAlone => "--no-wal reads only the db".to_owned(),
         Hint::DbOrLog => "--no-wal reads only the db; --from-wal reads only the WAL".to_owned(),
         Hint::LogAlone => "`etcdsnap recover DATA-DIR BACKUP` applies the WAL to the backup that was restored, and --from-wal reads only the writes since the restore".to_owned(),
         Hint::OtherEnd => "choose another --to".to_owned(),
-        Hint::Quota => "make room with a compaction (`etcdctl compact REVISION`) and a defragmentation (`etcdctl defrag --cluster`), or raise etcd's --quota-backend-bytes. If the input is that server's data dir, copy it first".to_owned(),
-        Hint::ApiServer => "`etcdsnap kube get --clean` prints them for kubectl".to_owned(),
+        Hint::Quota => "free up space by compacting (`etcdctl compact REVISION`) and defragmenting (`etcdctl defrag --cluster`), or raise etcd's --quota-backend-bytes. If the input is that server's data dir, copy it first".to_owned(),
+        Hint::ApiServer => "`etcdsnap kube get --clean` prints the objects in a format suitable for kubectl".to_owned(),
         Hint::ManifestOrNodeFiles => "pass etcd's static pod manifest or systemd unit file with --manifest. If this machine replaces a lost node, run `etcdsnap restore BACKUP --node-files --apply --identity KEY`".to_owned(),
         Hint::Manifest => "pass etcd's static pod manifest or systemd unit file with --manifest".to_owned(),
         Hint::Unit => "pass the name of the systemd unit with --unit".to_owned(),
@@ -37,7 +37,7 @@ pub fn said(hint: Hint) -> String {
         Hint::FewerKeys => "or leave keys out with --drop-prefix".to_owned(),
         Hint::Past => "with --past, `history`, `log`, `get`, `kube history` and `kube get` also read older changes from the WAL".to_owned(),
         Hint::PastVersions => "`history --past` and `kube history --past` list the known versions".to_owned(),
-        Hint::Moments => "`etcdsnap info` lists the times that the continuous archive covers".to_owned(),
+        Hint::Moments => "`etcdsnap info` lists the time ranges covered by the continuous archive".to_owned(),
         Hint::GoOnTo(to) | Hint::PiecesTo(to) => format!("add --to {to} to use the intact part"),
         Hint::PagesOnly => "`etcdsnap check`, `pages`, `page` and `buckets` work with any bbolt file".to_owned(),
         Hint::NoLogOptions => "--commit, --to and --from-wal apply to a data dir or member dir, or to a file with --wal-dir".to_owned(),
@@ -56,7 +56,7 @@ pub fn said(hint: Hint) -> String {
         Hint::Entry => "choose one with --entry NAME".to_owned(),
         Hint::MostBytes => "if you trust the file, raise the limit with --max-unpacked SIZE".to_owned(),
         Hint::DeltasTo(to) => format!("add --to {to} to `restore` or `save` to use the deltas up to that revision"),
-        Hint::Plaintext => "give etcdsnap more memory, or leave out --no-plaintext-temp and set TMPDIR to a directory that you trust".to_owned(),
+        Hint::Plaintext => "give etcdsnap more memory, or omit --no-plaintext-temp and set TMPDIR to a trusted directory".to_owned(),
         Hint::Identity => "pass its key with --identity FILE".to_owned(),
         Hint::Stores => "`cargo install --path cli --features stores` builds etcdsnap with support for object stores".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
@@ -67,17 +67,17 @@ pub fn said(hint: Hint) -> String {
 pub const MEMORY: &str =
     "this process needs more memory: raise its memory limit, or use a larger machine";
 /// What to do if the system refuses another thread. It does not say which limit was reached.
-pub const THREADS: &str = "raise the limit on memory or on processes, or pass --threads 1";
+pub const THREADS: &str = "raise the memory limit or the process limit, or pass --threads 1";
 
 /// Returns what to do about a problem of the machine.
 pub fn of_fault(fault: SystemFault) -> Option<&'static str> {
     Some(match fault {
         SystemFault::NoSpace => "free some space, or write to another disk",
-        SystemFault::DiskError => "the disk may be failing: see `dmesg`, and work on another disk",
-        SystemFault::ReadOnly => "write to another disk; `dmesg` shows whether this one has failed",
+        SystemFault::DiskError => "the disk may be failing: check `dmesg` and use another disk",
+        SystemFault::ReadOnly => "write to another disk, and check `dmesg` for disk errors",
         SystemFault::PermissionDenied => "check the owner and mode of the file and its directory",
         SystemFault::OutOfMemory => MEMORY,
-        SystemFault::FileChanged => "stop the process that writes to it",
+        SystemFault::FileChanged => "stop the process that is writing to the file",
         _ => return None,
     })
 }

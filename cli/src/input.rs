@@ -149,7 +149,7 @@ pub fn period(context: &Context, period: Period, at: At) -> Result<(Option<Time>
     if let Some((since, end)) = since.zip(at.at.or(at.before)) {
         ensure!(
             since <= end.time,
-            "--since {since} is after the end, {}: swap the two times",
+            "--since {since} is after the end time, {}: swap the two times",
             end.time
         );
     }
@@ -161,7 +161,7 @@ pub fn sides(context: &Context, sides: &Sides) -> Result<jobs::diff::Options> {
     let Sides { before, after, from, to, .. } = sides;
     ensure!(
         after.is_some() || from.is_some() || to.is_some(),
-        "pass a second input, or two revisions with --from and --to"
+        "specify a second input, or two revisions with --from and --to"
     );
     let mut both = jobs::diff::Options::default();
     both.reading = options(context, &sides.reading.reading())?;

@@ -24,7 +24,7 @@ pub fn new_passphrase() -> io::Result<String> {
 
 fn ask(prompt: &str) -> io::Result<String> {
     env::var(VARIABLE).or_else(|_| rpassword::prompt_password(prompt)).map_err(|_| {
-        io::Error::other(format!("there is no terminal to ask for the passphrase: set {VARIABLE}"))
+        io::Error::other(format!("no terminal is available for the passphrase prompt: set {VARIABLE}"))
     })
 }
 
@@ -41,7 +41,7 @@ pub fn discreet(error: &clap::Error) -> Option<String> {
     };
     if is_surplus {
         return Some(format!(
-            "error: --passphrase takes no value: etcdsnap asks for the passphrase, or reads it from {VARIABLE}"
+            "error: --passphrase takes no value: etcdsnap prompts for the passphrase or reads it from {VARIABLE}"
         ));
     }
     let text = error.to_string();

@@ -55,7 +55,7 @@ pub fn signing_key(
     provider().key_provider.load_private_key(private_key(path)?).map_err(|_| {
         let why = chain.first().and_then(|first| unusable_key(first));
         let why =
-            why.unwrap_or_else(|| "is damaged, or does not belong to the certificate".to_owned());
+            why.unwrap_or_else(|| "is damaged or does not match the certificate".to_owned());
         anyhow::anyhow!("{}: no usable private key: it {why}", path.display())
     })
 }
@@ -74,7 +74,7 @@ pub fn unusable_key(certificate: &[u8]) -> Option<String> {
         _ => "not supported",
     };
     Some(format!(
-        "has a key that is {why} ({key}): issue a certificate for RSA of 2048 to 8192 bits, P-256, P-384, P-521 or Ed25519"
+        "has a key that is {why} ({key}): issue a certificate that uses RSA (2048 to 8192 bits), P-256, P-384, P-521 or Ed25519"
     ))
 }
 

@@ -81,7 +81,7 @@ pub fn start(
             .with_context(|| format!("{}: open the access log", log.display()))?;
         ensure!(
             clients.save.iter().all(|out| apart(&[log], out).is_ok()),
-            "--save would replace the access log"
+            "--save would overwrite the access log"
         );
         Ok(opened)
     });

@@ -72,7 +72,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     for path in &pruned.unverified {
         let path = escape(&path.display().to_string());
         say(&format!(
-            "warning: no backup in the series of {path} could be verified without its key, so the backups that are kept may be damaged"
+            "warning: no backup in the series of {path} could be verified without its key, so the retained backups may be damaged"
         ));
     }
     // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read. But a bucket may
@@ -98,7 +98,7 @@ pub fn say_falls(falls: &[prune::Fall]) {
 fn say_if_none(context: &Context, dir: &Path, backups: usize) {
     if backups == 0 && is_url(dir) {
         context.warn(&format!(
-            "warning: there is no backup under {}: check the prefix",
+            "warning: no backups were found under {}: check the prefix",
             dir.display()
         ));
     }

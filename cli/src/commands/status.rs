@@ -38,7 +38,7 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
         Some(answer) => render(context.global.format, &Answered { answer, committed, state })?,
         None => {
             say(
-                "next: run `etcdsnap verify` to list all findings, or `etcdsnap check` to list only bbolt's",
+                "next: run `etcdsnap verify` to list all findings, or `etcdsnap check` to list only the bbolt findings",
             );
             String::new()
         }

@@ -44,7 +44,7 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
     }
     if answer.depth < args.depth {
         context.warn(&format!(
-            "there are more than {MAX_PREFIXES} prefixes at depth {}, so they are shown at depth {}; pass --prefix to look deeper into one of them",
+            "there are more than {MAX_PREFIXES} prefixes at depth {}, so they are shown at depth {}. Use --prefix to inspect one prefix in more detail",
             args.depth, answer.depth
         ));
     }

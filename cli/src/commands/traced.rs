@@ -56,12 +56,12 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
             say(&with_hint(format!("warning: gap: {name} was not read: {why}"), cause.fault, None));
         } else if backup.goes_back {
             context.warn(&format!(
-                "warning: {name} has a lower revision than the backup before it: the cluster was restored, or the times of the files are wrong"
+                "warning: {name} has a lower revision than the previous backup: the cluster was restored, or the file timestamps are wrong"
             ));
         }
         if backup.has_new_members {
             context.warn(&format!(
-                "note: {name} has different members than the backups before it. etcdsnap assumes that it is the same cluster after a recovery"
+                "note: {name} has different members than the earlier backups. etcdsnap assumes that it comes from the same cluster after a recovery"
             ));
         }
     }
@@ -69,7 +69,7 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
     let backups = counted(read as u64, "backup", "backups");
     context.warn(&match traced.final_states_only {
         true => format!("note: compared the latest revision of {backups}, so changes that were undone or overwritten between two backups are not shown. Pass --past to include the old revisions in each backup"),
-        false => format!("note: compared {backups} with their old revisions; changes that were compacted between two backups are not shown"),
+        false => format!("note: compared {backups}, including their old revisions. Changes that were compacted between two backups are not shown"),
     });
     if let Some(clusters @ 2..) = traced.backups.iter().filter_map(|it| it.cluster).max() {
         context.warn(&format!("note: the backups come from {clusters} clusters that have no member in common, so each cluster is tracked separately"));
@@ -122,7 +122,7 @@ pub fn render<T: Serialize>(
 ) -> Result<String> {
     let mut versions = traced.traces.iter().filter_map(|trace| restorable(trace, words));
     if words.encryption_config.is_none() && versions.any(|it| it.is_encrypted) {
-        context.warn("note: to bring back an encrypted object, replace FILE in the undo command with the API server's encryption configuration");
+        context.warn("note: to restore an encrypted object, replace FILE in the undo command with the API server's encryption configuration");
     }
     let undos = traced.traces.iter().map(|trace| undo(context, &traced.backups, trace, words));
     if format == Format::Json {

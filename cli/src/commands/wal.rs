@@ -53,7 +53,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     let listed = wal_with(&args.path, &context.unpacking, &options, render, begin)?;
     if any_record.get().is_none() && args.key_prefix.is_some() && args.tail != Some(0) {
         context.warn(
-            "note: no WAL entry matches; --key-prefix must match a key from its first character, such as /registry/pods/",
+            "note: no WAL entry matches. --key-prefix must match a key from its first character, such as /registry/pods/",
         );
     }
     if listed.head.contradicts_db {
@@ -63,7 +63,7 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     }
     if let Some(reason) = &listed.head.unused_db {
         let warning = format!(
-            "warning: the WAL was not compared with its db, so outcomes can be unknown and entries can be missing at its end: {reason}"
+            "warning: the WAL was not compared with its db, so outcomes may be unknown and the last entries may be missing: {reason}"
         );
         say(&for_terminal(warning.as_bytes()));
     }

@@ -17,7 +17,7 @@ impl Context {
     pub fn say_source(&self, findings: &[Finding], state: &StateRead) {
         findings.iter().for_each(|finding| self.warn(&output::finding(finding)));
         if state.db_alone {
-            self.warn("note: the WAL was not applied: entries that the db does not contain yet are left out");
+            self.warn("note: the WAL was not applied, so entries that are not yet in the db are omitted");
         }
         self.say_state(state);
     }
@@ -68,6 +68,6 @@ pub fn applied(entries: Option<u64>, committed: Committed) -> Option<Fact<'stati
 pub fn left_out(v2: &v2store::Summary) -> String {
     let content = v2.content();
     let line =
-        |content| format!("left out: {content} of the v2 API; etcdsnap export-v2 lists them\n");
+        |content| format!("left out: {content} from the v2 API; etcdsnap export-v2 lists them\n");
     content.map(line).unwrap_or_default()
 }

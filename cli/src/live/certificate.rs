@@ -13,7 +13,7 @@ pub fn outdated(certificate: &Certificate) -> Option<String> {
     }
     let is_early = Time::parse(not_before).is_none_or(|start| now < start);
     is_early.then(|| {
-        format!("is not yet valid: its validity starts on {not_before}, and this machine's clock says {now}")
+        format!("is not yet valid: it is valid from {not_before}, but the system time is {now}")
     })
 }
 

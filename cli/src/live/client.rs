@@ -339,7 +339,7 @@ fn refused(
     match reason {
         Some(reason) => Failure::Certificates(endpoint.address.clone(), reason).into(),
         None => anyhow!(
-            "the TLS handshake failed ({error:#}); if the server does not use TLS, begin the endpoint with http://"
+            "the TLS handshake failed ({error:#}); if the server does not use TLS, use an http:// endpoint"
         ),
     }
 }

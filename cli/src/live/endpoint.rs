@@ -30,7 +30,7 @@ impl Endpoint {
     /// Parses a URL or `HOST:PORT`. `prefers_tls` decides if the scheme does not.
     pub fn parse(given: &str, prefers_tls: bool) -> Result<Self> {
         let has_user = given.contains('@') && !given.starts_with("unix");
-        ensure!(!has_user, "an endpoint cannot contain a user or a password: pass --user");
+        ensure!(!has_user, "an endpoint cannot contain a user name or password: use --user instead");
         let (scheme, address) = match given.split_once(':') {
             Some((scheme @ ("unix" | "unixs"), path)) => {
                 (scheme, path.strip_prefix("//").unwrap_or(path))
@@ -44,14 +44,14 @@ impl Endpoint {
             "https" | "unixs" => true,
             "http" => false,
             "unix" | "" => prefers_tls,
-            _ => bail!("endpoint {given}: expected the scheme http, https, unix or unixs"),
+            _ => bail!("endpoint {given}: the scheme must be http, https, unix or unixs"),
         };
         let is_unix = scheme.starts_with("unix");
         let has_port =
             address.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         ensure!(
             is_unix || has_port,
-            "endpoint {given:?} has no port (etcd's default client port is 2379)"
+            "endpoint {given:?} is missing a port (etcd's default client port is 2379)"
         );
         let address = match address.rsplit_once(':').filter(|_| !is_unix) {
             Some(("", port)) => format!("localhost:{port}"),

@@ -39,7 +39,7 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
     let wrong_ca = || match (&settings.ca, trust.authorities.first()) {
         (Some(file), Some(ca)) => {
             format!(
-                "was not signed by the CA in {}: that is the wrong CA ({})",
+                "was not signed by the CA in {}, so that file contains the wrong CA ({})",
                 file.display(),
                 described(ca)
             )
@@ -55,7 +55,7 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
         });
         // Nobody checks the signature and the extensions of a trusted certificate.
         let reason = reason.or_else(|| refused_form(&traits).filter(|_| !is_root))?;
-        Some(format!("comes from a CA that {reason}; that CA is {}", issuer.subject))
+        Some(format!("was issued by a CA that {reason}; that CA is {}", issuer.subject))
     };
     let reason = outdated(&server)
         .or_else(|| unusable_key(first))
@@ -69,10 +69,10 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
             format!("has a CN but no SAN, and clients ignore the CN: issue a certificate with {name} as a SAN")
         }
         Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. }) => {
-            format!("does not have the name {name} in its SANs: use one of its SANs as the endpoint's host")
+            format!("does not include {name} in its SANs: use one of its SANs as the endpoint's host")
         }
         _ if server.is_ca => {
-            "has CA:TRUE, so etcdsnap only accepts it if it is trusted directly: pass this certificate with --cacert, or issue it with CA:FALSE".to_owned()
+            "has CA:TRUE, so etcdsnap accepts it only if it is trusted directly: pass this certificate with --cacert, or reissue it with CA:FALSE".to_owned()
         }
         other => format!("was rejected ({}): `openssl verify` may give more detail", in_words(other)),
     });
@@ -111,7 +111,7 @@ fn refused_form(traits: &Traits) -> Option<String> {
             )
         }
         Traits { has_weak_signature: true, .. } => {
-            "is signed with SHA-1 or MD5: issue it with SHA-256".to_owned()
+            "is signed with SHA-1 or MD5: reissue it with SHA-256".to_owned()
         }
         Traits { is_not_for_servers: true, .. } => {
             "is missing the serverAuth key usage: reissue it with serverAuth".to_owned()
@@ -145,9 +145,9 @@ fn of_client(trust: &Trust) -> Option<String> {
     let is_accepted = |name: &Vec<u8>| own.cert.iter().any(|one| contains(one, name));
     let reason = outdated(&Certificate::from_der(first)?).unwrap_or_else(|| {
         match accepted.is_empty() || accepted.iter().any(is_accepted) {
-            true => "may be missing the clientAuth key usage, or come from another CA with the same name"
+            true => "may be missing the clientAuth key usage, or may have been issued by another CA with the same name"
                 .to_owned(),
-            false => "comes from the wrong CA: the server does not trust its issuer".to_owned(),
+            false => "was issued by the wrong CA (the server does not trust the issuer)".to_owned(),
         }
     });
     Some(format!(

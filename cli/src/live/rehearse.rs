@@ -189,7 +189,7 @@ impl Running<'_> {
                 };
                 let said = status.message();
                 if said.ends_with("space exceeded") || said.ends_with("corrupt cluster") {
-                    bail!("{said}: the backup has an alarm, so restore it with --clear-alarms");
+                    bail!("{said}: the backup contains an active alarm, so restore it with --clear-alarms");
                 }
                 ensure!(
                     failure_of(&status, "").is::<Failure>() && !said.contains("auth"),

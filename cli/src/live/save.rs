@@ -48,7 +48,7 @@ pub fn save(
     let endpoints = settings.parsed_endpoints()?;
     ensure!(
         endpoints.len() == 1 || args.any,
-        "a snapshot comes from one member, but there are several endpoints ({}): pass only one, or add --any to use the healthiest member",
+        "a snapshot is taken from one member, but several endpoints were specified ({}): pass only one, or add --any to use the healthiest member",
         settings.endpoints.join(", ")
     );
     // Like etcdctl, refuse unusable files even if no endpoint needs them.
@@ -62,7 +62,7 @@ pub fn save(
             files.paths().for_each(|path| context.warn(&format!("would keep: {}", path.display())));
         }
         if !args.keep.policy().is_empty() {
-            context.warn("note: a real run also prunes old backups. To see which ones would be kept, run `etcdsnap prune --dry-run`");
+            context.warn("note: without --dry-run, old backups are also pruned. To see which backups would be kept, run `etcdsnap prune --dry-run`");
         }
         return Ok(Answer::sound(match context.global.format {
             Format::Json => output::json(&expected)?,
@@ -166,7 +166,7 @@ impl Cluster<'_> {
         let (endpoint, settings) = (sender.endpoint.clone(), &*self.settings);
         sender.leader_revision = sender.leader_revision.or(peers.leader_revision);
         for id in peers.unreachable.iter().filter(|id| sender.leader != Some(**id)) {
-            self.context.warn(&format!("note: member {id} did not answer, so it was not compared"));
+            self.context.warn(&format!("note: member {id} did not respond, so it was not compared"));
         }
         let mut transfer = receiver.begin(sender)?;
         if let Some(disagreement) = peers.disagreement {

@@ -116,7 +116,7 @@ impl Given<'_> {
         let given = self.connection.given.iter().find(|(id, _)| *id == flag);
         match (given, self.variables.remove(&name)) {
             (Some(_), Some(_)) => {
-                bail!("{flag} conflicts with the variable ETCDCTL_{name}: remove one of them")
+                bail!("{flag} conflicts with the environment variable ETCDCTL_{name}: remove one of them")
             }
             (Some((_, value)), None) => Ok(Some(value.clone())),
             // As in etcdctl, an empty variable sets nothing, although it conflicts with its flag.
@@ -158,7 +158,7 @@ impl Given<'_> {
         };
         let mut found = srv::endpoints(&srv::name_servers(), &domain, &service, patience)?;
         found.retain(|endpoint| is_insecure || endpoint.starts_with("https:"));
-        ensure!(!found.is_empty(), "{domain} has no usable SRV records for etcd's clients");
+        ensure!(!found.is_empty(), "{domain} has no usable SRV records for etcd clients");
         Ok((found, (!is_insecure).then_some(domain)))
     }
 
@@ -175,7 +175,7 @@ impl Given<'_> {
             }
             (None, None) => {
                 let line = std::io::stdin().lines().next();
-                (user, line.context("--user needs a password: pass NAME:PASSWORD or --password")??)
+                (user, line.context("--user requires a password: pass NAME:PASSWORD or --password")??)
             }
         };
         Ok(Some(AuthenticateRequest { name, password }))

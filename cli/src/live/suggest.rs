@@ -25,7 +25,7 @@ pub fn command(root: &Path, address: &str, typed: Request) -> (String, String) {
     let found = KNOWN.iter().find_map(|[name, dir, ca, client]| {
         let (ca, client) = (root.join(dir).join(ca), certificate(&root.join(dir).join(client))?);
         ca.is_file().then(|| {
-            (format!("with the certificates that this machine has from {name}"), ca, client)
+            (format!("with the {name} certificates on this machine"), ca, client)
         })
     });
     let (sentence, ca, client) = found.unwrap_or_else(|| {

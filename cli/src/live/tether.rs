@@ -47,7 +47,7 @@ impl Enclosure {
         Ok(Self {
             guard: guard
                 .spawn()
-                .context("cannot start the process that cleans up after the server")?,
+                .context("cannot start the cleanup process for the server")?,
             dir,
         })
     }
@@ -88,7 +88,7 @@ pub fn take_role() -> Option<ExitCode> {
 fn guard() -> Result<()> {
     let dir = env::current_dir()?;
     let name = dir.file_name().unwrap_or_default().to_string_lossy();
-    ensure!(name.starts_with(PREFIX), "this is not the directory of a test restore");
+    ensure!(name.starts_with(PREFIX), "the current directory is not a test restore directory");
     io::copy(&mut io::stdin(), &mut io::sink())?;
     // The server may create a file until it is dead.
     let _is_removed = (0..10).any(|_| fs::remove_dir_all(&dir).is_ok());

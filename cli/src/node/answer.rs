@@ -78,7 +78,7 @@ impl Run<'_> {
                 wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
             }
             None if self.plan.is_stop => format!(
-                "STOPPED: {name} stays stopped, even after a reboot, until you run:\n{}",
+                "STOPPED: {name} will remain stopped, even after a reboot, until you run:\n{}",
                 command_line("  ", &host.request.sibling("node start").to_string())
             ),
             None => wrapped(
@@ -136,18 +136,18 @@ impl Run<'_> {
             );
         }
         if back.is_some() && request.has("--node-files") {
-            text += "the old data may need the replaced files, which were renamed to .NAME.etcdsnap-old-TIME\n";
+            text += "the old data may require the previous files, which were renamed to .NAME.etcdsnap-old-TIME\n";
         }
         text += "check that the cluster works, and take a new backup\n";
         text + &match (back, self.aside()) {
             (Some(back), _) => {
-                format!("to go back to the old data:\n{}", command_line("  ", &back.to_string()))
+                format!("to roll back to the old data:\n{}", command_line("  ", &back.to_string()))
             }
             (None, Some(aside)) => format!(
                 "the old data stays in {}\n",
                 for_terminal(aside.as_os_str().as_encoded_bytes())
             ),
-            (None, None) => "there is no old data to go back to\n".to_owned(),
+            (None, None) => "there is no old data to roll back to\n".to_owned(),
         }
     }
 }

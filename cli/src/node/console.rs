@@ -27,7 +27,7 @@ impl<'c> Console<'c> {
     pub fn new(context: &'c Context, has_agreed: bool, is_dry_run: bool) -> Result<Self> {
         ensure!(
             has_agreed || is_dry_run || io::stdin().is_terminal(),
-            "there is no terminal to ask for confirmation: review the plan with --dry-run, then confirm it with --yes"
+            "no terminal is available for the confirmation prompt: review the plan with --dry-run, then confirm it with --yes"
         );
         Ok(Self { context, has_agreed, is_dry_run })
     }

@@ -27,7 +27,7 @@ impl<'n> Staging<'n> {
                 |input: &PathBuf| input.canonicalize().is_ok_and(|it| it.starts_with(&staged));
             ensure!(
                 !inputs.iter().any(is_inside),
-                "etcdsnap needs {} for the new data, but an input is stored there: move that input",
+                "etcdsnap needs {} for the new data, but an input is stored there: move the input elsewhere",
                 staged.display()
             );
         }
@@ -157,11 +157,11 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
             move_all(&segments(wal_dir)?, &member.join("wal"), node.owner)?;
         }
         owning::hand_over(&member, node.owner)
-            .with_context(doing("sync, and set the owner of", &member))?;
+            .with_context(doing("sync and set the owner of", &member))?;
         private_directory(&node.data_dir, node.owner)?;
         rename(&member, &node.member_dir())?;
     }
-    ensure!(exists(&node.member_dir())?, "{} is gone: put a data dir there", member.display());
+    ensure!(exists(&node.member_dir())?, "{} no longer exists: place a data dir at that path", member.display());
     let usual = node.member_dir().join("wal");
     if let Some(wal_dir) = &node.wal_dir {
         move_all(&segments(&usual)?, wal_dir, node.owner)?;

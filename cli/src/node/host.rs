@@ -135,7 +135,7 @@ fn with_moved_manifest(error: Error) -> anyhow::Error {
 
 /// Checks for root. A command that `changes` the machine gets its lock.
 pub(super) fn enter(changes: bool) -> Result<Option<File>> {
-    ensure!(nix::unistd::geteuid().is_root(), "only root can work on this node's etcd: use sudo");
+    ensure!(nix::unistd::geteuid().is_root(), "only root can manage etcd on this node: use sudo");
     changes.then(lock).transpose()
 }
 

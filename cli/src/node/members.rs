@@ -150,7 +150,7 @@ impl<'h> Member<'h> {
         let found = self.get(key.as_bytes(), 0)?;
         let Some(stored) = found.kvs.first() else { return Ok(false) };
         let stored = KeyValueRef::decode(stored)?;
-        let lease = Object::decode(stored.value).context("cannot read the holder of the Lease")?;
+        let lease = Object::decode(stored.value).context("cannot read the Lease holder")?;
         // Both programs call themselves HOSTNAME_UUID.
         let holder =
             lease.json()["spec"]["holderIdentity"].as_str().and_then(|it| it.rsplit_once('_'));

@@ -74,7 +74,7 @@ impl Host<'_> {
                 // A member that has voted must never come back with an empty log.
                 let learner = own()?
                     .filter(|it| it.is_learner)
-                    .context("the cluster does not list the learner")?;
+                    .context("the learner is not in the cluster's member list")?;
                 Ok((cluster.status.cluster, learner.id))
             },
         );

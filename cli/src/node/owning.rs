@@ -65,7 +65,7 @@ impl Walk {
         let opened = self.open(directory, target.as_ref())?;
         ensure!(
             !is_users || opened.metadata()?.uid() == self.user,
-            "etcd's user owns the link {}, but not its target {}. If the link is yours, make root its owner with `chown -h`. Otherwise, remove it",
+            "the etcd user owns the link {}, but not its target {}. If you created the link, change its owner to root with `chown -h`. Otherwise, remove the link",
             name.display(),
             target.display()
         );
@@ -83,7 +83,7 @@ fn unless_planted(file: File, directory: &File, name: &OsStr, user: u32) -> Resu
     let is_foreign_link = user != 0 && !found.is_dir() && found.nlink() > 1 && found.uid() != user;
     ensure!(
         !is_foreign_link || !may_write(&directory.metadata()?, user),
-        "{} is a hard link to a file that belongs to another user. If it is etcd's data, make etcd's user its owner with `chown`. Otherwise, remove it",
+        "{} is a hard link to a file owned by another user. If the file contains etcd data, change its owner to the etcd user with `chown`. Otherwise, remove the link",
         name.display()
     );
     Ok(file)

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Console, host, run, systemd};
 use crate::exit::Answer;
 
-pub(super) const INTENT: &str = "install the certificates and configuration (this keeps the replaced files, and enables kubelet.service)";
+pub(super) const INTENT: &str = "install the certificates and configuration (this keeps the replaced files and enables kubelet.service)";
 
 pub(super) fn show(console: Console<'_>, placement: &Placement<'_>) {
     for step in placement.steps() {
@@ -43,7 +43,7 @@ pub fn place_only(console: Console<'_>, placement: &Placement<'_>) -> Result<Ans
         systemd::hold("kubelet")?;
         systemd::stop("kubelet")?;
         place(console, placement)?;
-        "WRITTEN: the kubelet stays stopped until you run `etcdsnap restore BACKUP --apply`\n"
+        "WRITTEN: the kubelet will remain stopped until you run `etcdsnap restore BACKUP --apply`\n"
     };
     console
         .answer(text, &json!({ "dryRun": console.is_dry_run, "nodeFiles": placement.steps() }))?;

@@ -167,7 +167,7 @@ impl<'h> Pods<'h> {
                 stopped.insert(name);
             }
         }
-        bail!("something other than kubelet.service keeps starting the control plane: stop it")
+        bail!("something other than kubelet.service keeps starting the control plane: stop that program")
     }
 
     /// Whether a container has ended with an error. An init container ends without one.

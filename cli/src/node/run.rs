@@ -82,7 +82,7 @@ impl<'h> Run<'h> {
         Ok(match action {
             Action::Hold(unit) => hold_intent(unit),
             Action::StopContainers => {
-                "stop the containers of the control plane (workloads keep running)".to_owned()
+                "stop the control plane containers (workloads keep running)".to_owned()
             }
             Action::Confirm => "check the plan again, now that etcd has stopped".to_owned(),
             Action::PlaceFiles => placing::INTENT.to_owned(),
@@ -94,20 +94,20 @@ impl<'h> Run<'h> {
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
             Action::WithholdPods => {
-                "move the manifests of etcd's clients away temporarily".to_owned()
+                "temporarily move the etcd client manifests elsewhere".to_owned()
             }
             Action::Start(unit) => format!("start {unit}.service"),
             Action::Promote => "promote the learner once it has received the data".to_owned(),
             Action::CheckEtcd => {
-                "check the cluster id and the revision that etcd serves".to_owned()
+                "check the cluster id and revision reported by etcd".to_owned()
             }
             Action::ReleaseLeases => {
-                "release the leader Leases of this node's stopped scheduler and controller manager"
+                "release the leader Leases held by this node's stopped scheduler and controller manager"
                     .to_owned()
             }
-            Action::StartDependents => "start the units that stopped with etcd".to_owned(),
+            Action::StartDependents => "start the units that were stopped along with etcd".to_owned(),
             Action::StartApiServer => {
-                "start the API server (this waits until it is ready)".to_owned()
+                "start the API server and wait until it is ready".to_owned()
             }
             Action::StartControllers => "start the controller manager and the scheduler".to_owned(),
             Action::RestartClients => {
@@ -230,7 +230,7 @@ impl<'h> Run<'h> {
             (Action::StopContainers, ..) => listed(
                 "stopped",
                 host.pods()?.stop(true)?,
-                "no container of the control plane was running",
+                "no containers were running in the control plane",
             ),
             (Action::RestartClients, ..) => {
                 systemd::stop("kubelet")?;
@@ -242,7 +242,7 @@ impl<'h> Run<'h> {
                 placing::place(
                     self.console,
                     self.placement
-                        .context("this command has no certificates and configuration to install")?,
+                        .context("this command has no certificates or configuration to install")?,
                 )?;
                 DONE.to_owned()
             }
@@ -278,7 +278,7 @@ impl<'h> Run<'h> {
                     found.is_some() && journal.as_ref().is_none_or(|it| it.cluster_id == found);
                 ensure!(
                     is_right,
-                    "{} does not have the expected WAL, so etcd stays stopped",
+                    "{} does not contain the expected WAL, so etcd will remain stopped",
                     node.log_dir().display()
                 );
                 self.start(unit)?;
@@ -358,7 +358,7 @@ impl<'h> Run<'h> {
         let found = format!("etcd serves cluster {} at revision {}", own.cluster, own.revision);
         ensure!(
             Some(own.cluster) == cluster && own.revision >= revision,
-            "NOT RESTORED: {found}, which is not the data in {}. Another etcd may be using the port, or etcd may have other settings",
+            "NOT RESTORED: {found}, which does not match the data in {}. Another etcd instance may be using the port, or etcd may have different settings",
             self.host.node.data_dir.display()
         );
         self.served = Some((own.cluster, own.revision));
@@ -374,7 +374,7 @@ impl<'h> Run<'h> {
         match keys.map(|key| own.release_lease(key).map(u64::from)).sum::<Result<u64>>() {
             Ok(count) => format!("released {}", counted(count, "leader Lease", "leader Leases")),
             Err(error) => {
-                format!("a leader Lease could not be released, and will be left to expire: {error}")
+                format!("a leader Lease could not be released and will be left to expire: {error}")
             }
         }
     }
@@ -389,14 +389,14 @@ impl<'h> Run<'h> {
             Some(_) if self.host.await_api_server(pod, server, &self.old_containers)? => {
                 "the API server is ready"
             }
-            Some(_) => "the API server responds, but refuses to report its readiness",
+            Some(_) => "the API server is responding, but denies access to its readiness endpoint",
         })
     }
 
     /// Ends an exchange that has changed nothing, and starts what it has stopped.
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
         let (ended, node) = (
-            self.plan.journal.take().map(|it| it.ended("it failed before making any changes")),
+            self.plan.journal.take().map(|it| it.ended("the command failed before making any changes")),
             &self.host.node,
         );
         let actions = if self.done == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };
@@ -449,7 +449,7 @@ impl<'h> Run<'h> {
             }
             if kubelet.waiting.exists() {
                 message += &format!(
-                    ". Some manifests of the control plane are still in {}",
+                    ". Some control plane manifests are still in {}",
                     kubelet.waiting.display()
                 );
             }
@@ -462,7 +462,7 @@ impl<'h> Run<'h> {
             }
             .into();
         };
-        message += ". Nothing was deleted, and running the same command again resumes from here";
+        message += ". Nothing was deleted. Run the same command again to resume";
         let back = match journal.phase {
             _ if journal.goal == Goal::Rejoin
                 || journal.is_half_moved()

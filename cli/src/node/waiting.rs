@@ -152,7 +152,7 @@ impl Host<'_> {
                     && pods.lacks_image(image)
                 {
                     bail!(
-                        "{name} needs the image {image}, which is not on this node and which the kubelet could not pull: pull or import it"
+                        "{name} requires the image {image}, which is not on this node and could not be pulled by the kubelet. Pull or import the image"
                     );
                 }
                 if waited > CREATION || (waited > TOGETHER && systemd::keeps_failing("kubelet")?) {

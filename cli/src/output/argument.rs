@@ -2,7 +2,7 @@
 
 /// What to print in place of such a command.
 pub const NO_COMMAND: &str =
-    "no command is shown, because this key cannot be written exactly on a command line";
+    "no command is shown, because this key cannot be represented on a command line";
 
 /// Whether every shell passes exactly this `key` to a program. No argument can contain a NUL byte, and a final newline
 /// depends on the shell and its `IFS`. The risk is too high for a command that writes or deletes keys.

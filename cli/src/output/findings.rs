@@ -39,7 +39,7 @@ pub fn explanation() -> Option<String> {
     if !unnamed.is_empty() {
         let codes: Vec<&str> = unnamed.iter().map(|code| code.as_str()).collect();
         return Some(format!(
-            "codes of these findings: {}; `etcdsnap explain CODE` says what one means",
+            "finding codes: {}; run `etcdsnap explain CODE` for details",
             codes.join(", ")
         ));
     }
@@ -107,7 +107,7 @@ pub fn findings(findings: &[Finding]) -> Vec<String> {
         lines.extend(consequences(cause));
         let more = alike.get(&kind).map_or(0, |all| all.saturating_sub(SHOWN));
         if *before == SHOWN && more > 0 {
-            lines.push(format!("  {more} more like this; -w json lists them"));
+            lines.push(format!("  {more} more like this; use -w json to list all findings"));
         }
     }
     lines
@@ -119,5 +119,5 @@ fn consequences(cause: &Cause<'_>) -> Option<String> {
         1 => "1 further finding follows".to_owned(),
         many => format!("{many} further findings follow"),
     };
-    Some(format!("  {follow} from it; -w json lists them"))
+    Some(format!("  {follow} from this problem; use -w json to list all findings"))
 }

@@ -15,7 +15,7 @@ pub fn planned(planned: &Planned) -> String {
     for space in &planned.space {
         let available = space.available.map_or_else(|| "an unknown amount".to_owned(), bytes);
         text += &format!(
-            "space: {} needed, {available} free on the filesystem of {}\n",
+            "space: {} needed, {available} free on the filesystem containing {}\n",
             bytes(space.needed),
             shown(&space.path)
         );

@@ -17,9 +17,9 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
     {
         let refused = match report.refused {
             0 => String::new(),
-            1 => "; 1 of them changed nothing, because the server rejected it too".to_owned(),
+            1 => "; 1 of them had no effect because the server also rejected it".to_owned(),
             count => {
-                format!("; {count} of them changed nothing, because the server rejected them too")
+                format!("; {count} of them had no effect because the server also rejected them")
             }
         };
         let (first, last) = (report.consistent_index.saturating_add(1), report.applied_to());
@@ -37,10 +37,10 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
     if report.target.commit == Commit::Known && report.left_out() > 0 && target.to.is_none() {
         lines.push(match target.known.saturating_add(1) {
             first if first == target.last => {
-                Message::note(format!("left out entry {first}, which is possibly uncommitted"))
+                Message::note(format!("skipped entry {first}, which is possibly uncommitted"))
             }
             first => Message::note(format!(
-                "left out entries {first} to {}, which are possibly uncommitted",
+                "skipped entries {first} to {}, which are possibly uncommitted",
                 target.last
             )),
         });
@@ -53,14 +53,14 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
     }
     if let Some(index) = report.removed_self {
         lines.push(Message::warning(format!(
-            "entry {index} removes this member from its cluster; no entry after it was applied"
+            "entry {index} removes this member from its cluster, so later entries were not applied"
         )));
     }
     if let LogEnd::Torn(at) = &report.end
         && report.unsynced == 0
     {
         let what = if state.may_be_cut {
-            "is incomplete. The file is shorter than the size that etcd allocates, so later writes may be missing"
+            "is incomplete. The file is smaller than etcd's preallocated size, so later writes may be missing"
         } else {
             "was torn by the crash; it was never acknowledged"
         };
@@ -83,7 +83,7 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
             ),
         };
         lines.push(Message::note(format!(
-            "the WAL has the passwords of these users in clear text. The passwords still work, but their hashes differ from the member's{cost}: {}",
+            "the WAL contains the passwords of these users in clear text. The passwords still work, but their hashes differ from those stored on the member{cost}: {}",
             names.join(", ")
         )));
     }
@@ -108,7 +108,7 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
         let dependent = match count {
             0 => String::new(),
             _ => format!(
-                ". It may also be missing the results of {}, which `etcdsnap wal` lists",
+                ". The data may also be missing the results of {}, which `etcdsnap wal` lists",
                 counted(
                     count,
                     "conditional update or deletion",
@@ -117,15 +117,15 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
             ),
         };
         lines.push(Message::warning(format!(
-            "a restore created this WAL, so everything from before that restore is missing from the data{dependent}"
+            "this WAL was created by a restore, so all data from before the restore is missing{dependent}"
         )));
     }
     lines.extend(report.notable.iter().map(|notable| Message::warning(notable.to_string())));
     if report.unsynced > 0 {
         let them = if report.unsynced == 1 { "it" } else { "them" };
         lines.push(Message::warning(format!(
-            "{} left out, because the WAL has a sector of zeros before {them}. If a power cut caused this, the member \
-             never acknowledged {them}, but the WAL does not prove that",
+            "{} skipped because the WAL contains a zeroed sector before {them}. If a power failure caused this, the \
+             member never acknowledged {them}, but the cause cannot be determined from the WAL",
             counted(report.unsynced, "entry is", "entries are")
         )));
     }

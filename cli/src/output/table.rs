@@ -68,7 +68,7 @@ impl Table {
             left: self.left,
             breaks: false,
         };
-        let note = format!("The terminal is too narrow for: {}", left_out.join(", "));
+        let note = format!("The terminal is too narrow for these columns: {}", left_out.join(", "));
         narrow.framed_as_it_is() + &within("", &note, columns)
     }
 

@@ -71,11 +71,11 @@ pub fn builder(mut link: Link) -> io::Result<AmazonS3Builder> {
             .is_some_and(|value| value != "false");
         if endpoint.starts_with("http://") && !allows_http {
             return Err(io::Error::other(format!(
-                "the endpoint {endpoint} does not use TLS: set AWS_ALLOW_HTTP=true to use it"
+                "the endpoint {endpoint} does not use TLS: set AWS_ALLOW_HTTP=true to allow unencrypted connections"
             )));
         } else if !endpoint.contains("://") {
             return Err(io::Error::other(format!(
-                "the endpoint {endpoint} has no scheme: begin it with https://"
+                "the endpoint {endpoint} is missing a scheme: prefix it with https://"
             )));
         }
         builder = builder.with_endpoint(endpoint);
@@ -155,7 +155,7 @@ impl Profile {
         if found.is_empty() && name != "default" {
             let (config, credentials) = (config.display(), credentials.display());
             return Err(io::Error::other(format!(
-                "AWS_PROFILE selects the profile {name}, which is neither in {config} nor in {credentials}"
+                "AWS_PROFILE selects the profile {name}, which was not found in {config} or {credentials}"
             )));
         }
         Ok(Self { keys: found.into_iter().flatten().collect(), name: chosen })

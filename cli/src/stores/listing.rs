@@ -3,7 +3,7 @@
 use object_store::path::Path as Key;
 
 /// Why a key cannot be used.
-pub const UNUSABLE: &str = "the name has `//`, `/./`, `/../` or a control character, which etcdsnap cannot address: rename the object";
+pub const UNUSABLE: &str = "the object name contains `//`, `/./`, `/../` or a control character, which etcdsnap does not support: rename the object";
 
 /// The elements of a listing, each with the element that names it: those of S3 and Google, then those of Azure.
 const ENTRIES: [(&str, &str); 4] =

@@ -100,7 +100,7 @@ impl fmt::Display for Refusal {
                 write!(f, "; the bucket is in the region {region}: set AWS_REGION={region}")
             }
             _ if *status == StatusCode::MOVED_PERMANENTLY => {
-                f.write_str("; set AWS_REGION to the region of the bucket")
+                f.write_str("; set AWS_REGION to the bucket's region")
             }
             (_, "RequestTimeTooSkewed") => f.write_str("; set this machine's clock"),
             (_, code) if STRANGER.contains(&code) => f.write_str("; check the credentials"),

@@ -176,7 +176,7 @@ impl Writing {
         };
         if !aborted && !matches!(self.bucket.kind, Kind::Files) {
             (self.bucket.user.warn)(
-                "warning: the parts of the upload could not be removed: add a lifecycle rule to the bucket that aborts incomplete uploads",
+                "warning: the uploaded parts could not be removed: add a lifecycle rule to the bucket to abort incomplete uploads",
             );
         }
     }
@@ -185,7 +185,7 @@ impl Writing {
 fn taken(doubt: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::AlreadyExists,
-        format!("the object exists, and objects are never replaced: choose another name{doubt}"),
+        format!("the object already exists, and objects are never replaced: choose another name{doubt}"),
     )
 }
 

@@ -121,7 +121,7 @@ impl Judged {
             (None, _) => match Suspect::of(&self.job.newest) {
                 Some(suspect) => {
                     format!(
-                        "{newest} is {}, and its backup series has no better backup",
+                        "{newest} is {}, and its backup series contains no better backup",
                         suspect.as_str()
                     )
                 }
@@ -132,7 +132,7 @@ impl Judged {
             }
             (Some(time), Some(age)) => {
                 format!(
-                    "{newest} is the newest of its backup series, taken at {time}{by}, {} h {} min ago",
+                    "{newest} is the newest backup in its series, taken at {time}{by}, {} h {} min ago",
                     age / 3600,
                     age / 60 % 60
                 )
@@ -177,7 +177,7 @@ struct Server {
 
 #[cfg(not(feature = "live"))]
 impl Server {
-    const LACKING: &str = "--rehearse needs a build with the feature `live`";
+    const LACKING: &str = "--rehearse requires a build with the `live` feature";
 
     fn find(_: &std::path::Path) -> Result<Self> {
         anyhow::bail!(Self::LACKING)

@@ -65,7 +65,7 @@ pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
         ["etcdsnap_save_", "etcdsnap_archive_"].iter().any(|name| before.contains(name));
     ensure!(
         !is_foreign,
-        "the --metrics file contains the metrics of another command: use a separate file for each command"
+        "the --metrics file contains metrics from another command: use a separate file for each command"
     );
     let mut counts = None;
     let answer = verify(context, args, &mut counts);
@@ -105,7 +105,7 @@ fn verify(context: &Context, args: &args::Verify, counts: &mut Option<Counts>) -
                 }
             }
             if reports.is_empty() {
-                context.warn("note: this shard contains no backup");
+                context.warn("note: this shard contains no backups");
             }
             *counts = Some(count(&reports, args));
         }

@@ -47,7 +47,7 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
     let Some(kubelet) = &host.node.kubelet else {
         found.unchecked.extend(
             host.node.kubernetes_prefix.iter().map(|_| {
-                "the control plane was not checked, because no kubelet runs it".to_owned()
+                "the control plane was not checked, because it is not managed by a kubelet".to_owned()
             }),
         );
         return found;
@@ -76,7 +76,7 @@ pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
             found.revision = Some(cached);
             // In this order, a busy cluster never looks as if etcd were behind.
             let stored = host.local_member().ok().filter(|it| it.status.has_leader).context("etcd does not answer")?.status.revision;
-            let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, so no new Pod starts. This is typical after a restore without a revision bump");
+            let cause = format!("the API server has seen revision {cached}, but etcd is only at {stored}, so new Pods cannot start. This is typical after a restore without a revision bump");
             Ok((cached > stored).then(|| trouble(TroubleKind::Ahead, cause)))
         });
         note("the revision of the API server", ahead);
@@ -104,7 +104,7 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
         if let Some(pod) = kubelet.clients.iter().find(|pod| pod.program == Some(program)) {
             let cause = |file: &PathBuf| {
                 format!(
-                    "{} refers to {}, which does not exist: correct the flag, or put the file back",
+                    "{} refers to {}, which does not exist: correct the flag, or restore the file",
                     pod.file.display(),
                     file.display()
                 )
@@ -130,7 +130,7 @@ pub(super) fn of_manifests<'k>(host: &Host<'_>, kubelet: &'k Kubelet) -> Vec<(&'
         } else if is_expected && !is_running(program) {
             let name = format!("{program}.yaml");
             let cause = format!(
-                "{} has no manifest for the {title}: put {name} back",
+                "{} contains no manifest for the {title}: restore {name}",
                 kubelet.manifests.display()
             );
             // A kubelet that has seen no API server ignores a new manifest.
@@ -181,7 +181,7 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
         (None, _) => "is not running".to_owned(),
         (Some(_), Some(server)) => match readiness(host, server) {
             Ok((200, _)) => return Ok(None),
-            Ok((401 | 403, _)) => anyhow::bail!("it refuses to report its readiness"),
+            Ok((401 | 403, _)) => anyhow::bail!("access to the API server's readiness endpoint was denied"),
             Ok((_, page)) => format!(
                 "is not ready ({})",
                 page.lines().find_map(|line| line.strip_prefix("[-]")).unwrap_or_default()
@@ -211,7 +211,7 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
     Ok(Some(match flag.filter(has_flag) {
         Some(flag) => trouble(
             TroubleKind::Manifest,
-            format!("{} does not recognise {flag}: correct it in {}", pod.name, pod.file.display()),
+            format!("{} does not recognise {flag}: fix the flag in {}", pod.name, pod.file.display()),
         ),
         None => trouble(TroubleKind::Down, format!("{} {what}: {said}", pod.name)),
     }))
@@ -234,7 +234,7 @@ fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
     ];
     anyhow::ensure!(
         host.node.kubernetes_prefix.is_some(),
-        "its --etcd-servers flag does not list this etcd"
+        "the API server's --etcd-servers flag does not include this etcd instance"
     );
     for file in ["admin.conf", "controller-manager.conf", "super-admin.conf"] {
         let Some(client) = Credential::in_kubeconfig(&Path::new(HOME).join(file)) else { continue };

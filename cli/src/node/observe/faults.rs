@@ -134,7 +134,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         add(
             FaultKind::Unstartable,
             format!(
-                "{file} tells etcd to listen on {address}, which this machine no longer has: add that address again, or replace it in that file and in the certificates, as described in docs/lost-machine.md"
+                "{file} configures etcd to listen on {address}, which is no longer assigned to this machine. Add the address again, or replace it in that file and in the certificates, as described in docs/lost-machine.md"
             ),
             None,
         );
@@ -146,7 +146,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
         add(
             FaultKind::Unstartable,
             format!(
-                "the kubelet cannot start: {why}. Correct that, and run `systemctl restart kubelet`"
+                "the kubelet cannot start: {why}. Fix the error and run `systemctl restart kubelet`"
             ),
             None,
         );
@@ -191,7 +191,7 @@ fn require_movable(host: &Host<'_>) -> Result<()> {
         host.request.aside.clone().is_none_or(|it| !it.exists()
             && !it.starts_with(node.member_dir())
             && Staging::is_near(node, &it)),
-        "--aside must be a new directory on the disk of {}, outside `member`",
+        "--aside must be a new directory on the same disk as {}, outside `member`",
         node.data_dir.display()
     );
     Ok(())
@@ -215,7 +215,7 @@ fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
             .ok()?;
         let said = String::from_utf8_lossy(&ran.stderr);
         let flag = said.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
-        Some(format!("unknown flag: {flag}, in a file that `systemctl cat kubelet` lists"))
+        Some(format!("unknown flag: {flag}, in a file listed by `systemctl cat kubelet`"))
     };
     kubelet
         .start

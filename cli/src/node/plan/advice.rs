@@ -136,7 +136,7 @@ impl Adviser<'_> {
             || (plan.obstacle.is_some() && plan.removals.is_empty());
         let step = match self.seen.last_failure.as_ref().filter(|_| repeats) {
             Some(why) => Step::Person(format!(
-                "the last attempt failed: {why}. Fix that, and then run `{request}`"
+                "the last attempt failed: {why}. Fix the error and run `{request}`"
             )),
             None => Step::Run(request),
         };
@@ -211,7 +211,7 @@ impl Adviser<'_> {
         }
         Some(self.offer(
             State::Unfinished,
-            &format!("the command that was started at {} has not finished", last.began),
+            &format!("the command started at {} has not finished", last.began),
             continuation(self.seen, last, self.request),
         ))
     }
@@ -318,7 +318,7 @@ impl Adviser<'_> {
             self.rejoin(State::NoData, cause)
         } else if let Some(dir) = seen.old_dirs.iter().find(|it| it.is_running) {
             let cause = format!(
-                "etcd still serves from {}, but will not use that directory after a restart. Stop etcd, and run doctor again",
+                "etcd is still using {}, but will not use that directory after a restart. Stop etcd and run doctor again",
                 dir.path.display()
             );
             self.offer(State::NoData, &cause, self.request.sibling("node stop"))
@@ -330,7 +330,7 @@ impl Adviser<'_> {
                 self.recover(State::NoData, cause, vec![RESCUED.into()])
             } else {
                 let task = format!(
-                    "clients have written since {RESCUED} was saved. Stop them, delete that file, and run doctor again"
+                    "clients have written data since {RESCUED} was saved. Stop them, delete the file and rerun doctor"
                 );
                 Advice::new(State::NoData, cause, Step::Person(task))
             }
@@ -338,7 +338,7 @@ impl Adviser<'_> {
             let save = Step::Shell(format!("{} etcdsnap save {RESCUED}", seen.client.variables));
             Advice::new(
                 State::NoData,
-                format!("{cause}. Save its data before anything stops it"),
+                format!("{cause}. Save the data before etcd stops"),
                 save,
             )
         }
@@ -383,7 +383,7 @@ impl Adviser<'_> {
             seen.local.status().is_some_and(|local| local.keys == Some(0) || local.revision <= 1);
         let mut cause = "etcd is serving requests and has a leader".to_owned();
         if is_empty && seen.is_alone() {
-            cause = "etcd is the only member, and it is empty. If it had keys before, it has lost its data".to_owned();
+            cause = "the cluster's only member is empty. If it previously contained keys, its data has been lost".to_owned();
         }
         if let Some((silent, spare)) =
             self.seen.silent_voters().filter(|(silent, _)| !silent.is_empty())
@@ -420,7 +420,7 @@ impl Adviser<'_> {
         let outdated = seen.dir_ahead().map(|dir| {
             let (old, present) = (data_dir_of(dir).display(), seen.settings.data_dir.display());
             format!(
-                "{present} is an outdated copy: {old} was in use after it, and has later writes"
+                "{present} is an outdated copy: {old} was used more recently and contains newer writes"
             )
         });
         let broken = match seen.damage() {
@@ -430,7 +430,7 @@ impl Adviser<'_> {
             None if outdated.is_some() => outdated.as_deref().map(|cause| (State::Damaged, cause)),
             None => lacks_entries.then_some((
                 State::Damaged,
-                "this member is missing entries that it has acknowledged",
+                "this member is missing entries that it previously acknowledged",
             )),
         };
         // Sound data needs no exchange.
@@ -457,7 +457,7 @@ impl Adviser<'_> {
                 self.of_others(State::Down, "one member has bootstrapped an empty cluster")
             }
             None if seen.is_held => {
-                self.start(State::Stopped, "this node is being kept stopped by `node stop`")
+                self.start(State::Stopped, "this node remains stopped after `node stop`")
             }
             None if !seen.data.is_running && !seen.old_dirs.iter().any(|dir| dir.is_running) => {
                 self.start(State::Down, "etcd is not running")
@@ -468,7 +468,7 @@ impl Adviser<'_> {
             }
             None => {
                 let task = format!(
-                    "if the db is large, wait, because loading it takes minutes. Otherwise, check the network between {} and the other members, and their peer certificates",
+                    "if the db is large, wait several minutes for it to load. Otherwise, check the network between {} and the other members, and their peer certificates",
                     names(&seen.settings.peer_urls)
                 );
                 Advice::new(
@@ -506,7 +506,7 @@ impl Adviser<'_> {
         // From here, a majority behind a broken network looks like one that is down.
         let others = match seen.peers.iter().any(Peer::runs) {
             true => "no other member reports a leader",
-            false => "the other members are down or cut off from this node",
+            false => "the other members are down or unreachable from this node",
         };
         Advice::new(State::NoMajority, format!("{others}, and {cause}"), Step::Playbook(line))
     }
@@ -546,7 +546,7 @@ impl Adviser<'_> {
         }
         inputs.insert(0, "BACKUP".into());
         let cause = format!(
-            "{cause}, but its old data is still here. Pass your newest backup as BACKUP, or omit BACKUP if you have none"
+            "{cause}, but the old data still exists. Pass your newest backup as BACKUP, or omit BACKUP if you have none"
         );
         self.recover(State::NoData, &cause, inputs)
     }

@@ -49,9 +49,9 @@ impl Adviser<'_> {
             } else {
                 (
                     format!(
-                        "{nodes} answer with the same member id {id}, so one node has a copy of another node's data dir"
+                        "{nodes} report the same member id {id}, so one node has a copy of another node's data dir"
                     ),
-                    "run `etcdsnap node stop` and then `etcdsnap node rejoin` on the node that got the copy",
+                    "run `etcdsnap node stop` and then `etcdsnap node rejoin` on the node with the copy",
                 )
             };
             return Outcome::Failed(Advice::new(
@@ -70,7 +70,7 @@ impl Adviser<'_> {
             return Outcome::Failed(Advice::new(
                 State::Alarm,
                 format!(
-                    "this member has a different member list than {nodes}, so they do not form a single cluster"
+                    "this member has a different member list from {nodes}, so they do not form a single cluster"
                 ),
                 Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
             ));
@@ -90,12 +90,12 @@ impl Adviser<'_> {
             ),
             Right::ThisMember => Advice::new(
                 State::Alarm,
-                format!("the data of {nodes} differs from that of a quorum, which includes this member"),
+                format!("the data on {nodes} differs from that of a quorum, which includes this member"),
                 Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
             ),
             Right::Unknown => Advice::new(
                 State::Alarm,
-                format!("this member's data differs from that of {nodes}, and there is no quorum to decide which is correct"),
+                format!("this member's data differs from the data on {nodes}, and there is no quorum to decide which is correct"),
                 Step::Person(SAVE_EACH.to_owned()),
             ),
         })

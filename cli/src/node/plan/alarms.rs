@@ -21,7 +21,7 @@ impl Adviser<'_> {
         let is_compact = details.hash.is_some_and(|(compacted, _)| compacted >= local.revision - 3);
         if is_compact && details.used_bytes > self.seen.settings.quota_bytes / 10 * 9 {
             let task = format!(
-                "the keys themselves fill the quota: delete some, or raise --quota-backend-bytes on every member (on this node, in {})",
+                "current keys alone fill the quota: delete keys, or raise --quota-backend-bytes on every member (on this node, in {})",
                 self.seen.settings.manifest.display()
             );
             return Some(Advice::new(State::Alarm, cause, Step::Person(task)));
@@ -32,7 +32,7 @@ impl Adviser<'_> {
         );
         Some(Advice::new(
             State::Alarm,
-            format!("{cause}. The next command compacts the history, and keeps every key"),
+            format!("{cause}. The next command compacts the history without deleting any keys"),
             self.with_etcdctl(&compact),
         ))
     }
@@ -63,7 +63,7 @@ impl Adviser<'_> {
         if sharing(local) == voters {
             return Advice::new(
                 State::Alarm,
-                format!("{cause}, but all members have the same keys now"),
+                format!("{cause}, but all members now have the same keys"),
                 self.with_etcdctl("$e alarm disarm"),
             );
         }

@@ -23,7 +23,7 @@ pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     let mut plan = exchange(seen, journal);
     plan.warnings.extend(repeated.map(|last| {
         format!(
-            "the same command was started at {} and already put its data in place. This run swaps the data again",
+            "the same command was run at {} and already installed its data. This run will swap the data again",
             last.began
         )
     }));
@@ -31,7 +31,7 @@ pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
         plan.warnings.push("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead".to_owned());
     }
     if seen.settings.release.is_none() {
-        plan.warnings.push("the settings do not show an etcd version from 3.4 to 3.7, so it is unknown whether etcd will start with this data".to_owned());
+        plan.warnings.push("no etcd version from 3.4 to 3.7 was detected in the settings, so it is unknown whether etcd will start with this data".to_owned());
     }
     Ok(plan)
 }
@@ -46,7 +46,7 @@ pub fn confirm(
     if seen.data.revision >= Some(journal.revision) {
         return Err(Refusal::new(
             Guard::Loss,
-            "this node's data has changed since the plan was made",
+            "this node's data has changed since the plan was created",
         ));
     }
     Ok(format!("the plan is still valid: the new cluster starts at revision {}", journal.revision))
@@ -112,12 +112,12 @@ pub(super) fn require_word(
     let others = names(others);
     let message = if seen.has_lost_data() && seen.counting_dirs().next().is_none() {
         format!(
-            "{lister} lists other voting members ({others}). Their data dirs may have later writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop them and add --others-stopped only if their data is also lost, or is among the inputs"
+            "{lister} lists other voting members ({others}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop them and add --others-stopped only if their data is also lost, or is among the inputs"
         )
     } else {
         format!(
             "{lister} lists other voting members ({others}), but this node will be the only member of the new cluster. Run `etcdsnap node stop` \
-             on each of those nodes that still exists, and add --others-stopped"
+             on each listed node that still exists, then add --others-stopped"
         )
     };
     Err(Refusal::new(Guard::Unvouched, message))

@@ -87,12 +87,12 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "old-dirs",
-        claim: "etcd has not just started on an outdated copy of its data dir",
+        claim: "etcd was not recently started from an outdated copy of its data dir",
         test: Test::OfServing(|it, _| it.check_old_dirs()),
     },
     Item {
         name: "started",
-        claim: "no stop or start of this node is pending",
+        claim: "this node has no pending stop or start operation",
         test: Test::OfServing(|it, _| it.check_started()),
     },
     Item {
@@ -174,7 +174,7 @@ impl Adviser<'_> {
             (
                 State::Alarm,
                 format!(
-                    "etcd serves from {used}, but after a restart it would use {named}, which is in its settings"
+                    "etcd is using {used}, but after a restart it would use the configured data dir, {named}"
                 ),
                 format!(
                     "do not restart etcd yet. Set its data dir back to {used} in its settings. To move the data, copy it again while etcd is stopped"
@@ -184,16 +184,16 @@ impl Adviser<'_> {
             (
                 State::Alarm,
                 format!(
-                    "etcd serves from a deleted db, and after a restart it would use other data in {named}"
+                    "etcd is using a deleted db, and after a restart it would use different data in {named}"
                 ),
                 format!(
-                    "do not restart etcd yet. Move {named}/member to another place, and run doctor again"
+                    "do not restart etcd yet. Move {named}/member elsewhere and run doctor again"
                 ),
             )
         } else if data.cluster.is_some_and(|cluster| cluster != local.cluster) {
             (
                 State::Down,
-                format!("the etcd instance that responds is not using {named}"),
+                format!("the responding etcd instance is not using {named}"),
                 "another etcd is using the port, or this etcd is still running with earlier settings: stop that process if you do not need its data".to_owned(),
             )
         } else if data.is_running {
@@ -230,7 +230,7 @@ impl Adviser<'_> {
             return Outcome::Passed;
         }
         Outcome::Failed(
-            self.of_lost_data("etcd found no data, and has bootstrapped an empty cluster"),
+            self.of_lost_data("etcd found no data and bootstrapped an empty cluster"),
         )
     }
 
@@ -265,7 +265,7 @@ impl Adviser<'_> {
         }
         if let Some(time) = seen.restore_unseen_by_kubelet() {
             let cause = format!(
-                "etcd was restored at {time} without a revision bump, so the running kubelet misses new Pods. Restart the kubelet on every other node too"
+                "etcd was restored at {time} without a revision bump, so the running kubelet does not detect new Pods. Restart the kubelet on every other node too"
             );
             return Outcome::Failed(self.start(State::ApiServer, &cause));
         }

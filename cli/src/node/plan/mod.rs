@@ -165,18 +165,18 @@ fn resume(seen: &Observation, journal: &Journal) -> Result<Plan, Refusal> {
     }
     let mut plan = Plan { is_resumed: true, ..exchange(seen, journal.clone()) };
     let what = if is_exchanged {
-        "has already put the new data in place. That data is kept, with all later writes"
+        "has already installed the new data. The data is kept, including all later writes"
     } else {
         "has already written the new data. The inputs are not read again"
     };
     plan.notes.extend(journal.losses.iter().map(|loss| ("accepted earlier: ", loss.clone())));
     plan.notes
-        .push(("resuming: ", format!("the command that was started at {} {what}", journal.began)));
+        .push(("resuming: ", format!("the command started at {} {what}", journal.began)));
     if let Some(local) =
         seen.local.status().filter(|it| !is_exchanged && Some(it.cluster) != journal.cluster_id)
     {
         plan.warnings.push(format!(
-            "etcd is now serving revision {}, and that data will be moved away",
+            "etcd is now serving revision {}, and that data will be moved to another directory",
             local.revision
         ));
     }

@@ -99,17 +99,17 @@ impl Observation {
         let describe = |dir: &OldDir| {
             let what = match dir.relation {
                 _ if dir.is_unused => return None,
-                _ if self.has_lost_data() => "may have writes that are not in any backup",
+                _ if self.has_lost_data() => "may contain writes that are not in any backup",
                 Relation::Behind => return None,
-                Relation::Ahead => "has later writes than the current data",
+                Relation::Ahead => "contains newer writes than the current data",
                 Relation::Forked => {
-                    "has diverged from the current data: each has writes that the other does not have"
+                    "has diverged from the current data: each contains writes that are missing from the other"
                 }
                 _ if self.was_recovered_from(dir) => return None,
                 Relation::Replaced => {
-                    "may have writes that were dropped when the current cluster replaced it"
+                    "may contain writes that were discarded when the current cluster replaced the old cluster"
                 }
-                _ => "may have writes that are missing from the current data",
+                _ => "may contain writes that are missing from the current data",
             };
             Some(format!("{}, and {what}", introduce(dir)))
         };
@@ -178,18 +178,18 @@ fn lack(found: Option<&Comparison>, result: &Destination<'_>) -> Option<String> 
     if found.lacking > 0 {
         let (count, first) = (keys(found.lacking), found.keys.join(" "));
         return Some(format!(
-            "has writes to at least {count} that are missing from {name}: {first}"
+            "contains writes to at least {count} that are missing from {name}: {first}"
         ));
     }
     if let Some(revision) = found.revision.filter(|revision| *revision > result.revision) {
         return Some(format!(
-            "has revision {revision}, while {name} is only at revision {}",
+            "is at revision {revision}, while {name} is only at revision {}",
             result.revision
         ));
     }
     if found.hidden > 0 && !matches!(found.origin, Origin::Same | Origin::Recovered) {
         let (count, first) = (keys(found.hidden), found.hidden_keys.join(" "));
-        return Some(format!("may have writes to {count} that are missing from {name}: {first}"));
+        return Some(format!("may contain writes to {count} that are missing from {name}: {first}"));
     }
     None
 }
@@ -220,7 +220,7 @@ impl Adviser<'_> {
             let dirs = seen.dirs_beside_present();
             return match dirs.iter().map(|(dir, _)| *dir).find(is_open) {
                 Some(dir) => Outcome::NotChecked(format!(
-                    "the files do not show whether {} has later writes",
+                    "cannot determine whether {} contains newer writes",
                     dir.path.display()
                 )),
                 None => Outcome::Passed,
@@ -228,7 +228,7 @@ impl Adviser<'_> {
         };
         let (old, present) = (data_dir_of(dir), seen.settings.data_dir.display());
         let cause = format!(
-            "etcd serves from {present}, which is missing writes that {} has",
+            "etcd is using {present}, which is missing writes found in {}",
             old.display()
         );
         if dir.relation == Relation::Ahead && seen.is_alone() {
@@ -236,7 +236,7 @@ impl Adviser<'_> {
         }
         let why = match dir.relation {
             Relation::Ahead => "the cluster is running without those writes",
-            _ => "each data dir has writes that the other does not",
+            _ => "each data dir contains writes that are missing from the other",
         };
         let task = format!(
             "{why}. Save a snapshot, compare it with {} using `etcdsnap diff`, and write the missing keys again. Then run `{}`",

@@ -53,7 +53,7 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
     if 2 * answering.len() <= voters {
         require_asked(seen.peers.iter())?;
         let message = format!(
-            "the other members have no quorum without this node: {} of {} would be left. Bring another member back first",
+            "the other members have no quorum without this node: {} of {} would remain. Bring another member back online first",
             answering.len(),
             counted(voters as u64, "voting member", "voting members")
         );
@@ -62,7 +62,7 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
     require_release(seen, cluster)?;
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
-            "etcd cannot add a member while another member is unreachable or is a learner, which is the case for {}: run `etcdsnap doctor` there first. If that machine is permanently gone, run `{}` here",
+            "etcd cannot add a member while another member is unreachable or is a learner. This applies to {}: run `etcdsnap doctor` there first. If that machine is permanently gone, run `{}` here",
             names(&Vec::from_iter(absent.iter().map(|it| it.describe()))),
             request.retyped().with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
         )
@@ -104,7 +104,7 @@ fn running_cluster<'o>(
         );
     }
     if asked.is_empty() {
-        let message = "this node's data and settings list no other member: pass a member on another node with --endpoints URL. If there is none, use `etcdsnap recover --apply`";
+        let message = "this node's data and settings do not list any other members: specify a member on another node with --endpoints URL. If there is none, use `etcdsnap recover --apply`";
         return Err(Refusal::new(Guard::NoMajority, message));
     }
     let mut led =
@@ -196,7 +196,7 @@ fn removals<'m>(
             }
             [] => format!("the cluster lists only {}", names(members.iter().map(|it| &it.name))),
             [_] => "that member is still running: stop it, or run `etcdsnap node rejoin` on its own node".to_owned(),
-            _ => "several members have that name: pass the member id".to_owned(),
+            _ => "several members have that name: specify the member id".to_owned(),
         };
         return Err(Refusal::new(Guard::Obstacle, format!("--replace {name}: {problem}")));
     }
@@ -246,7 +246,7 @@ fn present_losses(
     if (has_content || seen.data.has_log)
         && peer.comparison.known().is_some_and(|it| it.lacks_history)
     {
-        plan.warnings.push("this node's files contain no readable writes, so rejoin cannot tell whether the cluster is missing any of its writes".to_owned());
+        plan.warnings.push("this node's files contain no readable writes, so rejoin cannot tell whether the cluster is missing any writes from this node".to_owned());
     }
     if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
         return Ok(Vec::new());
@@ -261,12 +261,12 @@ fn present_losses(
     let mut losses = Vec::new();
     if found.lacking > 0 {
         let text = format!(
-            "only this node has the last write to at least {}: {}",
+            "only this node has the latest write to at least {}: {}",
             counted(found.lacking, "key", "keys"),
             found.keys.join(" ")
         );
         if found.origin == Origin::Restored {
-            plan.warnings.push(text + ". A restore discarded these writes on purpose");
+            plan.warnings.push(text + ". A restore intentionally discarded these writes");
         } else {
             losses.push(text);
         }
@@ -288,7 +288,7 @@ fn present_losses(
         ));
     }
     if let Some(why) = &found.unread {
-        let text = format!("this node's writes could not be compared with the cluster's: {why}");
+        let text = format!("this node's writes could not be compared with the cluster's data: {why}");
         if found.is_ahead || !matches!(found.origin, Origin::Same | Origin::Restored) {
             losses.push(text);
         } else {
@@ -299,12 +299,12 @@ fn present_losses(
         let keys = counted(found.hidden, "key", "keys");
         if matches!(found.origin, Origin::Same | Origin::Recovered | Origin::Restored) {
             let text = format!(
-                "because of a compaction, it is unknown whether the cluster ever had this node's last write to {keys}"
+                "the history was compacted, so it is unknown whether the cluster ever received this node's last write to {keys}"
             );
             plan.notes.push(("note: ", text));
         } else {
             let first = found.hidden_keys.join(" ");
-            losses.push(format!("the cluster is on a diverged timeline, and may be missing this node's last write to {keys}: {first}"));
+            losses.push(format!("the cluster is on a diverged timeline and may be missing this node's last write to {keys}: {first}"));
         }
     }
     Ok(losses)
@@ -341,8 +341,8 @@ fn require_accepted(
     }
     if !losses.is_empty() && !request.accepts_loss {
         let message = format!(
-            "{}. So this node may have the better data. It has {}. The other members serve {}. To keep only this node's data, stop the \
-             other members, and recover here. To keep only their data, run `{}`",
+            "{}. As a result, this node may have the better data. It has {}. The other members serve {}. To keep only this node's \
+             data, stop the other members and recover on this node. To keep only the other members' data, run `{}`",
             losses.join(". Also, "),
             seen.describe(),
             cluster.describe(),

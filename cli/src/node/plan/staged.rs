@@ -11,7 +11,7 @@ use super::{
 };
 use crate::node::{DroppedDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
-pub const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed: put the right ones back, or add --accept-loss. `restore --node-files` puts them back from a backup that includes them";
+pub const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed. Restore the correct files, or add --accept-loss. `restore --node-files` restores these files from a backup that includes them";
 
 /// What the next data holds.
 #[derive(Clone, Debug, Default)]
@@ -99,7 +99,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::V2,
             format!(
-                "the new cluster will not contain {content} of the v2 API: save them with `etcdsnap export-v2`"
+                "the new cluster will not contain {content} from the v2 API: save the v2 data with `etcdsnap export-v2`"
             ),
         );
     }
@@ -111,8 +111,8 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::Unsaved,
             format!(
-                "etcd serves revision {} from a db that is not in {}: if that db was deleted, stopping etcd loses the writes after \
-             revision {}. `etcdsnap save --endpoints` can still save them",
+                "etcd serves revision {} from a db that is not in {}. If that db was deleted, stopping etcd loses the writes after \
+             revision {}. `etcdsnap save --endpoints` can still save those writes",
                 local.revision,
                 seen.settings.data_dir.display(),
                 next.revision
@@ -126,7 +126,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::Founded,
             format!(
-                "clients have written to the cluster that etcd bootstrapped by itself, and that cluster's data will be moved away: {}",
+                "clients have written to the cluster that etcd bootstrapped automatically. That cluster's data will be moved to another directory: {}",
                 founding.keys.join(" ")
             ),
         );
@@ -134,7 +134,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
     add_old_dirs(seen, request, next, &mut verdict);
     let own = seen.settings.release.as_deref().and_then(Server::of_version);
     if !next.voters.is_empty() && next.release.is_some() && next.release < own {
-        verdict.warnings.push("the old cluster ran an earlier release of etcd than this node: upgrade the other members, or they cannot rejoin".to_owned());
+        verdict.warnings.push("the old cluster ran an earlier etcd release than this node: upgrade the other members so that they can rejoin".to_owned());
     }
     if request.accepts_loss {
         require_word(&next.voters, "an input", seen, request)?;
@@ -186,7 +186,7 @@ impl Verdict {
             let mut with_dirs = request.retyped();
             with_dirs.operands.extend(dirs);
             if with_dirs.operands.len() > request.inputs.len() {
-                let message = "an old data dir may have writes that are missing from the new data, so nothing was changed: pass it to `recover` too. If it belongs to another cluster, add --accept-loss to discard its writes";
+                let message = "an old data dir may contain writes that are missing from the new data, so nothing was changed. Pass that data dir to `recover` too. If it belongs to another cluster, add --accept-loss to discard its writes";
                 return Err(Refusal::new(Guard::Loss, message).then(with_dirs));
             }
             let message = if has(LossKind::NoKubernetes) {
@@ -194,12 +194,12 @@ impl Verdict {
             } else if has(LossKind::Misfit) {
                 MISFIT
             } else if has(LossKind::ForkedDir) {
-                "an old data dir and the current one each have writes of their own, and no recovery can merge them, so nothing was changed. \
-             Add --accept-loss to keep the current data. The old data dir is not deleted, and `etcdsnap diff` shows the differences"
+                "an old data dir and the current one each contain different writes that cannot be merged, so nothing was changed. Add \
+             --accept-loss to keep the current data. The old data dir is not deleted, and `etcdsnap diff` shows the differences"
             } else if has(LossKind::V2) {
-                "the new data does not contain the v2 keys, so nothing was changed: save them with `etcdsnap export-v2`, and add --accept-loss"
+                "the new data does not contain the v2 keys, so nothing was changed. Save the keys with `etcdsnap export-v2`, then add --accept-loss"
             } else {
-                "the new data has known or possible data loss, so nothing was changed: pass more inputs, or add --accept-loss"
+                "the new data has known or possible data loss, so nothing was changed. Specify more inputs or add --accept-loss"
             };
             return Err(Refusal::new(Guard::Loss, message));
         }
@@ -215,7 +215,7 @@ impl Verdict {
         if is_worse && request.has_agreed && !(request.accepts_loss && shown.is_none_or(is_alike)) {
             return Err(Refusal::new(
                 Guard::Loss,
-                "after the node was stopped, etcdsnap found data loss or possible data loss that the plan did not list",
+                "after the node was stopped, etcdsnap detected known or possible data loss that was not listed in the plan",
             ));
         }
         Ok(is_worse)

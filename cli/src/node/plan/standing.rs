@@ -74,7 +74,7 @@ impl<'o> Standing<'o> {
         };
         if !resumes && last.is_half_moved() && !matches!(verb, Verb::Stop | Verb::Doctor) {
             let message = format!(
-                "the command that was started at {} has swapped only part of the data: finish that command first",
+                "the command started at {} has swapped only part of the data: finish that command first",
                 last.began
             );
             return Err(
@@ -119,7 +119,7 @@ fn why_ended(seen: &Observation, last: &Journal) -> Option<&'static str> {
         let has_all =
             !seen.leftovers.has_set_aside || (2..=local.revision).contains(&last.highest_revision);
         return (has_all && data.cluster != last.cluster_id)
-            .then_some("somebody has put the data back");
+            .then_some("the old data was moved back");
     }
     let has_leader = seen.members_with_leader().next().is_some();
     let is_listed =

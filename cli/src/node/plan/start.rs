@@ -19,14 +19,14 @@ pub(super) fn stop(seen: &Observation, request: &NodeRequest) -> Result<Plan, Re
         && !matches!(seen.files, Probed::Unknown(_))
     {
         let loss =
-            "etcd serves from a db that was deleted, so stopping it destroys this copy of the data";
+            "etcd is using a deleted db, so stopping etcd will destroy this copy of the data";
         if seen.is_alone() {
             let message = format!(
                 "{loss}, and no other member has one. Save a snapshot, and restore it with --apply"
             );
             return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
         }
-        plan.warnings.push(format!("{loss}. `etcdsnap save --endpoints` can still save it"));
+        plan.warnings.push(format!("{loss}. `etcdsnap save --endpoints` can still save the data"));
     }
     plan.warnings.extend(taken_majority(seen));
     Ok(plan)
@@ -51,7 +51,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     let (data, layout) = (&seen.data, &seen.settings.layout);
     if !data.has_log {
         let message = format!(
-            "{} has no WAL, so etcd would start as an empty member",
+            "{} contains no WAL, so etcd would start as an empty member",
             seen.settings.log_dir.display()
         );
         return Err(Refusal::new(Guard::NoData, message).then(request.sibling("doctor")));
@@ -78,7 +78,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     }
     if let Some(dir) = seen.dir_ahead().filter(|_| !runs && !request.accepts_loss) {
         let message = format!(
-            "{} was in use after {}, and has later writes. etcd would start without them. Add --accept-loss to discard them",
+            "{} was used more recently than {} and contains newer writes. etcd would start without these writes. Add --accept-loss to discard them",
             data_dir_of(dir).display(),
             seen.settings.data_dir.display()
         );
@@ -140,7 +140,7 @@ pub(super) fn start_from(seen: &Observation, request: &NodeRequest) -> Result<Pl
     for (dir, _) in seen.dirs_beside_present() {
         if !dir.path.starts_with(&from) {
             let path = dir.path.display();
-            plan.warnings.push(format!("{path} is an old data dir of this member, and may have writes that are missing from the new data"));
+            plan.warnings.push(format!("{path} is an old data dir of this member and may contain writes that are missing from the new data"));
         }
     }
     if let Some(own) = seen.data.revision.filter(|own| *own > revision) {

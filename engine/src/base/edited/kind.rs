@@ -40,7 +40,7 @@ const PEM: [(&str, &str); 7] = [
     ("PGP", "a PGP key or message"),
     ("CERTIFICATE REQUEST", "a certificate request"),
     ("CERTIFICATE", "a certificate"),
-    ("ENCRYPTED PRIVATE KEY", "a private key with a passphrase"),
+    ("ENCRYPTED PRIVATE KEY", "a passphrase-protected private key"),
     ("PRIVATE KEY", "a private key in PEM"),
     ("PUBLIC KEY", "a public key in PEM"),
 ];
@@ -116,7 +116,7 @@ impl Kind {
             Some(label) if label.starts_with("OPENSSH") => Self::SshPrivateKey,
             Some(label) => Self::Other(PEM.iter().find(|(words, _)| label.contains(words))?.1),
             None if begins(&["AGE-SECRET-KEY-"]) => Self::Identity,
-            None if begins(&["AGE-PLUGIN-"]) => Self::Other("the identity of an age plugin"),
+            None if begins(&["AGE-PLUGIN-"]) => Self::Other("an age plugin identity"),
             None if begins(&["age1", "ssh-ed25519 ", "ssh-rsa "]) => Self::Recipients,
             None if line.trim_start_matches("export ").starts_with("ETCD") => {
                 Self::Settings("an env file")
