@@ -30,11 +30,9 @@ Example:
   etcdsnap restore backup.db --data-dir /restored \\
     --drop-prefix /registry/events/ --compact";
 
-const RECOVER_HELP: &str = "Recover builds the data that `doctor` describes, and checks it against every input. It repairs damaged values from the WAL, keeps the \
-names and URLs of the members, bumps the revision, and leaves out the history and the alarms. With --apply, this node's own data is an input too.
+const RECOVER_HELP: &str = "The command rebuilds the data as described by `doctor` and checks the result against every input. It repairs damaged values from the WAL, preserves member names and URLs, bumps the revision, and discards history and alarms. With --apply, this node's own data is also used as an input.
 
-Exit code 0 means that the recovered data contains every write found in the inputs. Exit code 1 means that recover left something out, which it lists, or that it \
-wrote nothing because the inputs contradict each other.
+Exit code 0 means that the recovered data contains every write found in the inputs. Exit code 1 means that recover left something out (listed in the output) or wrote nothing because the inputs conflict.
 
 Example:
   etcdsnap recover /backup/cp1 last.db --output recovered.db
@@ -42,59 +40,56 @@ Example:
   etcdsnap recover last.db --apply    # replace the data of this node's etcd
   etcdsnap recover /backup/cp1 --manifest /etc/kubernetes/manifests/etcd.yaml";
 
-const SAVE_HELP: &str = "For a running member, save takes the same connection flags and ETCDCTL_* variables as etcdctl. You do not need etcdsnap to read the output: \
-`age -d` and `zstd -d` turn it back into a plain snapshot.
+const SAVE_HELP: &str = "For a running member, save accepts the same connection flags and ETCDCTL_* variables as etcdctl. You do not need etcdsnap to read the output: \
+`age -d` and `zstd -d` convert it back to a plain snapshot.
 
 Example:
   etcdsnap save /var/lib/etcd backup.db
   etcdsnap save --endpoints https://127.0.0.1:2379 --cacert ca.crt \\
     --cert client.crt --key client.key backup.db.zst";
 
-const STATUS_HELP: &str = "The output is that of `etcdutl snapshot status`. For scripts that were written for etcdctl, status accepts --endpoints, --cacert, --cert, \
+const STATUS_HELP: &str = "The output matches `etcdutl snapshot status`. For compatibility with etcdctl scripts, status accepts --endpoints, --cacert, --cert, \
 --key and the other connection flags of `save`, but it never connects to a server.
 
 Example:
   etcdsnap status backup.db -w json";
 
-const PRUNE_HELP: &str = "The rules are those of `restic forget`. They use UTC, and apply to each cluster separately. N can be `unlimited`.
+const PRUNE_HELP: &str = "The retention rules are the same as in `restic forget`. They use UTC and apply to each cluster separately. N can be `unlimited`.
 
-By default, prune only removes compressed snapshots whose metadata it can read. It never removes the newest intact backup. A damaged backup does not count \
+By default, prune only removes compressed snapshots with readable metadata. It never removes the newest intact backup. A damaged backup does not count \
 towards any rule.
 
 Example:
   etcdsnap prune /backups --keep-daily 7 --keep-weekly 4 --dry-run";
 
-const REDACT_HELP: &str = "Redact removes values, password hashes, and the names and addresses of members. It also removes everything on free pages and in unused space that \
-is not a record, and everything that it does not recognise.
+const REDACT_HELP: &str = "The command removes values, password hashes, member names and addresses, and any unrecognised data. Free pages and unused space are cleared of everything except records.
 
-It keeps pages, sizes, revisions, leases, IDs, versions, and the names of buckets, users and roles. It also keeps the keys, unless you pass --redact-keys.
+The copy retains pages, sizes, revisions, leases, IDs, versions, and the names of buckets, users and roles. Keys are also retained unless you pass --redact-keys.
 
-The copy should have the same findings as the original, and redact reports any difference. The SHA-256 checksum of the copy is valid only if the checksum of the \
-original was valid.
+The copy should produce the same findings as the original, and redact reports any difference. The copy's SHA-256 checksum is valid only if the original checksum was valid.
 
 Example:
   etcdsnap redact /var/lib/etcd/member/snap/db to-share.db --redact-keys";
 
 #[cfg(feature = "serve")]
-const SERVE_HELP: &str = "Any etcd client can read the data, such as etcdctl, a dashboard, or an API server with kubectl. Nothing is restored, and the file never changes. \
+const SERVE_HELP: &str = "You can read the data with any etcd client, such as etcdctl, a dashboard, or an API server with kubectl. Nothing is restored, and the file never changes. \
 Press Ctrl-C to stop the server.
 
-Writes are refused, unless you pass --scratch, which keeps them in memory. Add --save to write the result as a snapshot when the server stops. Leases only expire with \
+Writes are rejected unless you pass --scratch, which keeps them in memory. Add --save to write the result as a snapshot when the server stops. Leases only expire with \
 --expire-leases. Without --auth, clients need no password.
 
-With --rev or --at, reads see that revision, and watches continue through the later ones. The lists of members, users, leases and alarms are always the latest ones.
+With --rev or --at, reads see that revision, and watches continue through later revisions. Members, users, leases and alarms always reflect the latest state.
 
 Example:
   etcdsnap serve backup.db
   etcdsnap serve backup.db --scratch --save repaired.db
   etcdctl --endpoints 127.0.0.1:2379 get --prefix /registry/ --keys-only";
 
-const SALVAGE_HELP: &str = "Salvage is the last resort. If you have a backup or another member, use `recover`. Run salvage with --dry-run first.
+const SALVAGE_HELP: &str = "Salvage is a last resort. If you have a backup or another member, use `recover`. Run salvage with --dry-run first.
 
-It reads the pages that the B+tree still reaches, and fills missing ranges of keys from pages that it recognises by their content. It skips a record on a free page if a \
-newer record or a compaction contradicts that record. If the db has lost records and the WAL has every entry since the first, salvage uses the WAL instead of the db.
+The command reads all reachable B+tree pages and fills in missing key ranges from pages identified by their content. A record on a free page is skipped if it conflicts with a newer record or a compaction. If the db has lost records and the WAL is complete from the first entry, salvage uses the WAL instead of the db.
 
-Exit code 1 means that the db has lost data or has unverified keys. The report lists them.
+Exit code 1 means that the db has lost data or contains unverified keys. See the report for details.
 
 Example:
   etcdsnap salvage /backup/cp1 --output /restored --dry-run
@@ -111,10 +106,10 @@ Three jobs restore with a bumped revision: first-write (from the start of the re
 (until etcd has finished compacting). Add -3 to their names for three members. The jobs restore-serve and etcd-start-plain restore without flags. The jobs info, doctor, \
 recover, kube-get and kube-export only run if you list them in --job.
 
-Each job runs alone, as a separate command, with the input in the page cache. etcdsnap and the other tools on PATH take turns. The times of etcd's tools include `age -d` and \
-`zstd -d` if the input needs them. If the input is a data dir, those tools get only its db.
+Each job runs alone, as a separate command, with the input in the page cache. etcdsnap and the other tools on PATH run in turn. Timings for etcd's tools include `age -d` and \
+`zstd -d` where required. If the input is a data dir, those tools receive only the db.
 
-SPREAD is the slowest round minus the fastest, as a share of the median. RSSANON is the peak memory use, without mapped files. Ctrl-C prints the rounds that have finished.
+SPREAD is the slowest round minus the fastest, relative to the median. RSSANON is the peak memory usage, excluding mapped files. Ctrl-C prints the results of completed rounds.
 
 Example:
   etcdsnap bench backup.db --rounds 7
@@ -156,7 +151,7 @@ pub enum Command {
     Status(InputAt),
     /// Check that a backup or data dir is intact.
     #[command(
-        after_help = "Verify checks everything that can be checked without a restore: the SHA-256 checksum, the pages of the db, the keys, the records and the members.\n\nExample:\n  etcdsnap verify backup.db\n  etcdsnap verify /var/lib/etcd\n  etcdsnap verify /backups --max-age 26h"
+        after_help = "The command checks everything that can be verified without a restore: the SHA-256 checksum, db pages, keys, records and members.\n\nExample:\n  etcdsnap verify backup.db\n  etcdsnap verify /var/lib/etcd\n  etcdsnap verify /backups --max-age 26h"
     )]
     Verify(Verify),
     /// Restore a backup into new data dirs, or onto this node with --apply.
@@ -164,7 +159,7 @@ pub enum Command {
     Restore(Box<Restore>),
     /// Write a smaller copy without free pages, and optionally compact its history.
     #[command(
-        after_help = "The copy of a snapshot is a snapshot, and the copy of a db or a data dir is a db. Do not replace a member's db with the copy, because the copy may contain uncommitted writes from the WAL. Use `defrag` for that.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
+        after_help = "Compacting a snapshot produces a snapshot. Compacting a db or data dir produces a db. Do not replace a member's db with the copy, because the copy may contain uncommitted writes from the WAL. To shrink a member's db, use `defrag`.\n\nExample:\n  etcdsnap compact backup.db small.db --compaction 1200"
     )]
     Compact(Compact),
     /// Defragment the db of a stopped member in place, like `etcdutl defrag`.
@@ -172,7 +167,7 @@ pub enum Command {
     Defrag(Defrag),
     /// Compress, encrypt, decompress or decrypt a snapshot.
     #[command(
-        after_help = "Converting a snapshot back gives exactly the original bytes.\n\nExample:\n  etcdsnap convert backup.db backup.db.zst\n  etcdsnap convert backup.db.zst.age backup.db --identity key.txt"
+        after_help = "Converting a snapshot back reproduces the original byte for byte.\n\nExample:\n  etcdsnap convert backup.db backup.db.zst\n  etcdsnap convert backup.db.zst.age backup.db --identity key.txt"
     )]
     Convert(Convert),
     /// List the backups in a directory, with their time, cluster, revision and size.
@@ -194,7 +189,7 @@ pub enum Command {
     Hashkv(HashKv),
     /// Check only the pages of a db, like `bbolt check`. For a backup, use `verify`.
     #[command(
-        after_help = "The findings are in bbolt's words. This check does not notice a changed value, which `verify` does look for.\n\nExample:\n  etcdsnap check /var/lib/etcd/member/snap/db"
+        after_help = "Findings use the same wording as bbolt. This command does not detect modified values; use `verify` to check for them.\n\nExample:\n  etcdsnap check /var/lib/etcd/member/snap/db"
     )]
     Check(File),
     /// Show the revision, size, raft position and versions of a file or data dir.
@@ -202,7 +197,7 @@ pub enum Command {
     Info(InputAt),
     /// List keys in order.
     #[command(
-        after_help = "With -w json, the output is the same as that of etcdctl, and includes the values.\n\nExample:\n  etcdsnap keys /var/lib/etcd /registry/secrets/"
+        after_help = "With -w json, the output includes values and is identical to that of etcdctl.\n\nExample:\n  etcdsnap keys /var/lib/etcd /registry/secrets/"
     )]
     Keys(Keys),
     /// Read keys and values, like `etcdctl get`.
@@ -215,17 +210,17 @@ pub enum Command {
     Find(Box<Find>),
     /// Show every put and deletion of a key that is still in the file.
     #[command(
-        after_help = "PATH can also be a directory of backups. The command then shows in which backup the key appeared, changed and was last seen, and how to get it back. Exit code 1 means that a backup could not be read.\n\nExample:\n  etcdsnap history backup.db /registry/deployments/shop/web\n  etcdsnap history /backups /app/config --values"
+        after_help = "PATH can also be a directory of backups. The command then shows the backups in which the key appeared, changed and was last seen, along with recovery instructions. Exit code 1 means that a backup could not be read.\n\nExample:\n  etcdsnap history backup.db /registry/deployments/shop/web\n  etcdsnap history /backups /app/config --values"
     )]
     History(History),
     /// List all changes in revision order.
     #[command(
-        after_help = "With --from, the command prints what a watch from that revision would receive. That revision must not be below the compacted revision. Without --from, the list includes compacted changes that are still in the file.\n\nExample:\n  etcdsnap log /var/lib/etcd --since 1h\n  etcdsnap log /var/lib/etcd /registry/secrets/ --from 81000 -w json"
+        after_help = "With --from, the command prints what a watch from that revision would receive. The revision must not be older than the compacted revision. Without --from, the list includes compacted changes that are still in the file.\n\nExample:\n  etcdsnap log /var/lib/etcd --since 1h\n  etcdsnap log /var/lib/etcd /registry/secrets/ --from 81000 -w json"
     )]
     Log(Log),
     /// Compare the keys of two inputs, or of two revisions of one input.
     #[command(
-        after_help = "A key has changed if its value, lease, version or revision differs. Exit code 1 means that the inputs differ.\n\nExample:\n  etcdsnap diff monday.db tuesday.db\n  etcdsnap diff backup.db --from 81000 --to 81234"
+        after_help = "A key is considered changed if its value, lease, version or revision differs. Exit code 1 means that the inputs differ.\n\nExample:\n  etcdsnap diff monday.db tuesday.db\n  etcdsnap diff backup.db --from 81000 --to 81234"
     )]
     Diff(Diff),
     /// List every page of the file, like `bbolt pages`.
@@ -239,7 +234,7 @@ pub enum Command {
     Buckets(File),
     /// Show which key prefixes use the space, and how much of it can be freed.
     #[command(
-        after_help = "The command shows the live and historical bytes of each prefix, and what a compaction and a defragmentation would free.\n\n--depth sets how many parts of a key form a prefix. A prefix ends with the separator, and a separator at the start of a key does not count. A key with fewer parts is counted under the parts that it has. For keys without a separator, --separator '' --depth 3 groups them by their first three bytes.\n\nExample:\n  etcdsnap top backup.db\n  etcdsnap top backup.db --depth 3 --prefix /registry/"
+        after_help = "The command shows the size of live and historical data per prefix, and how much space compaction and defragmentation would free.\n\n--depth sets how many parts of a key form a prefix. A prefix ends with the separator, and a separator at the start of a key does not count. A key with fewer parts is grouped by the available parts. If keys contain no separator, use --separator '' --depth 3 to group them by their first three bytes.\n\nExample:\n  etcdsnap top backup.db\n  etcdsnap top backup.db --depth 3 --prefix /registry/"
     )]
     Top(Top),
     /// List the leases and the keys attached to them.
@@ -262,12 +257,12 @@ pub enum Command {
     /// Export the keys of the v2 API (up to etcd 3.5) from a data dir as JSON.
     #[command(
         name = "export-v2",
-        after_help = "Only raft snapshots (.snap files) and the WAL contain v2 keys, so a backup snapshot has none. etcd 3.6 does not start on a data dir with v2 keys.\n\nThe command prints one object with the index of the v2 store, and all keys and directories ordered by path, including hidden ones. A path or value that is not UTF-8 is printed in base64, as pathBase64 or valueBase64.\n\nExample:\n  etcdsnap export-v2 /var/lib/etcd > v2-keys.json"
+        after_help = "v2 keys are stored only in raft snapshots (.snap files) and the WAL, not in backup snapshots. etcd 3.6 does not start if the data dir contains v2 keys.\n\nThe command prints a single object containing the v2 store index and all keys and directories (including hidden ones), sorted by path. A path or value that is not UTF-8 is printed in base64, as pathBase64 or valueBase64.\n\nExample:\n  etcdsnap export-v2 /var/lib/etcd > v2-keys.json"
     )]
     ExportV2(Input),
     /// Find out what is wrong with this node or with data dirs, and what to run next.
     #[command(
-        after_help = "Doctor checks the db, the WAL, the raft snapshots and the membership. It works out which data can be recovered from all inputs together, and checks that data against each input. The first line of its answer is the verdict.\n\nWithout a path, doctor examines this node, and connects to its etcd and to the other members. With a path, it opens no connection.\n\nExample:\n  etcdsnap doctor    # this node's etcd\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap doctor /backup/cp1 /backup/cp2 /backup/cp3 last.db"
+        after_help = "The command checks the db, the WAL, the raft snapshots and the membership. It determines which data can be recovered from the combined inputs and checks that data against each input. The first line of output is the verdict.\n\nWithout a path, doctor examines this node and connects to the local etcd and the other members. With a path, no connections are made.\n\nExample:\n  etcdsnap doctor    # this node's etcd\n  etcdsnap doctor /var/lib/etcd\n  etcdsnap doctor /backup/cp1 /backup/cp2 /backup/cp3 last.db"
     )]
     Doctor(Doctor),
     /// Rebuild a cluster from its data dirs and backups, keeping the latest writes.
@@ -284,17 +279,17 @@ pub enum Command {
     Redact(Redact),
     /// Copy a data dir, and correct the member list in its db to match raft's.
     #[command(
-        after_help = "etcd 3.5.0 to 3.5.19 did not record the promotion of a learner in the db, and a restore with etcd 3.4 left the members of the old cluster in it. etcd 3.6 refuses such a db, so repair the data dir of every member before you start etcd 3.6. The command changes nothing else, and writes nothing if the member list is correct.\n\nExample:\n  etcdsnap repair-membership /var/lib/etcd /var/lib/etcd.repaired"
+        after_help = "etcd 3.5.0 to 3.5.19 did not record learner promotions in the db, and restoring with etcd 3.4 left the old cluster's members in the db. etcd 3.6 rejects such a db, so repair the data dir of every member before you start etcd 3.6. The command makes no other changes and writes nothing if the member list is correct.\n\nExample:\n  etcdsnap repair-membership /var/lib/etcd /var/lib/etcd.repaired"
     )]
     RepairMembership(RepairMembership),
     /// Write a report on health, space, history and members as one HTML page.
     #[command(
-        after_help = "The page is self-contained: it loads nothing and sends nothing. It shows keys, but no values.\n\nExample:\n  etcdsnap report /var/lib/etcd -o report.html"
+        after_help = "The page is self-contained and makes no network requests. It includes keys but not values.\n\nExample:\n  etcdsnap report /var/lib/etcd -o report.html"
     )]
     Report(Report),
     /// List deleted, compacted and overwritten key records that are still in the file.
     #[command(
-        after_help = "Carve searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. Its tier says how sure that state is: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
+        after_help = "The command searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. The tier indicates the confidence in that state: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
     )]
     Carve(Carve),
     /// Save what is left of a damaged db, as a last resort. Try `recover` first.
@@ -332,7 +327,7 @@ pub enum Command {
     Version,
     /// Print a completion script for a shell.
     #[command(
-        after_help = "In bash, zsh and fish, Tab also completes keys and prefixes from the file on the command line. The search for keys stops after 2 seconds, or after the time in ETCDSNAP_COMPLETION_TIMEOUT.\n\nExample:\n  etcdsnap completion bash > /etc/bash_completion.d/etcdsnap"
+        after_help = "In bash, zsh and fish, Tab also completes keys and prefixes from the file on the command line. Key lookup times out after 2 seconds. Set ETCDSNAP_COMPLETION_TIMEOUT to change the timeout.\n\nExample:\n  etcdsnap completion bash > /etc/bash_completion.d/etcdsnap"
     )]
     Completion {
         /// The shell to print the script for.

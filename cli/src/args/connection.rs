@@ -8,7 +8,7 @@ use super::{Arguments, Command, Snapshot};
 
 /// The flags in etcdctl's order, each with the name of its value and its help. A `BOOL` can be left out.
 const FLAGS: [(&str, &str, &str); 19] = [
-    ("--endpoints", "URL", "The client URL of a running member, or several separated by commas"),
+    ("--endpoints", "URL", "Comma-separated client URLs of running members"),
     ("--discovery-srv", "DOMAIN", "Look up the endpoints in the SRV records of this domain"),
     ("--discovery-srv-name", "NAME", "The service name to look up with --discovery-srv"),
     ("--cacert", "FILE", "Verify the server with the CA certificates in this file"),
@@ -17,7 +17,7 @@ const FLAGS: [(&str, &str, &str); 19] = [
     (
         "--user",
         "NAME[:PASSWORD]",
-        "Authenticate as this etcd user. Without a password, etcdsnap asks for it",
+        "Authenticate as this etcd user. Prompts for the password if omitted",
     ),
     ("--password", "PASSWORD", "The password of --user"),
     ("--auth-jwt-token", "TOKEN", "Authenticate with this JSON Web Token"),
@@ -25,14 +25,14 @@ const FLAGS: [(&str, &str, &str); 19] = [
     (
         "--command-timeout",
         "TIME",
-        "How long to wait for the answer to a request, such as a whole snapshot",
+        "Timeout for a request, such as downloading an entire snapshot",
     ),
     (
         "--keepalive-time",
         "TIME",
-        "How often to ping an idle connection, at least 10s. [default: 10s]",
+        "Ping interval for idle connections (minimum 10s). [default: 10s]",
     ),
-    ("--keepalive-timeout", "TIME", "How long to wait for the answer to a ping. [default: 6s]"),
+    ("--keepalive-timeout", "TIME", "How long to wait for a ping response. [default: 6s]"),
     ("--max-request-bytes", "BYTES", IDLE),
     ("--max-recv-bytes", "BYTES", IDLE),
     (
@@ -40,7 +40,7 @@ const FLAGS: [(&str, &str, &str); 19] = [
         "BOOL",
         "Accept SRV records of endpoints without TLS. [default: true]",
     ),
-    ("--insecure-skip-tls-verify", "BOOL", "Do not verify the certificate of the server"),
+    ("--insecure-skip-tls-verify", "BOOL", "Do not verify the server certificate"),
     (
         "--insecure-transport",
         "BOOL",
@@ -48,7 +48,7 @@ const FLAGS: [(&str, &str, &str); 19] = [
     ),
     ("--debug", "BOOL", IDLE),
 ];
-const IDLE: &str = "Accepted for compatibility with etcdctl, and has no effect";
+const IDLE: &str = "Ignored; accepted for compatibility with etcdctl";
 
 /// The commands that can connect to a server, each with the heading of these flags in its help.
 const USERS: [(&str, &str); 9] = [
@@ -128,7 +128,7 @@ impl FromArgMatches for Connection {
 impl Connection {
     /// What to do instead, in a command that only reads files.
     pub(super) const SAVE_FIRST: &str =
-        "take a snapshot with `etcdsnap save --endpoints URL backup.db`, and pass that file";
+        "take a snapshot with `etcdsnap save --endpoints URL backup.db` and use that file as the input";
 
     /// Whether `flag` is one of these.
     pub fn has_flag(flag: &str) -> bool {
@@ -171,30 +171,30 @@ impl Connection {
             Command::Status(_)
             | Command::Restore(_)
             | Command::Snapshot(Snapshot::Status(_) | Snapshot::Restore(_)) => Ok(Some(format!(
-                "note: {first} has no effect, because this command does not connect to servers"
+                "note: {first} has no effect because this command does not connect to servers"
             ))),
             _ => {
                 let fix = match (command, *first) {
                     (_, "--debug") => "for more details, use --verbose".to_owned(),
                     (Command::Doctor(_), _) => {
-                        "remove the flag, or remove the path to examine this node".to_owned()
+                        "remove the flag, or omit the path to examine this node".to_owned()
                     }
                     (Command::Recover(_), _) => {
-                        "remove the flag, which only --apply uses".to_owned()
+                        "remove the flag; it is only used with --apply".to_owned()
                     }
                     (Command::Defrag(_), _) => {
                         "for a running member, use `etcdctl defrag`".to_owned()
                     }
                     #[cfg(feature = "serve")]
                     (Command::Serve(_), _) => {
-                        "for its own address and TLS, use --listen, --cert-file and --key-file"
+                        "to configure the listen address and TLS, use --listen, --cert-file and --key-file"
                             .to_owned()
                     }
                     (_, "--key") => {
                         "remove the flag. To decrypt a backup, use --identity FILE".to_owned()
                     }
                     (_, "--password") => {
-                        "remove the flag. For the passphrase of a backup, set ETCDSNAP_PASSPHRASE"
+                        "remove the flag. To specify a backup passphrase, set ETCDSNAP_PASSPHRASE"
                             .to_owned()
                     }
                     (_, "--endpoints") => format!("remove the flag, or {}", Self::SAVE_FIRST),

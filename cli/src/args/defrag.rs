@@ -5,10 +5,10 @@ use std::{path::PathBuf, time::Duration};
 use clap::Args;
 
 pub const DEFRAG_HELP: &str = "\
-Stop etcd first, and defragment one member at a time. The disk needs room for the new db next to the old one. The new db has \
+Stop etcd first, and defragment one member at a time. The disk must have enough space for both the old and the new db. The new db has \
 the same records, owner and mode. The WAL is neither applied nor changed.
 
-Exit code 1 means that the db is damaged. Exit code 2 means that it is in use, or could not be replaced.
+Exit code 1 means that the db is damaged. Exit code 2 means that the db is in use or could not be replaced.
 
 Example:
   etcdsnap defrag --data-dir /var/lib/etcd";

@@ -6,10 +6,10 @@ use clap::Args;
 
 use super::{Period, Reading, When};
 
-pub const FIND_HELP: &str = "Find looks inside Kubernetes objects, JSON, base64, gzip, Helm releases and the names in certificates. It prints the key, the field and \
-the matching line. For a directory of backups, it shows in which backup a match appeared, changed and was last seen.
+pub const FIND_HELP: &str = "The command searches inside Kubernetes objects, JSON, base64, gzip, Helm releases and the names in certificates. It prints the key, the field and \
+the matching line. For a directory of backups, it shows the backups in which a match appeared, changed and was last seen.
 
-As in grep, the exit code is 0 if there is a match, and 1 if there is none. It is 2 if the command failed, or if there is no match and something could not be opened.
+As in grep, the exit code is 0 if there is a match, and 1 if there is none. The exit code is 2 if the command failed, or if there is no match and something could not be opened.
 
 Example:
   etcdsnap find /backups -i 'old-registry' -n shop
@@ -19,7 +19,7 @@ Example:
 
 /// Arguments of `find`.
 #[derive(Debug, Args)]
-#[command(mut_arg("since", |since| since.help("In a directory of backups, search only the backups from this time on, such as 7d")))]
+#[command(mut_arg("since", |since| since.help("In a directory of backups, search only backups taken since this time, such as 7d")))]
 pub struct Find {
     /// A data dir, member dir, db file, snapshot, continuous archive, or directory of backups.
     pub path: PathBuf,

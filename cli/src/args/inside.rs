@@ -23,7 +23,7 @@ impl Prefix {
         let flag = self.flag.as_ref().filter(|flag| !flag.is_empty());
         anyhow::ensure!(
             flag.is_none() || self.prefix.is_empty(),
-            "there are two prefixes: pass only one, either as an argument or with --prefix"
+            "two prefixes were specified: pass only one, either as an argument or with --prefix"
         );
         Ok(flag.unwrap_or(&self.prefix).as_encoded_bytes().to_vec())
     }

@@ -80,7 +80,7 @@ pub struct Doctor {
 
 fn release(text: &str) -> Result<Server, &'static str> {
     Server::of_version(text)
-        .ok_or("expected a release of etcd from 3.4 to 3.7, such as 3.5 or 3.5.21")
+        .ok_or("expected an etcd version from 3.4 to 3.7, such as 3.5 or 3.5.21")
 }
 
 /// Arguments of `doctor`, which `recover` has too.

@@ -11,68 +11,68 @@ use super::{At, Format, Period, Reading, Sides};
 pub enum Kube {
     /// Show objects, like `kubectl get`.
     #[command(
-        after_help = "TYPE is a resource as kubectl accepts it, such as pods, po, deployments.apps or a custom resource. Without TYPE, or with `all`, the command shows every resource. If you also pass --clean, it prints what you need to bring the namespace back: the Namespace comes first, and Events and objects that the cluster recreates are left out.\n\nThe exit code is 1 if an object is missing or encrypted, or if an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
+        after_help = "TYPE is a resource type in kubectl syntax, such as pods, po, deployments.apps or a custom resource. Without TYPE, or with `all`, the command shows every resource. If you also pass --clean, the output contains the objects needed to restore the namespace, starting with the Namespace itself. Events and automatically recreated objects are omitted.\n\nThe exit code is 1 if an object is missing or encrypted, or if an API server could not read it.\n\nExample:\n  etcdsnap kube get /var/lib/etcd pods -A -o wide\n  etcdsnap kube get backup.db deployment/web -n shop -o yaml --rev 81234\n  etcdsnap kube get backup.db all -n shop --clean > shop.yaml"
     )]
     Get(Box<Get>),
     /// List deleted objects, or print them as YAML for `kubectl apply`.
     #[command(
-        after_help = "The command looks for deleted objects in the history, which Kubernetes compacts every five minutes, then in the WAL, and then on free pages of the db. A data dir therefore contains more of them than a snapshot. Copy the data dir soon, because etcd overwrites free pages.\n\nWithout TYPE, Events are left out, while the TYPE `all` includes them. With --clean and without TYPE, objects that the cluster recreates, such as the Pods of a Deployment, are left out too, and a deleted namespace is printed as it was when its deletion began.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
+        after_help = "The command looks for deleted objects in the history (compacted by Kubernetes every five minutes), then in the WAL, and finally on free db pages. A data dir therefore contains more deleted objects than a snapshot. Copy the data dir as soon as possible, because etcd overwrites free pages.\n\nWithout TYPE, Events are omitted; specify `all` to include them. With --clean and without TYPE, automatically recreated objects (such as the Pods of a Deployment) are also omitted, and a deleted namespace is printed as it was when its deletion began.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
     /// Find objects that an API server cannot read, and show how to repair them.
     #[command(
-        after_help = "One such object makes every list of its resource fail, and `kubectl delete` cannot remove it. A field or kind that may come from a newer release only causes a warning. The exit code is 1 if an object is broken, or if it is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "A single unreadable object causes all list requests for its resource type to fail and cannot be removed with `kubectl delete`. A field or kind that may come from a newer release only causes a warning. The exit code is 1 if an object is broken, or if it is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Check(Survey),
     /// Show which objects use the space, and which clients write the most.
     #[command(
-        after_help = "The sizes are those of the records in the db, by resource, namespace and object. History is what a compaction removes: older versions and deleted objects. The file itself only shrinks with a defragmentation.\n\nExample:\n  etcdsnap kube top /var/lib/etcd --limit 10"
+        after_help = "The command shows db record sizes by resource, namespace and object. History consists of older versions and deleted objects, which compaction removes. The file itself shrinks only when defragmented.\n\nExample:\n  etcdsnap kube top /var/lib/etcd --limit 10"
     )]
     Top(Top),
     /// Write every object to its own YAML file.
     #[command(
-        after_help = "Cluster-scoped objects go to DIR/cluster/RESOURCE, and namespaced objects go to DIR/namespaces/NAMESPACE/RESOURCE. With -n and --clean, Events and objects that the cluster recreates are left out. DIR only appears once all objects are written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db shop -n shop --clean\n  etcdsnap kube export backup.db cluster-as-yaml --clean \\\n    --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "Cluster-scoped objects are written to DIR/cluster/RESOURCE, and namespaced objects to DIR/namespaces/NAMESPACE/RESOURCE. With -n and --clean, Events and automatically recreated objects are omitted. DIR appears only after all objects have been written. The exit code is 1 if an object cannot be read or is encrypted.\n\nExample:\n  etcdsnap kube export backup.db shop -n shop --clean\n  etcdsnap kube export backup.db cluster-as-yaml --clean \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Export(Export),
     /// Show when objects changed, which client changed them, and how.
     #[command(
-        after_help = "The command shows every version that is still in the file, with the old and new value of each field. Kubernetes compacts the history every five minutes, but --past adds older versions from the WAL. For changes that are older still, the command shows what each client wrote last. Kubernetes does not record the name of a client that deletes an object or only removes fields. Without TYPE, the command shows all changes in the namespace, except those of Events and Leases.\n\nPATH can also be a directory of backups. The command then shows in which backup an object appeared, changed and was last seen, and how to get it back.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --since 10m"
+        after_help = "The command shows every version that is still in the file, with the old and new value of each field. Kubernetes compacts the history every five minutes, but --past adds older versions from the WAL. For even older changes, the command shows each client's last write. Kubernetes does not record the name of a client that deletes an object or only removes fields. Without TYPE, the command shows all changes in the namespace, excluding Events and Leases.\n\nPATH can also be a directory of backups. The command then shows the backups in which an object appeared, changed and was last seen, along with recovery instructions.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --since 10m"
     )]
     History(Box<History>),
     /// Compare the objects of two inputs or two revisions, field by field.
     #[command(
-        after_help = "The command lists created, changed and deleted objects. Events, and fields that change all the time, are only compared with --all-fields. The exit code is 1 if any objects differ.\n\nExample:\n  etcdsnap kube diff yesterday.db today.db\n  etcdsnap kube diff /var/lib/etcd --from 81234 -n shop"
+        after_help = "The command lists created, changed and deleted objects. Events and frequently changing fields are compared only with --all-fields. The exit code is 1 if any objects differ.\n\nExample:\n  etcdsnap kube diff yesterday.db today.db\n  etcdsnap kube diff /var/lib/etcd --from 81234 -n shop"
     )]
     Diff(Box<Diff>),
     /// Print the changes of objects as a Kubernetes audit log.
     #[command(
-        after_help = "Each line is an audit.k8s.io/v1 event in JSON. etcd does not record who sent a request, so `user` is always empty. `userAgent` is the client's name in managedFields, and a patch appears as an update. Requests that only read, or that failed, are not in the file.\n\nFor compacted versions, only the creation and the last change by each client are left. Sort by `stageTimestamp` to see all events in order. The annotations mark each event as reconstructed, and state the interval in which it happened.\n\nExample:\n  etcdsnap kube audit /var/lib/etcd > audit.jsonl\n  etcdsnap kube audit backup.db | jq 'select(.objectRef.resource == \"secrets\")'"
+        after_help = "Each line is an audit.k8s.io/v1 event in JSON. etcd does not record who sent a request, so `user` is always empty. `userAgent` is the client's name in managedFields, and a patch appears as an update. Read requests and failed requests are not recorded in the file.\n\nFor compacted versions, only the creation event and the last change by each client are available. Sort by `stageTimestamp` to see all events in order. The annotations mark each event as reconstructed and give the time range in which it occurred.\n\nExample:\n  etcdsnap kube audit /var/lib/etcd > audit.jsonl\n  etcdsnap kube audit backup.db | jq 'select(.objectRef.resource == \"secrets\")'"
     )]
     Audit(Audit),
     /// List the certificates in objects, with their signer, use and expiry date.
     #[command(
-        after_help = "The command looks in Secrets, ConfigMaps, webhooks and other objects. It never shows private keys.\n\nThe exit code is 1 if a certificate has expired or expires within --warn-before, or if an object cannot be read despite --encryption-config. With --strict, it is 1 whenever something could not be read.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d \\\n    --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "The command searches Secrets, ConfigMaps, webhooks and other objects. It never shows private keys.\n\nThe exit code is 1 if a certificate has expired or expires within --warn-before, or if an object cannot be read even with --encryption-config. With --strict, any unreadable data results in exit code 1.\n\nExample:\n  etcdsnap kube certs /var/lib/etcd --warn-before 30d \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Certs(Certs),
     /// List the users, groups and service accounts that RBAC allows to do something.
     #[command(
-        after_help = "The answer comes from the RBAC objects in the file. Other authorizers, such as the node authorizer, may allow more.\n\nExample:\n  etcdsnap kube who-can backup.db get secrets/db-password -n shop"
+        after_help = "The result is based on the RBAC objects in the file. Other authorizers, such as the node authorizer, may grant additional access.\n\nExample:\n  etcdsnap kube who-can backup.db get secrets/db-password -n shop"
     )]
     WhoCan(WhoCan),
     /// Show whether a user may do something, like `kubectl auth can-i --as`.
     #[command(
-        after_help = "The command prints yes or no. The exit code is 0 for both answers.\n\nExample:\n  etcdsnap kube can-i backup.db ann get secrets -n shop\n  etcdsnap kube can-i backup.db --list --as ann --as-group dev"
+        after_help = "The command prints yes or no. The exit code is 0 in both cases.\n\nExample:\n  etcdsnap kube can-i backup.db ann get secrets -n shop\n  etcdsnap kube can-i backup.db --list --as ann --as-group dev"
     )]
     CanI(CanI),
     /// Show which objects are encrypted, and with which provider and key.
     #[command(
-        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or if it would now store the object differently: with another key, or encrypted instead of plain.\n\nExample:\n  etcdsnap kube encryption backup.db \\\n    --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or if it would now store the object differently: with a different key, or encrypted instead of in plaintext.\n\nExample:\n  etcdsnap kube encryption backup.db \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Encryption(Survey),
     /// Start a kube-apiserver on a file, so that kubectl can read its objects.
     #[cfg(feature = "serve")]
     #[command(
-        after_help = "The file never changes. Without --scratch, the kube-apiserver must have the version that wrote the objects, because any other version tries to create objects and fails to start. With --scratch, kubectl can also write.\n\nBy default, the API server calls no address that it finds in the file, so writes skip the admission webhooks. Its credentials and its log are in a temporary directory, which is removed on exit.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver \\\n    --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
+        after_help = "The file never changes. Without --scratch, kube-apiserver must match the version that wrote the objects, because any other version tries to create objects and fails to start. With --scratch, kubectl can also write.\n\nBy default, the API server does not contact any address found in the file, so writes bypass admission webhooks. The server's credentials and log are stored in a temporary directory, which is removed on exit.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver \\\n    --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
     )]
     Up(Box<Up>),
 }

@@ -7,14 +7,13 @@ use clap::{Args, Subcommand};
 const HEADING: &str = "On this node";
 
 const START_HELP: &str = "The command refuses to start a node that has no data, a node whose cluster has continued without it, or an outdated copy of a data dir. \
-With --from, it deletes nothing. If it is interrupted, run the same command again to finish.
+With --from, nothing is deleted. If the command is interrupted, run it again to finish.
 
 Example:
   etcdsnap node start
   etcdsnap node start --from /var/lib/etcd-restored";
 
-const REJOIN_HELP: &str = "Rejoin removes this node's old member from the cluster, moves its data away, adds the node as a learner, and promotes it. It contacts the \
-members that are listed in the node's data and configuration, or those in --endpoints. It takes the certificates from the node's configuration, or from the \
+const REJOIN_HELP: &str = "The command removes this node's old member from the cluster, moves the old data out of the way, adds the node as a learner, and promotes the learner. It contacts the members listed in the node's data and configuration, or those in --endpoints. Certificates are taken from the node's configuration or the \
 connection flags.
 
 Example:

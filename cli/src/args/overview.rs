@@ -17,12 +17,12 @@ const GROUPS: [Group; 9] = [
     (
         "When etcd is down",
         &[
-            ("doctor", "Find the cause and the next command (start here)"),
+            ("doctor", "Diagnose problems and suggest fixes (start here)"),
             ("recover", "Rebuild from data dirs and backups, with the latest writes"),
             ("restore", "Roll back to a backup, dropping all later writes"),
-            ("node", "Stop or start this node, or let it rejoin its cluster"),
-            ("salvage", "Save what is left of a db, if `recover` cannot help"),
-            ("repair-membership", "Copy a data dir, and correct its list of members"),
+            ("node", "Stop or start this node, or rejoin the cluster"),
+            ("salvage", "Save what is left of a db if `recover` cannot help"),
+            ("repair-membership", "Copy a data dir and repair its member list"),
             ("explain", "Explain a finding, an error, or etcd's log"),
         ],
     ),
@@ -56,8 +56,8 @@ const GROUPS: [Group; 9] = [
             ("find", "Search keys and values for text, like grep"),
             ("kube", "Read Kubernetes objects, including deleted ones"),
             ("serve", "Serve a file to etcdctl and other etcd clients"),
-            ("top", "Show which keys use the space"),
-            ("export-v2", "Export the keys of the v2 API as JSON"),
+            ("top", "Show space usage by prefix"),
+            ("export-v2", "Export v2 API keys as JSON"),
         ],
     ),
     (
@@ -65,7 +65,7 @@ const GROUPS: [Group; 9] = [
         &[
             ("history", "Show how a key changed"),
             ("log", "List all changes in revision order"),
-            ("diff", "Compare two inputs, or two revisions of one"),
+            ("diff", "Compare two inputs or two revisions"),
             ("carve", "Find deleted and overwritten records in unused space"),
         ],
     ),
@@ -86,7 +86,7 @@ const GROUPS: [Group; 9] = [
             ("buckets", "List the buckets and their pages"),
             ("pages", "List every page, like `bbolt pages`"),
             ("page", "Show one page"),
-            ("wal", "List the records of the write-ahead log"),
+            ("wal", "List the records in the write-ahead log"),
         ],
     ),
     (
@@ -99,12 +99,12 @@ const GROUPS: [Group; 9] = [
     (
         "About etcdsnap",
         &[
-            ("demo", "Watch the recovery of a small damaged member"),
+            ("demo", "Demonstrate recovery of a damaged member"),
             ("bench", "Measure etcdsnap's speed against etcd's tools"),
-            ("completion", "Print a completion script for a shell"),
+            ("completion", "Print a shell completion script"),
             ("man", "Write the man pages"),
             ("version", "Print the version"),
-            ("help", "Print the help of a command, with an example"),
+            ("help", "Print help and an example for a command"),
         ],
     ),
 ];

@@ -8,13 +8,13 @@ use nix::unistd::{Group, User};
 pub fn owner(text: &str) -> Result<Owner, String> {
     let (user, group) = match text.split_once(':') {
         Some((user, group)) if !user.is_empty() => (user, group),
-        _ => return Err("expected USER:GROUP, as names or numbers, such as etcd:etcd".to_owned()),
+        _ => return Err("expected USER:GROUP (names or numeric IDs), such as etcd:etcd".to_owned()),
     };
     let unreadable = |error: nix::errno::Errno| format!("{text}: {error}");
     let known = User::from_name(user).map_err(unreadable)?;
     let uid = match &known {
         Some(user) => user.uid.as_raw(),
-        None => number(user).ok_or_else(|| format!("there is no user {user:?} on this system"))?,
+        None => number(user).ok_or_else(|| format!("user {user:?} does not exist on this system"))?,
     };
     let gid = if group.is_empty() {
         let known = known.ok_or_else(|| {
@@ -25,7 +25,7 @@ pub fn owner(text: &str) -> Result<Owner, String> {
         match Group::from_name(group).map_err(unreadable)? {
             Some(group) => group.gid.as_raw(),
             None => number(group)
-                .ok_or_else(|| format!("there is no group {group:?} on this system"))?,
+                .ok_or_else(|| format!("group {group:?} does not exist on this system"))?,
         }
     };
     Ok(Owner { uid, gid })
@@ -61,6 +61,6 @@ mod tests {
         ] {
             assert!(owner(text).is_err(), "{text}");
         }
-        assert!(owner("nobody-here:root").unwrap_err().contains("no user \"nobody-here\""));
+        assert!(owner("nobody-here:root").unwrap_err().contains("\"nobody-here\" does not exist"));
     }
 }

@@ -57,7 +57,7 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
                 if let Some(commands) = meant(&error) {
                     error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
                 }
-                let tip = "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all";
+                let tip = "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all commands";
                 add_tip(&mut error, tip.to_owned());
             }
             ErrorKind::InvalidValue | ErrorKind::ValueValidation => {

@@ -80,7 +80,7 @@ pub(super) fn summary(line: &Line<'_>, wrap: Wrap) -> String {
             wrap,
         );
         text += "\n";
-        text += &wrap("", "Try `etcdsnap demo`. For examples of a command: etcdsnap COMMAND -h");
+        text += &wrap("", "Try `etcdsnap demo`. For usage examples: etcdsnap COMMAND -h");
         return text + &wrap("", &format!("For all {count} commands: etcdsnap --help"));
     }
     let mut examples = examples(command);

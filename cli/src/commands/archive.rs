@@ -39,11 +39,11 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     let member = Session::new(context, connection)?;
     ensure!(
         member.has_one_endpoint(),
-        "several endpoints were given: pass only the endpoint of the member that uses this data dir"
+        "multiple endpoints were specified: pass only the endpoint of the member that uses this data dir"
     );
     let listening = args.listen_metrics.map(|address| {
         listen(address, options.monitor.insert(Monitor::default()).clone()).with_context(|| {
-            format!("--listen-metrics needs a free port on this machine, not {address}")
+            format!("cannot listen on {address}: --listen-metrics requires a free port on this machine")
         })
     });
     let _listening = listening.transpose()?.inspect(|listening| {

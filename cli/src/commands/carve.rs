@@ -26,8 +26,8 @@ pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     let answer = context.told(answered).answer;
     if answer.head == 0 {
         context.warn(match options.prefix.is_empty() {
-true => "note: no record was found outside the database",
-false => "note: no record was found outside the database for this prefix; leave out the prefix to search for all keys, or use `etcdsnap log` for deletions that are not yet compacted",
+true => "note: no records were found in unused space",
+false => "note: no records with this prefix were found in unused space. Omit the prefix to search all keys, or use `etcdsnap log` for deletions that are not yet compacted",
 });
     }
     Ok(Answer::long(answer.sink.finish("", false)?, Exit::Sound))

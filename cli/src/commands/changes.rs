@@ -109,8 +109,8 @@ fn on_shelf(context: &Context, args: &args::History, shelf: &Shelf) -> Result<An
     let has_gap = traced::say_backups(context, &found);
     if found.traces.is_empty() {
         context.warn(match args.prefix {
-true => "note: none of the backups that were read contains a key with this prefix; `etcdsnap find` searches for any part of a key",
-false => "note: none of the backups that were read contains this key; add --prefix for all keys that begin with it, or search with `etcdsnap find`",
+true => "note: none of the backups that were read contains a key with this prefix; use `etcdsnap find` to search for any part of a key",
+false => "note: none of the backups that were read contains this key; add --prefix to match keys by prefix, or search with `etcdsnap find`",
 });
     }
     Ok(Answer::new(text, if has_gap { Exit::Damage } else { Exit::Sound }))
@@ -225,7 +225,7 @@ fn say_no_changes(context: &Context, path: &Path, options: &of_all::Options, sta
         prefix => format!(" to keys with the prefix '{}'", shown_key(prefix, false)),
     };
     let period = match (options.since, options.span.from.or(options.span.to)) {
-        (Some(_), _) => " in the requested period; to see older changes, leave out --since",
+        (Some(_), _) => " in the requested period; to see older changes, omit --since",
         (None, Some(_)) => " in the requested revisions",
         (None, None) => "",
     };

@@ -41,7 +41,7 @@ impl Lost<'_> {
             return self.search();
         }
         if state.is_continuous() {
-            self.context.warn("note: `etcdsnap history` and `etcdsnap log` can show when a key was deleted, as far back as the continuous archive goes");
+            self.context.warn("note: `etcdsnap history` and `etcdsnap log` can show when a key was deleted, within the period covered by the continuous archive");
         }
         false
     }
@@ -90,7 +90,7 @@ impl Lost<'_> {
             Which::Prefix(prefix) => format!("keys below {}", shown_key(prefix, false)),
         };
         self.context.warn(&format!(
-            "note: entry {} of the WAL deleted {what} {}; the WAL still has the values",
+            "note: entry {} of the WAL deleted {what} {}; the WAL still contains the values",
             found.index,
             interval(&found.written)
         ));

@@ -77,7 +77,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
         && let Some(state) = compared.states.first()
     {
         context.warn(
-            "note: nothing was compared, because no key with this prefix was found on either side",
+            "note: nothing was compared because no keys with this prefix were found on either side",
         );
         let (path, revision) = (&args.sides.before, head.before.revision);
         NoMatch { context, path, reading: &options.reading, revision, state }

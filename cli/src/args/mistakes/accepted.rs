@@ -30,13 +30,13 @@ fn of_backup_directory(line: &Line<'_>) -> Option<Advice> {
         flags.iter().any(|it| it.name.starts_with("--keep-") && it.value.as_deref() != Some("0"));
     let sentence = match line.verb().as_str() {
         "list" if is_file => {
-            "`list` takes a directory of backups. To list the keys in a file, use `etcdsnap keys FILE`"
+            "`list` requires a directory of backups. To list the keys in a file, use `etcdsnap keys FILE`"
         }
         "prune" if is_file => {
-            "`prune` takes a directory of backups. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`"
+            "`prune` requires a directory of backups. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`"
         }
         "prune" if !has_rule => {
-            "pass a rule that keeps at least one backup, such as --keep-last 7, and try it with --dry-run first"
+            "specify a rule that keeps at least one backup, such as --keep-last 7, and test the rule with --dry-run first"
         }
         _ => return None,
     };
@@ -60,7 +60,7 @@ fn of_member_flags(line: &Line<'_>) -> Option<Advice> {
         return None;
     }
     Some(Advice::new(
-        "describe the member with all three flags: --name NAME --initial-cluster NAME=https://HOST:2380 --initial-advertise-peer-urls https://HOST:2380. In --initial-cluster, list every member, separated by commas",
+        "specify the member using all three flags: --name NAME --initial-cluster NAME=https://HOST:2380 --initial-advertise-peer-urls https://HOST:2380. In --initial-cluster, list every member, separated by commas",
     ))
 }
 
@@ -79,7 +79,7 @@ fn of_output(line: &Line<'_>) -> Option<Advice> {
     }
     if path == input {
         return Some(Advice::new(
-            "this command does not work in place: pass a new path for the output",
+            "this command cannot modify its input in place: pass a new path for the output",
         ));
     }
     // The parents of a new data dir are created with it.
@@ -89,7 +89,7 @@ fn of_output(line: &Line<'_>) -> Option<Advice> {
     let parent = path.parent().filter(|it| !it.as_os_str().is_empty())?;
     matches!(parent.try_exists(), Ok(false)).then(|| {
         Advice::new(format!(
-            "create the directory {} first, or pass another path for the output",
+            "create the directory {} first, or specify a different output path",
             parent.display()
         ))
     })
@@ -100,7 +100,7 @@ fn of_resource(line: &Line<'_>) -> Option<Advice> {
     let &(_, word) = operands.get(1)?;
     if word.starts_with('/') {
         return Some(Advice::new(
-            "write an object as TYPE/NAME -n NAMESPACE. To read an etcd key, use `etcdsnap get FILE KEY`",
+            "specify the object as TYPE/NAME -n NAMESPACE. To read an etcd key, use `etcdsnap get FILE KEY`",
         ));
     }
     let resources = Resources::default();

@@ -31,7 +31,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "member members",
         "add promote",
         Say(
-            "to add a node to its running cluster again, run `etcdsnap node rejoin` on that node. To add a new member, use `etcdctl member add`",
+            "to add a node back to a running cluster, run `etcdsnap node rejoin` on that node. To add a new member, use `etcdctl member add`",
         ),
     ),
     (
@@ -49,7 +49,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "alarm alarms",
         "disarm clear",
         Say(
-            "for a running cluster, use `etcdctl alarm disarm`. To leave the alarms out of a restore, use `etcdsnap restore BACKUP --clear-alarms`",
+            "for a running cluster, use `etcdctl alarm disarm`. To clear alarms during a restore, use `etcdsnap restore BACKUP --clear-alarms`",
         ),
     ),
     ("alarm alarms", "list ls", Use("alarms")),
@@ -58,7 +58,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "lease leases",
         "grant revoke keep-alive",
         Say(
-            "use etcdctl to change the leases of a running cluster. To list the leases in a file, use `etcdsnap leases FILE`",
+            "use etcdctl to manage leases in a running cluster. To list the leases in a file, use `etcdsnap leases FILE`",
         ),
     ),
     ("lease leases", "list ls timetolive", Use("leases")),
@@ -67,7 +67,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "user role",
         "add delete passwd grant-role revoke-role grant-permission revoke-permission",
         Say(
-            "use etcdctl to change the users and roles of a running cluster. If the root password is lost, use `etcdsnap restore BACKUP --disable-auth`",
+            "use etcdctl to manage users and roles in a running cluster. If the root password is lost, use `etcdsnap restore BACKUP --disable-auth`",
         ),
     ),
     ("user role users roles", "list ls", Use("auth")),
@@ -81,7 +81,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "auth",
         "enable disable",
         Say(
-            "use etcdctl to turn auth on or off in a running cluster. If the root password is lost, use `etcdsnap restore BACKUP --disable-auth`",
+            "use etcdctl to enable or disable authentication in a running cluster. If the root password is lost, use `etcdsnap restore BACKUP --disable-auth`",
         ),
     ),
     ("auth", "can-i", Use("kube can-i")),
@@ -89,21 +89,21 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "put set txn",
         "",
         Say(
-            "use etcdctl to write to a running cluster. To write keys from a backup back into it, use `etcdsnap put-back BACKUP --prefix PREFIX --endpoints URL`",
+            "use etcdctl to write to a running cluster. To copy keys from a backup into the cluster, use `etcdsnap put-back BACKUP --prefix PREFIX --endpoints URL`",
         ),
     ),
     (
         "del delete rm",
         "",
         Say(
-            "use `etcdctl del` for a running cluster. To leave keys out of a restore, use `etcdsnap restore BACKUP --drop-prefix PREFIX`. To remove old backups, use `etcdsnap prune`",
+            "use `etcdctl del` for a running cluster. To exclude keys from a restore, use `etcdsnap restore BACKUP --drop-prefix PREFIX`. To remove old backups, use `etcdsnap prune`",
         ),
     ),
     (
         "watch",
         "",
         Say(
-            "to list the changes in a file, use `etcdsnap log FILE PREFIX`. To follow a running cluster, use `etcdctl watch`",
+            "to list the changes in a file, use `etcdsnap log FILE PREFIX`. To watch a running cluster, use `etcdctl watch`",
         ),
     ),
     (
@@ -124,37 +124,37 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "check",
         "perf datascale",
         Say(
-            "to test a running cluster, use `etcdctl check`. To measure backups and restores, use `etcdsnap bench FILE`",
+            "to test a running cluster, use `etcdctl check`. To benchmark backups and restores, use `etcdsnap bench FILE`",
         ),
     ),
     (
         "migrate downgrade",
         "",
         Say(
-            "to write the data for an earlier etcd release, use `etcdsnap restore DATA-DIR --for-etcd VERSION --data-dir NEW-DIR`",
+            "to convert the data for an earlier etcd release, use `etcdsnap restore DATA-DIR --for-etcd VERSION --data-dir NEW-DIR`",
         ),
     ),
     (
         "make-mirror",
         "",
         Say(
-            "to copy the keys in a backup into a running cluster, use `etcdsnap put-back BACKUP --prefix PREFIX --endpoints URL`",
+            "to copy keys from a backup into a running cluster, use `etcdsnap put-back BACKUP --prefix PREFIX --endpoints URL`",
         ),
     ),
-    ("move-leader lock elect", "", Say("this needs a running cluster, so use etcdctl")),
+    ("move-leader lock elect", "", Say("this operation requires a running cluster; use etcdctl instead")),
     ("forget cleanup rotate", "", Use("prune --dry-run")),
     (
         "init unlock",
         "",
         Say(
-            "backups are ordinary files, so there is no repository to prepare. Take one with `etcdsnap save DATA-DIR backup.db`",
+            "backups are ordinary files, so there is no repository to initialise. Create a backup with `etcdsnap save DATA-DIR backup.db`",
         ),
     ),
     (
         "mount browse",
         "",
         Say(
-            "to list the keys in a backup, use `etcdsnap keys FILE`. To read it with etcdctl, use `etcdsnap serve FILE`",
+            "to list the keys in a backup, use `etcdsnap keys FILE`. To read the backup with etcdctl, use `etcdsnap serve FILE`",
         ),
     ),
     (
@@ -170,7 +170,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
     (
         "iterate-bucket",
         "",
-        Say("use `etcdsnap keys`, `members`, `leases`, `auth` or `alarms`, each with a file"),
+        Say("use `etcdsnap keys`, `members`, `leases`, `auth` or `alarms` followed by a file name"),
     ),
     ("hash", "", Use("hashkv")),
     ("stats size du", "", Use("top")),
@@ -197,7 +197,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
         "kube",
         "logs log exec",
         Say(
-            "etcd stores neither containers nor their logs, so use kubectl. To see how an object changed, use `etcdsnap kube history FILE TYPE/NAME`",
+            "etcd does not store containers or their logs; use kubectl instead. To see how an object changed, use `etcdsnap kube history FILE TYPE/NAME`",
         ),
     ),
     (
@@ -271,7 +271,7 @@ pub(super) fn for_kubernetes(line: &Line<'_>) -> Option<Advice> {
     };
     is_meant.then(|| {
         let sentence = format!(
-            "`etcdsnap {name}` works on etcd's keys: for Kubernetes objects, use `etcdsnap kube {name}`"
+            "`etcdsnap {name}` operates on etcd keys. For Kubernetes objects, use `etcdsnap kube {name}`"
         );
         Advice::new(sentence).corrected([vec!["kube".to_owned()], line.words()].concat())
     })
@@ -310,7 +310,7 @@ pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
             (parent, _, Some(inner))
                 if is_input(word) && line.command.find_subcommand(inner).is_some() =>
             {
-                let sentence = "the whole command comes first, before the file or data dir";
+                let sentence = "the command and subcommand must come before the file or data dir";
                 Some(
                     Advice::new(sentence)
                         .corrected(with(&format!("{parent} {inner}"), operands[1].0)),
@@ -328,7 +328,7 @@ pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
     }
     match (word, second) {
         ("etcdctl" | "etcdutl" | "etcdsnap" | "bbolt", Some(_)) => {
-            let sentence = format!("leave out '{word}': the command follows `etcdsnap` directly");
+            let sentence = format!("remove '{word}': the command must directly follow `etcdsnap`");
             return Some(Advice::new(sentence).corrected(with("", at)));
         }
         ("kubectl" | "k8s" | "kubernetes" | "k", Some(_)) => {
@@ -350,7 +350,7 @@ pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
     // A directory may have a name such as `backup`, which is a better guess for the command.
     let is_path = is_input(word) || (likeness(word) > 0 && word.contains(['/', '.']));
     let advice =
-        is_path.then(|| Advice::new("the command comes first, before the file or data dir"))?;
+        is_path.then(|| Advice::new("the command must come before the file or data dir"))?;
     Some(match operands.get(1).filter(|(_, second)| is_command(second)) {
         Some(&(at, command)) => {
             let mut corrected = with(command, at);

@@ -64,10 +64,10 @@ const NEEDLESS: &[(&str, bool, &str)] = &[
     (
         "--kubeconfig --context",
         true,
-        "etcdsnap reads etcd's files, and does not query an API server",
+        "etcdsnap reads etcd files directly and does not query an API server",
     ),
     ("--cluster", false, "this command does not look up the other members"),
-    ("--consistency", true, "it only applies to reads from a running cluster"),
+    ("--consistency", true, "the flag only applies to reads from a running cluster"),
     (
         "--color --no-color",
         false,
@@ -90,7 +90,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "node-stop node-start node-rejoin",
         "use --yes to skip the confirmation prompt. If the command refuses to continue, the error message says which flag overrides the check",
     ),
-    ("--force -f", "put-back", "use --overwrite to replace keys that exist"),
+    ("--force -f", "put-back", "use --overwrite to replace existing keys"),
     (
         "--force-new-cluster",
         "",
@@ -99,7 +99,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--follow -f --watch",
         "log wal history get keys kube-get kube-history",
-        "etcdsnap reads a file once. To follow a running cluster, use `etcdctl watch` or `kubectl get --watch`",
+        "etcdsnap does not watch files for changes. To watch a running cluster, use `etcdctl watch` or `kubectl get --watch`",
     ),
     (
         "--force --overwrite --yes -y",
@@ -109,39 +109,39 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--namespace -n --all-namespaces -A",
         "",
-        "this command does not select by namespace. For the Kubernetes objects in one, use `etcdsnap kube get FILE -n NAMESPACE`. Add --clean to print them for `kubectl apply`",
+        "this command does not filter by namespace. To list the Kubernetes objects in a namespace, use `etcdsnap kube get FILE -n NAMESPACE`. Add --clean to print them for `kubectl apply`",
     ),
     ("--from-key --range-end", "get keys", "to read several keys, use --prefix"),
     (
         "--sort-by --order --sort",
         "get keys",
-        "keys are always listed in ascending order. To list them in the order of their changes, use `etcdsnap log`",
+        "keys are always listed in ascending order. To list them in order of modification, use `etcdsnap log`",
     ),
-    ("--all -a", "get", "to read all keys, pass '' as the key, with --prefix"),
+    ("--all -a", "get", "to read all keys, use --prefix with an empty key ('')"),
     (
         "--fix --repair",
         "doctor verify check",
-        "this command never changes anything. `etcdsnap doctor` prints what to do about the damage",
+        "this command never changes anything. For repair instructions, run `etcdsnap doctor`",
     ),
     (
         "--passphrase-file --password-file",
         "",
-        "set ETCDSNAP_PASSPHRASE for the passphrase of a backup, or ETCDCTL_PASSWORD for the password of an etcd user",
+        "set ETCDSNAP_PASSPHRASE for a backup passphrase, or ETCDCTL_PASSWORD for an etcd user's password",
     ),
     (
         "--s3 --bucket --s3-bucket",
         "",
-        "write the URL in place of the path, such as s3://BUCKET/backup.db.zst",
+        "specify a URL in place of the path, for example s3://BUCKET/backup.db.zst",
     ),
     (
         "--read-data --deep --full",
         "check verify status",
-        "`etcdsnap verify FILE` reads all data without this flag",
+        "`etcdsnap verify FILE` reads all data by default, so this flag is not needed",
     ),
     (
         "--tag --tags",
         "",
-        "backups have no tags. Put the label in the name of the file or of its directory",
+        "backup tags are not supported. Include the label in the file or directory name instead",
     ),
     (
         "--values --show-values --with-values --print-value-only",
@@ -161,7 +161,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--limit --tail",
         "history",
-        "to list only the last changes, use `etcdsnap log FILE KEY --tail N`",
+        "to list only the most recent changes, use `etcdsnap log FILE KEY --tail N`",
     ),
     (
         "--grep --regex --regexp --match --pattern --glob --contains",
@@ -171,12 +171,12 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--sort --sort-by --order",
         "top kube-top",
-        "the largest entries always come first, so remove the flag",
+        "the largest entries are always listed first, so remove the flag",
     ),
     (
         "--keep-days --days",
         "prune save",
-        "use --keep-within 7d to keep all backups of seven days, or --keep-daily 7 to keep only one for each day",
+        "use --keep-within 7d to keep all backups within a seven-day window, or --keep-daily 7 to keep only one per day",
     ),
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];
@@ -226,7 +226,7 @@ pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
     let typed = Typed::new(line, line.given(&[long, &short])?);
     if typed.flag.name == "-w" && typed.flag.value.is_none() && line.verb() == "kube get" {
         return Some(Advice::new(
-            "-w selects the output format here, because a file cannot be watched. Remove it, or use `etcdsnap kube history` to list changes",
+            "-w selects the output format here, because a file cannot be watched. Remove the flag, or use `etcdsnap kube history` to list changes",
         ));
     }
     let value = typed.flag.value.as_deref()?;
@@ -280,12 +280,12 @@ fn elsewhere(line: &Line<'_>, name: &str) -> Option<Advice> {
         (Some((last, others)), _) => format!(" It belongs to {} and {last}.", others.join(", ")),
         (None, Some(similar)) => format!(" Did you mean --{similar}?"),
         (None, None) if takes_text => {
-            " If this is not meant as a flag, put -- before it.".to_owned()
+            " If the argument is not a flag, put -- before it.".to_owned()
         }
         (None, None) => String::new(),
     };
     Some(Advice::new(format!(
-        "`{command}` has no such flag.{hint} For the flags of `{command}`, see `etcdsnap {command} --help`"
+        "`{command}` has no such flag.{hint} For the supported flags, see `etcdsnap {command} --help`"
     )).with_examples_of(line))
 }
 
@@ -361,7 +361,7 @@ impl<'l> Typed<'l> {
             _ if is_among(format, FORMATS) => "-w",
             _ => {
                 return Some(Advice::new(
-                    "use -w with one of the formats simple, table, json or fields",
+                    "use -w with one of these formats: simple, table, json or fields",
                 ));
             }
         };
@@ -405,7 +405,7 @@ impl<'l> Typed<'l> {
         let is_key = |operand: &&Arg| is_among(operand.get_id().as_str(), "key pattern");
         if self.is_among("--pattern --regex --regexp --text -e") {
             line.command.get_positionals().find(is_key)?;
-            let advice = Advice::new("pass the text without a flag, after the file");
+            let advice = Advice::new("specify the text as a positional argument after the file name");
             return Some(advice.corrected([self.replaced(&[]), vec![value.to_owned()]].concat()));
         }
         let others = Line::new(line.program, self.replaced(&[]));
@@ -423,7 +423,7 @@ impl<'l> Typed<'l> {
             self.flag.name == "-r" && !has_input && !is_among(&line.verb(), "get keys find");
         if is_repository || self.is_among("--repo --repository") {
             let advice = Advice::new(
-                "etcdsnap has no repository: pass the backup file or the directory of backups without a flag",
+                "etcdsnap has no repository: specify the backup file or directory as a positional argument",
             );
             return Some(match is_among(&line.verb(), "list prune verify") {
                 true => advice.corrected(others.replaced(0..0, &[value])),
@@ -440,7 +440,7 @@ impl<'l> Typed<'l> {
         if !is_path(first) || self.flag.name == "--from" && likeness(value) == 0 {
             return None;
         }
-        let advice = Advice::new("pass the path without a flag, as the first argument");
+        let advice = Advice::new("specify the path as the first positional argument");
         Some(advice.corrected(others.replaced(0..0, &[value])))
     }
 
@@ -454,7 +454,7 @@ impl<'l> Typed<'l> {
         let has_operand =
             line.command.get_positionals().skip(1).any(|it| is_path(it) && it.get_id() != "after");
         if has_operand {
-            let advice = Advice::new("pass the output without a flag, as the last argument");
+            let advice = Advice::new("specify the output path as the last positional argument");
             return Some(advice.corrected([self.replaced(&[]), vec![path.to_owned()]].concat()));
         }
         match flags.into_iter().find(|flag| line.flag(flag).is_some_and(is_path)) {
@@ -476,7 +476,7 @@ impl<'l> Typed<'l> {
             None if self.flag.name == "--dry-run" && reads_input && self.line.verb() != "man" => {
                 // The command may still write elsewhere, so its line without the flag is no safe suggestion.
                 return Some(Advice::new(
-                    "this command never changes its input, and has no dry run. Remove the flag",
+                    "this command never changes its input and does not support --dry-run. Remove the flag",
                 ));
             }
             None if self.is_among("-r -R --recursive") && self.line.verb() == "get" => {

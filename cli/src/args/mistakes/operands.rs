@@ -75,7 +75,7 @@ pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
         // A directory of backups may be followed by a key that has the name of some file.
         let least = if exists { EXISTS + 1 } else { likeness(first) + 1 };
         (!is_input(first) && likeness(input) >= least)
-            .then(|| "the file or data dir comes first, before the other arguments".to_owned())?
+            .then(|| "the file or data dir must come before the other arguments".to_owned())?
     } else {
         // An output may exist too, unless it is of the wrong kind.
         let is_no_output = match line.verb().as_str() {
@@ -84,7 +84,7 @@ pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
             _ => false,
         };
         (is_no_output && !exists && !is_input(first))
-            .then(|| "the input comes first, and the output second".to_owned())?
+            .then(|| "the input path must come before the output path".to_owned())?
     };
     let mut corrected = line.clone();
     let input = corrected.rest.remove(at);
@@ -113,9 +113,9 @@ fn input_as_id(line: &Line<'_>) -> Option<Advice> {
     line.command.get_positionals().next().filter(|it| is_path(it))?;
     let &(_, first) = line.operands().first().filter(|(_, it)| !Path::new(it).exists())?;
     Some(Advice::new(if first == "latest" || first.ends_with("/latest") {
-        "pass the path of a backup file. `etcdsnap list DIR` shows the backups in a directory, with their times"
+        "pass the path of a backup file. `etcdsnap list DIR` shows the backups in a directory with their timestamps"
     } else if first.starts_with('~') || (first.contains('*') && likeness(first) > 0) {
-        "etcdsnap does not expand * or ~ in a path. Pass the full path, or write it without quotes for the shell to expand"
+        "etcdsnap does not expand * or ~ in a path. Pass the full path, or remove the quotes so that the shell expands the path"
     } else {
         return None;
     }))
@@ -158,7 +158,7 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
         (line.name(), line.command.get_positionals().filter(|it| !it.is_hide_set()).count());
     if may_have_stray_secret(line) {
         return Some(Advice::new(
-            "there is one argument too many: pass a password as --user NAME:PASSWORD or with --password, in quotes if it contains spaces",
+            "too many arguments: specify a password with --user NAME:PASSWORD or --password, and quote it if it contains spaces",
         ));
     }
     let (flags, operands) = line.split();
@@ -204,24 +204,24 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
     }
     let fix = match line.verb().as_str() {
         "get" | "history" => {
-            "this command takes one KEY. To read several keys, use --prefix".to_owned()
+            "this command accepts only one KEY. To read several keys, use --prefix".to_owned()
         }
         "restore" if operands.iter().any(|(_, it)| *it == "latest") => {
-            "pass the path of one backup file. `etcdsnap list DIR` shows the backups in a directory"
+            "pass the path of a single backup file. `etcdsnap list DIR` shows the backups in a directory"
                 .to_owned()
         }
-        "defrag" if Path::new(word).is_file() => "defrag works on a data dir. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`".to_owned(),
-_ if line.given(&["--compress"]).is_some_and(|flag| flag.words.end == at) => "snapshots are always compressed with zstd, so write --compress alone".to_owned(),
-"hashkv" | "info" | "members" if is_input(word) => format!("`{name}` takes one input, so run it once for each"),
+        "defrag" if Path::new(word).is_file() => "defrag requires a data dir. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`".to_owned(),
+_ if line.given(&["--compress"]).is_some_and(|flag| flag.words.end == at) => "snapshots are always compressed with zstd, so use --compress without a value".to_owned(),
+"hashkv" | "info" | "members" if is_input(word) => format!("`{name}` accepts only one input; run the command separately for each input"),
         "explain" => "put the whole message in quotes".to_owned(),
         "find" => {
-            "find takes one PATH and one PATTERN. Put a pattern with spaces in quotes".to_owned()
+            "find accepts only one PATH and one PATTERN. Quote the pattern if it contains spaces".to_owned()
         }
         "restore" if is_input(word) => {
-            "restore takes one input. To combine several, use `etcdsnap recover`".to_owned()
+            "restore accepts only one input. To combine multiple inputs, use `etcdsnap recover`".to_owned()
         }
         "status" | "check" if is_input(word) => {
-            format!("`{name}` takes one input. To check several, use `etcdsnap verify`")
+            format!("`{name}` accepts only one input. To check multiple inputs, use `etcdsnap verify`")
         }
         _ if places == 0 => format!("`{name}` takes only flags"),
         _ => {
@@ -254,11 +254,11 @@ pub(super) fn missing(line: &Line<'_>, error: &Error) -> Option<Advice> {
         && last.ends_with(".html")
     {
         let corrected = line.replaced(at..at + 1, &["--output", last]);
-        return Some(Advice::new("pass the file to write with --output").corrected(corrected));
+        return Some(Advice::new("specify the output file with --output").corrected(corrected));
     }
     let Some(arg) = arg else {
         let advice = Advice::new(
-            "recover needs to know where to put the recovered data: pass --output FILE for a snapshot, --data-dir DIR for one member, \
+            "recover requires a destination: pass --output FILE for a snapshot, --data-dir DIR for one member, \
              --all-members ROOT for every member, or --apply to replace the data of this node's etcd",
         );
         return (line.verb() == "recover").then(|| advice.with_examples_of(line));
@@ -267,15 +267,15 @@ pub(super) fn missing(line: &Line<'_>, error: &Error) -> Option<Advice> {
     let shown = plain(&arg.to_string());
     Some(match arg.get_long() {
         Some("apply") if missing.len() == 1 => Advice::new(
-            "one of the flags only works with --apply, which stops this node's etcd and replaces its data. If you only want to write files, remove that flag",
+            "one of the specified flags only works with --apply, which stops this node's etcd and replaces its data. If you only want to write files, remove that flag",
         ),
         Some("data-dir") if line.given(&["--endpoints"]).is_some() => Advice::new(
-            "defrag works on the data dir of a stopped member: pass --data-dir DIR. For a running member, use `etcdctl defrag`",
+            "defrag requires the data dir of a stopped member: pass --data-dir DIR. For a running member, use `etcdctl defrag`",
         ),
         Some(_) if !arg.is_required_set() => {
             let needed = plain(&missing.join(" and "));
             Advice::new(format!(
-                "one of the flags only works together with {needed}: add {needed}, or remove that flag"
+                "one of the specified flags requires {needed}: either add {needed} or remove the flag that requires it"
             ))
         }
         _ => {
@@ -298,13 +298,13 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
     if !Connection::is_used_by(&verb) || verb == "restore" {
         if let Some(flag) = line.given(&["-d"]).filter(|_| is_path(operand)) {
             let rest = Line::new(line.program, line.replaced(flag.words, &[]));
-            let advice = Advice::new("pass the path without -d, as the first argument");
+            let advice = Advice::new("specify the path as the first positional argument instead of using -d");
             return Some(advice.corrected(rest.replaced(0..0, &[&flag.value?])));
         }
         if let Some(flag) = line.given(&["--key"]).filter(|_| operand.get_id() == "key") {
             let corrected = [line.replaced(flag.words, &[]), vec![flag.value?]].concat();
             return Some(
-                Advice::new("pass the key without --key, after the file").corrected(corrected),
+                Advice::new("remove --key and specify the key as a positional argument after the file name").corrected(corrected),
             );
         }
         if line.given(&["--endpoints"]).is_some()
@@ -324,14 +324,14 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
         && is_among(line.operands()[1].1, "get list watch create update patch delete *")
     {
         return Some(
-            Advice::new("a file has no current user: pass one with --as USER")
+            Advice::new("there is no current user when reading a file: specify a user with --as USER")
                 .with_examples_of(line),
         );
     }
     if verb == "recover"
         && line.given(&["--data-dir"]).and_then(|flag| flag.value).is_some_and(|dir| is_input(&dir))
     {
-        let sentence = "--data-dir is the data dir to create: pass the data dir to read without a flag, as the first argument";
+        let sentence = "--data-dir sets the output data dir. Specify the input data dir as the first positional argument";
         return Some(Advice::new(sentence).with_examples_of(line));
     }
     if let ("compact", [(_, revision)]) = (verb.as_str(), &line.operands()[..])

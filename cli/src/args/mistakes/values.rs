@@ -25,16 +25,16 @@ pub(super) fn not_a_number(line: &Line<'_>, name: &str, error: &Error) -> Option
     let is_latest = is_among(&value.to_lowercase(), "latest last head current newest");
     let fix = match name {
         "--rev" | "--to" if is_latest => {
-            "leave out the flag, because the latest revision is the default"
+            "leave out the flag; the latest revision is used by default"
         }
         "--compress" => {
-            "snapshots are always compressed with zstd: write --compress alone, or with a level, such as --compress=3"
+            "snapshots are always compressed with zstd: use --compress with an optional level, such as --compress=3"
         }
-        "--compaction" => "write a revision as a number; `etcdsnap info FILE` shows the latest one",
+        "--compaction" => "specify the revision as a number; `etcdsnap info FILE` shows the latest revision",
         _ if name.starts_with("--keep-") && line.flag("--keep-within").is_some() => {
-            "write a whole number, such as 7. To keep backups by their age, use --keep-within, such as --keep-within 7d"
+            "specify a whole number, such as 7. To keep backups by age, use --keep-within with a duration, such as 7d"
         }
-        _ => "write a whole number with digits only, such as 1000",
+        _ => "specify a whole number using only digits, such as 1000",
     };
     Some(Advice::new(format!("invalid value '{value}' for '{name}': {fix}")))
 }
@@ -59,10 +59,10 @@ pub(super) fn negative(line: &Line<'_>, culprit: &str) -> Option<Advice> {
     let name = &owner.name;
     Some(Advice::new(match name.as_str() {
         "--rev" | "--from" | "--to" | "--compaction" => format!(
-            "{name} cannot count back from the end: pass a positive number. `etcdsnap info FILE` shows the latest revision and raft index"
+            "{name} does not support negative offsets: pass a positive number. `etcdsnap info FILE` shows the latest revision and raft index"
         ),
         _ => format!(
-            "the value of {name} begins with a dash: pass a positive number, or write {name}=VALUE if the dash is part of a name"
+            "the value of {name} begins with a dash: pass a positive number, or use {name}=VALUE if the dash is part of a name"
         ),
     }))
 }
@@ -71,7 +71,7 @@ pub(super) fn negative(line: &Line<'_>, culprit: &str) -> Option<Advice> {
 pub(super) fn of_switch(line: &Line<'_>, name: &str) -> Option<Advice> {
     let flag = line.given(&[name])?;
     let advice = Advice::new(format!(
-        "{name} takes no value: write it alone to turn it on, or leave it out"
+        "{name} does not take a value: specify the flag by itself to enable it, or omit the flag"
     ));
     Some(match (name, flag.value.as_deref()?) {
         (_, "true") | ("--dry-run", "client" | "server") => {
@@ -80,7 +80,7 @@ pub(super) fn of_switch(line: &Line<'_>, name: &str) -> Option<Advice> {
         ("--prefix", prefix) if line.operands().len() == 1 => {
             let corrected =
                 [line.replaced(flag.words.clone(), &[]), vec![prefix.to_owned(), name.to_owned()]];
-            Advice::new("--prefix takes no value here: pass the prefix as the key")
+            Advice::new("--prefix does not take a value in this command: specify the prefix as the key argument")
                 .corrected(corrected.concat())
         }
         _ => advice,

@@ -13,7 +13,7 @@ use etcdsnap_engine::{member, time::Time};
 
 use self::written::Written;
 
-const EXPECTED: &str = "expected a time such as 2026-11-23T21:25:02Z, '2026-11-23 21:25' or @1795469102, or how long ago, such as 90m or '10 minutes ago'";
+const EXPECTED: &str = "expected a time such as 2026-11-23T21:25:02Z, '2026-11-23 21:25' or @1795469102, or a relative time such as 90m or '10 minutes ago'";
 
 /// Selects a revision by time.
 #[derive(Clone, Copy, Debug, Default, Args)]
@@ -124,7 +124,7 @@ fn since_1970(seconds: &str) -> Result<Time, String> {
     let (whole, fraction) = seconds.split_once('.').unwrap_or((seconds, "0"));
     match whole.parse().ok().zip(written::nanos(fraction)) {
         Some((TOO_MANY.., _)) => Err(
-            "@ takes seconds since 1970, and this looks like a smaller unit: put a decimal point after the tenth digit".to_owned(),
+            "@ expects seconds since 1970, but the value appears to use a smaller unit: insert a decimal point after the tenth digit".to_owned(),
         ),
         Some((whole, nanos)) => Ok(Time::from_seconds(0).plus(Duration::new(whole, nanos))),
         None => Err(EXPECTED.to_owned()),

@@ -145,15 +145,15 @@ impl Parts {
         let (Some(month), Some(day)) = (self.month, self.day) else {
             return Err(format!("the date is missing: {EXPECTED}"));
         };
-        let year = self.year.ok_or("the year is missing: add it, with four digits")?;
+        let year = self.year.ok_or("the year is missing: specify a four-digit year")?;
         let first = Date::new(year, month, 1).map_err(|_| format!("there is no month {month}"))?;
         let date = Date::new(year, month, day).map_err(|_| {
             let (month, days) = (first.strftime("%B %Y"), first.days_in_month());
-            format!("there is no day {day} in {month}, which has {days} days")
+            format!("day {day} is out of range for {month}, which has {days} days")
         })?;
         match self.weekday {
             Some(weekday) if weekday != date.weekday() => Err(format!(
-                "{date} is a {:?}, not a {weekday:?}: correct one of them",
+                "{date} is a {:?}, not a {weekday:?}: correct the date or the weekday",
                 date.weekday()
             )),
             _ => Ok(date),
@@ -167,10 +167,10 @@ impl Parts {
             Some(is_afternoon) if (1..=12).contains(&hour) => {
                 hour % 12 + 12 * i8::from(is_afternoon)
             }
-            Some(_) => return Err("with AM or PM, the hour must be from 1 to 12".to_owned()),
+            Some(_) => return Err("with AM or PM, the hour must be between 1 and 12".to_owned()),
         };
         civil::Time::new(hour, minute, second, nanos.cast_signed()).map_err(|_| {
-            format!("there is no time {hour:02}:{minute:02}:{second:02}: a day ends with 23:59:59")
+            format!("{hour:02}:{minute:02}:{second:02} is not a valid time: expected 00:00:00 to 23:59:59")
         })
     }
 }

@@ -44,7 +44,7 @@ pub(super) fn offset(written: &Written) -> Result<(Offset, Option<String>), Stri
     };
     let (date, clock, first, second) = (civil.date(), civil.time(), digits(first), digits(second));
     Err(format!(
-        "{source} {what} {date} {clock} when the clocks changed: add the offset, {first} or {second}"
+        "{source} {what} {date} {clock} when the clocks changed: specify the UTC offset ({first} or {second})"
     ))
 }
 
@@ -73,7 +73,7 @@ fn local() -> Result<TimeZone, String> {
 
 fn unknown(name: &str) -> String {
     format!(
-        "this system does not know the time zone {name:?}: use an offset from UTC, such as +09:00"
+        "time zone {name:?} is not recognised on this system: use a UTC offset, such as +09:00"
     )
 }
 
@@ -104,7 +104,7 @@ fn abbreviated(name: &str, civil: DateTime) -> Result<Offset, String> {
             let each =
                 several.iter().map(|(offset, place)| format!("{} in {place}", digits(*offset)));
             let each = Vec::from_iter(each).join(", ");
-            Err(format!("{name} is ambiguous: it means {each}. Write the offset instead"))
+            Err(format!("{name} is ambiguous: it means {each}. Specify a UTC offset instead"))
         }
     }
 }

@@ -25,7 +25,7 @@ pub fn copy(old: &File, new: &File) -> Result<()> {
     if uid != found.uid() || gid != found.gid() {
         fchown(new, Some(uid), Some(gid)).with_context(|| {
             format!(
-                "give the new file the owner {uid}:{gid} (run as that user and group, or as root)"
+                "cannot change the owner of the new file to {uid}:{gid} (run as that user and group, or as root)"
             )
         })?;
     }
@@ -33,17 +33,17 @@ pub fn copy(old: &File, new: &File) -> Result<()> {
     let new_names = attribute_names(new)?;
     // A new file inherits the default ACL of its directory.
     if new_names.contains(ACL) && !old_names.contains(ACL) {
-        fremovexattr(new, ACL).context("remove the inherited ACL of the new file")?;
+        fremovexattr(new, ACL).context("cannot remove the inherited ACL from the new file")?;
     }
     for name in old_names.iter().filter(|name| !CHECKSUMS.contains(&name.as_slice())) {
-        let action = || format!("copy the extended attribute {}", name.escape_ascii());
+        let action = || format!("cannot copy the extended attribute {}", name.escape_ascii());
         let value = attribute(old, name).with_context(action)?;
         // A container may not set a label, not even the one that the file has.
         if !new_names.contains(name) || attribute(new, name).with_context(action)? != value {
             fsetxattr(new, name.as_slice(), &value, XattrFlags::empty()).with_context(action)?;
         }
     }
-    new.set_permissions(wanted.permissions()).context("set the mode of the new file")
+    new.set_permissions(wanted.permissions()).context("cannot set the mode of the new file")
 }
 
 fn attribute_names(file: &File) -> Result<BTreeSet<Vec<u8>>> {

@@ -36,7 +36,7 @@ pub fn remove(context: &Context, db: &LockedDb) -> Result<()> {
         let removed = fs::remove_file(&path).and_then(|()| old_db.iter().try_for_each(invalidate));
         removed.with_context(|| format!("{}: remove", path.display()))?;
         let path = escape(&path.display().to_string());
-        context.warn(&format!("note: removed {path}, which an interrupted run had left behind"));
+        context.warn(&format!("note: removed {path}, which was left over from an interrupted run"));
     }
     Ok(())
 }
@@ -64,18 +64,18 @@ fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
     let file = open(&path).with_context(|| format!("{shown}: open"))?;
     ensure!(
         try_lock(&file)? && !Openers::for_file(&file).exist(&file)?,
-        "an interrupted run left {shown} behind, and another process (such as etcd) has it open. Stop that process, and run this command again before you start etcd"
+        "{shown} was left over from an interrupted run and is in use by another process, such as etcd. Stop that process and rerun this command before starting etcd"
     );
     let unknown = || {
         format!(
-            "an interrupted run left {shown} behind, and that file could not be compared with the db"
+            "failed to compare the db with {shown}, which was left over from an interrupted run"
         )
     };
     let old_index = consistent_index(context, &path).with_context(unknown)?;
     let db_index = consistent_index(context, db.path()).with_context(unknown)?;
     ensure!(
         old_index <= db_index,
-        "etcd has written to {shown} after an interrupted run: its consistent index is {old_index}, while the db's is {db_index}. Move that file back while etcd is stopped: mv {} {}",
+        "etcd wrote to {shown} after an interrupted run, so the file has a higher consistent index ({old_index}) than the db ({db_index}). Move the file back while etcd is stopped: mv {} {}",
         quote(path.as_os_str()),
         quote(db.path().as_os_str())
     );

@@ -31,7 +31,7 @@ pub fn run(context: &Context, args: &args::Defrag) -> Result<Answer> {
     let located = datadir::locate(&args.data_dir).map_err(Error::from)?;
     let Some((_, member_dir)) = &located.member else {
         bail!(
-            "{} is a file, but --data-dir needs the data dir of a member; `etcdsnap compact FILE OUT` writes a smaller copy of a file",
+            "{} is a file, but --data-dir requires a member's data dir. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`",
             args.data_dir.display()
         );
     };

@@ -39,7 +39,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     let openers = Openers::for_file(db.file());
     if openers == Openers::Proc {
         context.warn(
-            "note: no file lease is available on the db, so etcdsnap can only check whether a process that is visible in /proc has the db open",
+            "note: cannot acquire a file lease on the db, so only processes visible in /proc are checked for open handles to the db",
         );
     }
     context.ui.go_on().map_err(etcdsnap_engine::Error::from).context(UNCHANGED)?;
@@ -48,7 +48,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     if let Err(error) = confirm(db, openers) {
         rename_back(db, &copy).with_context(|| {
             format!(
-                "the swap failed and could not be undone safely. Keep etcd stopped, or stop it now, and run this command again before you start it. The old db is {} or {}",
+                "the swap failed and could not be undone safely. Stop etcd now if it is running, and rerun this command before starting etcd. The old db is at {} or {}",
                 db.old_path().display(),
                 db.path().display()
             )
@@ -61,7 +61,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
         format!("the db was defragmented, but {} could not be removed", old_path.display())
     })?;
     if db.file().metadata().is_ok_and(|old| old.nlink() > 0) {
-        context.warn("note: the old db has another hard link, so it still takes up its disk space");
+        context.warn("note: the old db has another hard link, so it still takes up disk space");
     }
     Ok(())
 }
@@ -69,7 +69,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
 /// The error for a db that another process has opened.
 pub fn in_use(db: &LockedDb) -> Error {
     anyhow!(
-        "{UNCHANGED}: another process has {} open, such as an etcd that has started in the meantime. Stop that process, keep it from restarting, and run this command again",
+        "{UNCHANGED}: another process has {} open (etcd may have started in the meantime). Stop that process, prevent it from restarting, and run this command again",
         db.path().display()
     )
 }
@@ -96,7 +96,7 @@ fn prepare_copy(db: &LockedDb) -> Result<File> {
 
 fn require_unused(db: &LockedDb, openers: Openers) -> Result<()> {
     let is_open = openers.exist(db.file()).with_context(|| {
-        format!("{UNCHANGED}: cannot check whether another process has it open")
+        format!("{UNCHANGED}: cannot check whether another process has the db open")
     })?;
     if is_open { Err(in_use(db)) } else { Ok(()) }
 }
@@ -106,7 +106,7 @@ fn rename_copy(db: &LockedDb) -> Result<()> {
     let (path, old_path) = (db.path(), db.old_path());
     ensure!(
         db.is_at(path).with_context(|| path.display().to_string())?,
-        "another process has replaced {} in the meantime. Stop that process, and run this command again",
+        "another process replaced {} while this command was running. Stop that process and run this command again",
         path.display()
     );
     fs::hard_link(path, &old_path)

@@ -25,7 +25,7 @@ pub fn run(context: &Context) -> Result<String> {
     let record = fs::read_to_string("clients.txt").context("read clients.txt")?;
     let (writes, expected) = (record.lines().count(), replay(&record)?);
     let mut text = wrapped(&format!(
-        "A real etcd acknowledged {writes} writes and was killed. Its db is damaged, and its backup is old."
+        "A real etcd server was killed after acknowledging {writes} writes. Its db is damaged and its backup is outdated."
     ));
     text += &step(context, "doctor damaged old.db", &["cause"])?;
     text += &step(
@@ -34,7 +34,7 @@ pub fn run(context: &Context) -> Result<String> {
         &["from", "WAL", "verified"],
     )?;
     text += &format!(
-        "\nAccording to the clients' own record (clients.txt), there must be {} keys:\n",
+        "\nAccording to the clients' own record (clients.txt), there should be {} keys:\n",
         expected.len()
     );
     let (backup, recovered) = (stored("old.db")?, stored("recovered")?);
@@ -42,7 +42,7 @@ pub fn run(context: &Context) -> Result<String> {
     text += &format!("  recovered  {}\n", comparison(&expected, &recovered));
     ensure!(
         recovered == expected,
-        "the recovered member differs from the clients' record: {}",
+        "the recovered data does not match the writes recorded by the clients: {}",
         comparison(&expected, &recovered)
     );
     Ok(text + "No acknowledged write is lost.\n")

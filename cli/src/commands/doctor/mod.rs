@@ -33,7 +33,7 @@ pub fn run(context: &Context, args: &args::Doctor) -> Result<Answer> {
     options.release = match (args.for_etcd, &args.manifest) {
         (None, Some(manifest)) => Some(release_of(manifest).map_err(|error| {
             anyhow!(
-                "{}. Pass --for-etcd with the version that `etcd --version` prints",
+                "{}. Pass --for-etcd with the version reported by `etcd --version`",
                 engine_sentence(&error)
             )
         })?),

@@ -147,7 +147,7 @@ fn refusals(answer: &Answer) -> String {
         Vec::from_iter(all.iter().map(|one| format!("{} ({})", one.version, escape(&one.why))));
     wrapped(
         "refused by: ",
-        &format!("etcd {}. To run such a release, use `recover --for-etcd`", all.join(" and ")),
+        &format!("etcd {}. To run an affected release, use `recover --for-etcd`", all.join(" and ")),
     )
 }
 
@@ -182,7 +182,7 @@ fn simple(answer: &Answer) -> String {
     text += "\n";
     text += &guide(answer);
     text += &match shown.is_empty() {
-        true => wrapped("", "etcdsnap has no next step for these files."),
+        true => wrapped("", "etcdsnap cannot suggest a next step for these files."),
         false => steps(&shown),
     };
     if !is_verbose() {
@@ -213,7 +213,7 @@ fn offer_more(shown: &[Step], hidden: &[Step]) -> String {
     let line = match situations.join(", or if ") {
         all if !all.is_empty() => format!("If {all}{manual}, add --verbose to see other steps."),
         _ if !is_manual => {
-            "If etcd is neither a systemd unit nor a static pod, add --verbose for the steps."
+            "If etcd is neither a systemd unit nor a static pod, add --verbose for manual steps."
                 .to_owned()
         }
         _ if !hidden.is_empty() => "Add --verbose to see the notes and all steps.".to_owned(),
@@ -298,7 +298,7 @@ pub fn steps(steps: &[Step]) -> String {
     match limited.as_slice() {
         [first, .., last] if *first > 1 => {
             let begin = format!(
-                "Begin with step 1. Before steps {first} to {last}, read the condition above them."
+                "Begin with step 1. Check the stated condition before steps {first} to {last}."
             );
             text + "\n" + &wrapped("", &begin)
         }
@@ -393,10 +393,10 @@ fn without_alternative(finding: &Finding, member: &MemberAnswer) -> Finding {
     }
     let message = match member.rebuilt.as_ref().map(|rebuilt| rebuilt.db_state) {
         Some(DbState::Missing | DbState::Blank) => {
-            "etcd does not start on these files, because there is a raft snapshot but no db to match it"
+            "etcd does not start on these files because there is a raft snapshot but no matching db"
         }
         Some(DbState::Damaged | DbState::Unreadable) => {
-            "removing the db is not enough, because etcd does not replay the WAL entries before its last raft snapshot"
+            "removing the db is not enough, because etcd does not replay WAL entries that precede the last raft snapshot"
         }
         _ => return finding,
     };

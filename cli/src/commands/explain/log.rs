@@ -33,9 +33,9 @@ const HEAD_BYTES: u64 = 64;
 /// A line without a mark of its program takes that of a line at most this far away.
 const NEAR_LINES: u64 = 100;
 
-const UNKNOWN: &str = "the text is not a finding code, and it contains no message that etcdsnap knows. This does not mean that \
+const UNKNOWN: &str = "the text is not a finding code and contains no recognised messages. This does not mean that \
                        the member is healthy, so check its files with `etcdsnap doctor`. To check a backup, use `etcdsnap verify`.";
-const CUT: &str = "the input cannot be read to its end. If it is compressed, decompress the readable part, for example with `zcat`";
+const CUT: &str = "the input cannot be read completely. If the input is compressed, decompress the readable part, for example with `zcat`";
 const NO_CAUSE: &str = "All of these messages can also appear while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
 
 /// A message that the log has.
@@ -98,7 +98,7 @@ fn search_stream(stream: impl BufRead) -> Result<Vec<Seen>> {
     // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
     ensure!(
         is_framed || !head.iter().any(|byte| (1..=8).contains(byte)),
-        "this is not text, even after decompressing any gzip, zstd, xz or bzip2. If the file is compressed in another format, unpack it \
+        "the input is neither plain text nor text compressed with gzip, zstd, xz or bzip2. If the file is compressed in another format, unpack it \
          first. To read a systemd journal, use `journalctl --file`. To check a backup, use `etcdsnap verify`"
     );
     search(BufReader::new(head.as_slice().chain(log)))

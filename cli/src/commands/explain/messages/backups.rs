@@ -3,7 +3,7 @@
 use super::{Message, SAVE, VERIFY, WITH_BACKUP};
 
 const RESTORE: &str = "etcdsnap restore BACKUP --data-dir NEW-DIR";
-const BAD_FILE: &str = "If etcd is running, leave it alone. Run `etcdsnap verify` to see what kind of file this is, and whether etcdsnap can restore it. If the file is damaged, copy it again or take a new backup, because --skip-hash-check does not repair anything. If the file is the db of a member, run `etcdsnap doctor` on the data dir.";
+const BAD_FILE: &str = "If etcd is running, leave it running. Run `etcdsnap verify` to identify the file type and check whether etcdsnap can restore the file. If the file is damaged, copy it again or take a new backup, because --skip-hash-check does not repair anything. If the file is a member's db, run `etcdsnap doctor` on the data dir.";
 
 /// Also stands for each message about a damaged db, if a tool printed it.
 pub const DAMAGED: Message = Message {
@@ -17,7 +17,7 @@ pub const DAMAGED: Message = Message {
         "error during bucket key iteration",
         "cannot get hash of bucket",
     ],
-    cause: "etcdctl or etcdutl cannot read the file that you passed. The file is compressed, encrypted, truncated or damaged, or it is not a snapshot.",
+    cause: "etcdctl or etcdutl cannot read the specified file. The file is compressed, encrypted, truncated or damaged, or it is not a snapshot.",
     advice: BAD_FILE,
     commands: &[VERIFY],
 };
@@ -35,7 +35,7 @@ pub const FILES: &[Message] = &[
         id: "backup-hash",
         text: "expected sha256",
         variants: &[],
-        cause: "The file has changed since etcd sent it. A transfer or a disk damaged it, or a program opened it for writing.",
+        cause: "The file has changed since etcd sent it. The file was either damaged in transit or on disk, or opened for writing by a program.",
         advice: BAD_FILE,
         commands: &[VERIFY],
     },
@@ -43,7 +43,7 @@ pub const FILES: &[Message] = &[
         id: "backup-empty",
         text: "seek …: invalid argument",
         variants: &["Error: write …: bad file descriptor"],
-        cause: "The backup is empty, or contains only a few bytes. The process that wrote or downloaded it failed.",
+        cause: "The backup is empty or contains only a few bytes. The process that wrote or downloaded it failed.",
         advice: BAD_FILE,
         commands: &[VERIFY],
     },
@@ -61,8 +61,8 @@ pub const FILES: &[Message] = &[
             "save snapshot…permission denied",
             "save snapshot…no space left",
         ],
-        cause: "The backup cannot be written. Its directory is missing, full, read-only or owned by another user, or the path is itself a directory. In a container, the path refers to the file system of the container.",
-        advice: "No backup was made, and the cluster is not affected. Save the backup to a file in a directory that you can write to, and that has room for the whole db.",
+        cause: "The backup cannot be written. Its directory is missing, full, read-only or owned by another user, or the path is itself a directory. In a container, the path refers to the container's file system.",
+        advice: "No backup was made, and the cluster is not affected. Save the backup to a file in a writable directory with enough free space for the entire db.",
         commands: &[SAVE],
     },
 ];
@@ -73,7 +73,7 @@ pub const USAGE: &[Message] = &[
         text: "snapshot must be requested to one selected node",
         variants: &[],
         cause: "etcdctl takes a snapshot from a single member, but --endpoints or ETCDCTL_ENDPOINTS lists several members.",
-        advice: "Pass only one endpoint. The snapshot of one member contains the keys of the whole cluster.",
+        advice: "Pass only one endpoint. A snapshot from a single member contains all keys in the cluster.",
         commands: &[SAVE],
     },
     Message {
@@ -92,7 +92,7 @@ pub const USAGE: &[Message] = &[
             "etcdutl\": executable file not found",
             "no lessor to attach lease",
         ],
-        cause: "The tool is not installed, or this release of it does not support the command. Since etcd 3.6, only etcdutl has `snapshot restore` and `snapshot status`. Old releases do not support some flags, and etcdctl 3.0 fails on keys that have leases.",
+        cause: "The tool is not installed, or the installed version does not support the command. Since etcd 3.6, only etcdutl provides `snapshot restore` and `snapshot status`. Old releases do not support some flags, and etcdctl 3.0 fails on keys that have leases.",
         advice: "Restore with etcdsnap, which accepts the same flags. If you only want to check the backup, use `etcdsnap verify`.",
         commands: &[RESTORE, VERIFY],
     },
@@ -105,15 +105,15 @@ pub const USAGE: &[Message] = &[
             "No help topic for",
             "unknown command \"backup\" for",
         ],
-        cause: "etcdctl is using a different API version than the command needs. etcdctl 3.3 and earlier use the v2 API by default, which has no snapshots and no learners. The `backup` command exists only in the v2 API.",
-        advice: "Set ETCDCTL_API=3, and use the v3 commands, such as `snapshot save`. If you use sudo, put the variable after sudo. etcdsnap can save a snapshot without this variable.",
+        cause: "etcdctl is using a different API version than the command requires. etcdctl 3.3 and earlier default to the v2 API, which has no support for snapshots or learners. The `backup` command exists only in the v2 API.",
+        advice: "Set ETCDCTL_API=3 and use the v3 commands, such as `snapshot save`. If you use sudo, put the variable after sudo. etcdsnap can save a snapshot without this variable.",
         commands: &[SAVE],
     },
     Message {
         id: "tool-arguments",
         text: "snapshot … requires exactly one argument",
         variants: &["snapshot save expects one argument"],
-        cause: "The command needs exactly one file, but it got none or several. Usually a variable is empty, there is a space after `=` or after a backslash, or the dashes of a flag were changed when you pasted the command.",
+        cause: "The command requires exactly one file argument but received none or more than one. Common causes are an empty variable, a space after `=` or a backslash, and flag dashes altered by copying and pasting.",
         advice: "Type the command on one line, with exactly one file. Then check the backup.",
         commands: &[VERIFY],
     },
@@ -121,7 +121,7 @@ pub const USAGE: &[Message] = &[
         id: "flag-and-variable",
         text: "conflicting environment variable",
         variants: &[],
-        cause: "The same setting was passed both as a flag and as an environment variable. etcd and etcdctl refuse this, even if the two values are equal.",
+        cause: "The same setting was passed both as a flag and as an environment variable. etcd and etcdctl reject this combination even if the values are identical.",
         advice: "Remove either the flag or the variable. For a systemd unit, also look for the variable in its EnvironmentFile.",
         commands: &["env | grep -o '^ETCD[^=]*'"],
     },
@@ -129,8 +129,8 @@ pub const USAGE: &[Message] = &[
         id: "restore-dir",
         text: "data-dir … not empty or could not be read",
         variants: &["data-dir \"…\" exists", "wal-dir \"…\" exists"],
-        cause: "A restore does not write into a directory that already contains files. Old releases also refuse an empty directory. Nothing was changed.",
-        advice: "Do not delete the old data dir, because it may contain writes that are not in the backup. `etcdsnap doctor` tells you whether it does. Restore to a new directory.",
+        cause: "A restore does not write into a directory that already contains files. Old releases also reject an empty directory. Nothing was changed.",
+        advice: "Do not delete the old data dir, because it may contain writes that are not in the backup. Run `etcdsnap doctor` to check for such writes. Restore to a new directory.",
         commands: &[WITH_BACKUP, RESTORE],
     },
     Message {
@@ -157,7 +157,7 @@ pub const USAGE: &[Message] = &[
             "snapshots/…: no such file",
             "snapshot path does not exist",
         ],
-        cause: "There is no file at the path that you passed for a backup or a certificate. A program in a container sees only the directories that are mounted into the container.",
+        cause: "The specified backup or certificate file does not exist. A program in a container sees only the directories that are mounted into the container.",
         advice: "Pass the full path of the file, as it appears to the program that reads it. Check a backup before you restore it.",
         commands: &["ls -ld FILE", VERIFY],
     },
@@ -173,7 +173,7 @@ pub const USAGE: &[Message] = &[
             ".db: permission denied",
         ],
         cause: "The user does not have permission to read a backup or a certificate, or to create the new directory. Backups and private keys are usually readable only by their owner.",
-        advice: "Check the owner of the file and of each directory above it. Run the command as that user, or change the owner of the file to the user who needs it.",
+        advice: "Check the owner of the file and of each parent directory. Run the command as the owner, or transfer ownership of the file to the user who needs access.",
         commands: &["namei -l FILE"],
     },
 ];
