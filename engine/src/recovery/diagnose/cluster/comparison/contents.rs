@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// Maximum number of keys to list.
-const NAMED: usize = 20;
+const MAX_LISTED_KEYS: usize = 20;
 
 /// Groups of paths with equal contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -62,7 +62,10 @@ pub(crate) enum Likeness {
 }
 
 impl Content<'_> {
-    /// Compares it with `newer`, which has at least as many revisions.
+    /// Compares this member's data with that of `newer`, whose revision is at least as high.
+    ///
+    /// A member that merely lags behind is `Equal`. The two are `Different` if they disagree at a revision that both have, if
+    /// `newer` has more extra revisions than extra raft entries, or if their other buckets differ at the same applied index.
     pub(crate) fn likeness(
         &self,
         newer: &Content<'_>,
@@ -93,28 +96,30 @@ impl Content<'_> {
             compared_to: revision,
             keys_at: revision,
             count: keys.len() as u64,
-            keys: keys.into_iter().take(NAMED).collect(),
+            keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(),
             other_revisions: true,
         }))
     }
 
-    /// The difference that consists of the revisions that only `newer` has.
+    /// Describes the revisions that `newer` has beyond this db's current revision as a difference, with the keys that they
+    /// change. The caller has found that replication lag does not explain them.
     pub(crate) fn lacks_revisions_of(&self, newer: &Content<'_>) -> Result<Difference, Error> {
-        let (own, other) = (self.space.current_revision(), newer.space.current_revision());
-        let lacking = Held::behind(&newer.space, own)?;
+        let (own_revision, newer_revision) =
+            (self.space.current_revision(), newer.space.current_revision());
+        let missing_writes = Held::behind(&newer.space, own_revision)?;
         Ok(Difference {
-            first_revision: Some(own.saturating_add(1)),
-            compared_to: other,
-            keys_at: other,
-            keys: lacking.keys,
-            count: lacking.count,
+            first_revision: Some(own_revision.saturating_add(1)),
+            compared_to: newer_revision,
+            keys_at: newer_revision,
+            keys: missing_writes.keys,
+            count: missing_writes.count,
             other_revisions: true,
         })
     }
 }
 
 impl Contents {
-    /// Compares key spaces.
+    /// Compares the data of several members, and groups those that agree. More than one group means that they have diverged.
     ///
     /// # Errors
     /// If a page or record is damaged.
@@ -122,7 +127,11 @@ impl Contents {
         Self::group(&newest_first(spaces), |first, other| other.likeness(first, progress))
     }
 
-    /// Groups `spaces`. `likeness` gets the first input of a group and another input, in the order of `spaces`.
+    /// Sorts the inputs in `spaces` into groups that hold the same data, the largest group first, and records the differences.
+    ///
+    /// Each input is compared with the first of every group. It joins a group if it equals only that one, and starts a new
+    /// group if it equals none and differs from at least one. Otherwise it is left out. `likeness` gets its two arguments in
+    /// the order of `spaces`.
     pub(crate) fn group<'a>(
         spaces: &[&Content<'a>],
         likeness: impl Fn(&Content<'a>, &Content<'a>) -> Result<Likeness, Error>,
@@ -130,11 +139,11 @@ impl Contents {
         let mut groups: Vec<Vec<&Content<'_>>> = Vec::new();
         let mut differences = Vec::new();
         for space in spaces {
-            let (mut equal, known) = (Vec::new(), differences.len());
+            let (mut equal_groups, earlier_difference_count) = (Vec::new(), differences.len());
             for (number, group) in groups.iter().enumerate() {
                 let Some(first) = group.first() else { continue };
                 match likeness(first, space)? {
-                    Likeness::Equal => equal.push(number),
+                    Likeness::Equal => equal_groups.push(number),
                     Likeness::Different(difference) => {
                         let (one, other) = (first.place, space.place);
                         differences.push(Differing { one, other, difference });
@@ -142,8 +151,8 @@ impl Contents {
                     Likeness::Unknown => {}
                 }
             }
-            match equal.as_slice() {
-                [] if groups.is_empty() || differences.len() > known => {
+            match equal_groups.as_slice() {
+                [] if groups.is_empty() || differences.len() > earlier_difference_count => {
                     // An input that agrees with the new group too does not show which group is right.
                     for group in &mut groups {
                         let mut kept = Vec::from_iter(group.first().copied());
@@ -169,20 +178,22 @@ impl Contents {
         Ok(Self { groups, differences, changed: Vec::new() })
     }
 
-    /// The paths with the right contents: the group that has more than half of all paths, or the only one that is not
-    /// known to be wrong.
+    /// The indexes of the inputs whose data is taken to be correct: the group with more than half of the grouped inputs, or
+    /// else the only group with a db that its own WAL does not contradict. Returns `None` if neither rule selects a group.
     pub fn right(&self) -> Option<&[usize]> {
         if self.has_majority() {
             return self.groups.first().map(Vec::as_slice);
         }
-        let is_changed =
+        let is_contradicted_by_wal =
             |group: &&Vec<usize>| group.iter().all(|place| self.changed.contains(place));
-        let mut unchanged = self.groups.iter().filter(|group| !is_changed(group));
-        let only = unchanged.next()?;
-        unchanged.next().is_none().then_some(only)
+        let mut plausible_groups =
+            self.groups.iter().filter(|group| !is_contradicted_by_wal(group));
+        let only = plausible_groups.next()?;
+        plausible_groups.next().is_none().then_some(only)
     }
 
-    /// The difference between the contents of two paths. Only one path of each group was compared.
+    /// How the data of the inputs at the indexes `one` and `other` differs. The result comes from comparing one representative
+    /// of each input's group. Returns `None` if both are in one group, either is in none, or no difference was recorded.
     pub fn between(&self, one: usize, other: usize) -> Option<&Difference> {
         let group = |place: usize| self.groups.iter().position(|group| group.contains(&place));
         let pair = [group(one)?, group(other)?];
@@ -193,14 +204,16 @@ impl Contents {
         differing.map(|found| &found.difference)
     }
 
-    /// Whether more than half of all paths agree.
+    /// Whether the largest group of inputs with equal data has more than half of all grouped inputs. This counts inputs, not
+    /// raft voters.
     pub fn has_majority(&self) -> bool {
-        let all: usize = self.groups.iter().map(Vec::len).sum();
-        self.groups.first().is_some_and(|largest| largest.len() * 2 > all)
+        let input_count: usize = self.groups.iter().map(Vec::len).sum();
+        self.groups.first().is_some_and(|largest| largest.len() * 2 > input_count)
     }
 }
 
-/// Sorts by revision, because an older state does not show what differs only later.
+/// Orders the inputs by descending revision, and equal ones by their index. The first input of a group represents it in
+/// comparisons, and an older state would hide differences in later revisions.
 pub(crate) fn newest_first<'s, 'a>(spaces: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
     let mut spaces: Vec<_> = spaces.iter().collect();
     spaces.shared_sort_by_key(|one| (Reverse(one.space.current_revision()), one.place));
@@ -219,13 +232,18 @@ pub struct Held {
 }
 
 impl Held {
-    fn of(entries: u64, keys: BTreeSet<Vec<u8>>) -> Self {
+    /// Summarizes the `keys` that `entry_count` raft entries or revisions change: all are counted, but only the first are
+    /// listed.
+    fn of(entry_count: u64, keys: BTreeSet<Vec<u8>>) -> Self {
         let count = keys.len() as u64;
-        Self { entries, keys: keys.into_iter().take(NAMED).collect(), count }
+        Self { entries: entry_count, keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(), count }
     }
 
-    /// The keys that the entries from index `from` to `to` write, unless `lacking` has the same value. For a deleted
-    /// range, only its first key is listed. Returns `None` if `lacking` has all of the values.
+    /// Summarizes what is lost without the WAL entries `from..=to`: the keys that they put or delete. For a deleted range, only
+    /// its first key is listed.
+    ///
+    /// `lacking` is the key space of a member without these entries. A key is left out if it already has its final value there.
+    /// Returns `None` if the entries write keys and all of them are left out.
     ///
     /// # Errors
     /// If a record of `lacking` is damaged.
@@ -234,21 +252,22 @@ impl Held {
         (from, to): (u64, u64),
         lacking: Option<&View<'_>>,
     ) -> Result<Option<Self>, Error> {
-        let mut last = BTreeMap::new();
-        let mut entries = BTreeSet::new();
-        let all = log.effective();
-        for logged in all.iter().filter(|logged| (from..=to).contains(&logged.entry.index)) {
-            entries.insert(logged.entry.index);
+        let mut final_values = BTreeMap::new();
+        let mut entry_indexes = BTreeSet::new();
+        let log_entries = log.effective();
+        for logged in log_entries.iter().filter(|logged| (from..=to).contains(&logged.entry.index))
+        {
+            entry_indexes.insert(logged.entry.index);
             if let Some(request) = logged.request() {
-                last.extend(request.writes().map(|write| match write {
+                final_values.extend(request.writes().map(|write| match write {
                     KeyWrite::Put(put) => (put.key.clone(), Some(put.value.clone())),
                     KeyWrite::Delete(delete) => (delete.key.clone(), None),
                 }));
             }
         }
         let mut keys = BTreeSet::new();
-        let has_written = !last.is_empty();
-        for (key, value) in last {
+        let has_written = !final_values.is_empty();
+        for (key, value) in final_values {
             let found = lacking.map(|view| view.get(&key)).transpose()?;
             let is_equal = found
                 .is_some_and(|record| record.map(|record| record.kv.value) == value.as_deref());
@@ -256,28 +275,29 @@ impl Held {
                 keys.insert(key);
             }
         }
-        let held = Self::of(entries.len() as u64, keys);
+        let held = Self::of(entry_indexes.len() as u64, keys);
         Ok((held.count > 0 || !has_written).then_some(held))
     }
 
-    /// The keys that all changes after `revision` write.
+    /// Summarizes the changes in `space` after `revision`, which a db at that revision lacks: the number of revisions, and the
+    /// keys that they put or delete.
     ///
     /// # Errors
     /// If a page or record is damaged.
     pub fn behind(space: &KeySpace<'_>, revision: i64) -> Result<Self, Error> {
         let start = Revision { main: revision.max(0).saturating_add(1), sub: 0 }.encode();
-        let (mut keys, mut mains) = (BTreeSet::new(), BTreeSet::new());
+        let (mut keys, mut main_revisions) = (BTreeSet::new(), BTreeSet::new());
         for item in space.bucket().map(Bucket::items).into_iter().flatten() {
             let item = item?;
             if item.key < start.as_slice() {
                 continue;
             }
             let record = Record::decode(&item)?;
-            mains.insert(record.key.revision.main);
+            main_revisions.insert(record.key.revision.main);
             if is_readable(record.kv.key) {
                 keys.insert(record.kv.key.to_vec());
             }
         }
-        Ok(Self::of(mains.len() as u64, keys))
+        Ok(Self::of(main_revisions.len() as u64, keys))
     }
 }

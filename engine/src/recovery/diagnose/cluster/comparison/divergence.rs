@@ -44,27 +44,31 @@ pub(crate) struct Divergence {
     pub voters: Vec<MemberId>,
     /// The member of each input, if it is known.
     members: BTreeMap<usize, MemberId>,
-    /// The snapshots among the inputs.
-    points: BTreeMap<usize, RaftPoint>,
+    /// The raft position of each snapshot file among the inputs, by input index.
+    snapshot_points: BTreeMap<usize, RaftPoint>,
     /// Whether the WALs of the data dirs that differ have an entry in common, which excludes a restore between them.
     pub shares_wal: bool,
 }
 
 impl Divergence {
-    /// Compares the inputs. `of_dirs` is the comparison of the data dirs as they are on disk.
+    /// Looks for members that applied the same raft entries but hold different data. Returns `None` if there are none.
+    ///
+    /// `dir_contents` is the comparison of the data dirs as they are on disk. Snapshot files are compared too, unless the WALs
+    /// show several clusters or histories.
     pub fn find(
         inputs: &Inputs<'_>,
         survey: &Survey,
-        of_dirs: &Contents,
+        dir_contents: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let mut divergence = Self::of_dirs(&inputs.facts, survey, of_dirs);
+        let mut divergence = Self::of_dirs(&inputs.facts, survey, dir_contents);
         if survey.kinship == Kinship::One {
             divergence.add_snapshots(inputs, survey)?;
         }
         Ok(divergence.if_any())
     }
 
-    /// The comparison of the data dirs alone.
+    /// Combines `contents`, the grouping of the data dirs by equal data, with what is needed to tell which group is right: the
+    /// voters, the member of each dir, and whether every two dirs that differ share a WAL entry. Snapshot files are left out.
     pub fn of_dirs(facts: &[Facts], survey: &Survey, contents: &Contents) -> Self {
         let voters = survey.quorum.iter().flat_map(|quorum| &quorum.conf.voters);
         let members = facts.iter().enumerate().filter(|(_, one)| !one.is_file);
@@ -76,34 +80,37 @@ impl Divergence {
             contents: contents.clone(),
             voters: voters.map(|id| MemberId(*id)).collect(),
             members: members.filter_map(|(place, one)| Some((place, one.member?))).collect_map(),
-            points: BTreeMap::new(),
+            snapshot_points: BTreeMap::new(),
             shares_wal,
         }
     }
 
-    /// `None` if all inputs agree.
+    /// Returns `self` if the inputs fall into several groups with different data, and `None` if no divergence was found.
     pub fn if_any(self) -> Option<Self> {
         (self.contents.groups.len() > 1).then_some(self)
     }
 
-    /// Adds the snapshots to the comparison. Beside data dirs, only those count that come from another member: any other is an
-    /// ordinary backup.
+    /// Groups the inputs again, now with the snapshot files (backups), so that each can stand for the member it was taken from.
+    ///
+    /// A snapshot is skipped if deltas or a WAL were applied to it, or it comes from an archive. If there are data dirs, it
+    /// must also come from a known member that has none: any other is an ordinary backup. If no data dir names the voters, the
+    /// newest snapshot does. Nothing changes if there is nothing to compare a snapshot with.
     fn add_snapshots(&mut self, inputs: &Inputs<'_>, survey: &Survey) -> Result<(), AgainstError> {
         let has_dirs = !self.contents.groups.is_empty();
-        let (mut snapshots, mut sources) = (Vec::new(), BTreeMap::new());
-        for (place, one, opened) in inputs.backups() {
+        let (mut snapshots, mut source_members) = (Vec::new(), BTreeMap::new());
+        for (place, input, opened) in inputs.backups() {
             let is_plain =
                 opened.deltas.is_empty() && opened.report().is_none() && opened.archived.is_none();
             let (true, Some(state), Some(space), Ok(db)) =
-                (is_plain, one.usable(), space(opened)?, opened.database())
+                (is_plain, input.usable(), space(opened)?, opened.database())
             else {
                 continue;
             };
-            let member = source(&one.path, opened, &state.members);
+            let member = source(&input.path, opened, &state.members);
             if has_dirs && member.is_none_or(|id| self.members.values().any(|own| *own == id)) {
                 continue;
             }
-            sources.extend(member.map(|id| (place, id)));
+            source_members.extend(member.map(|id| (place, id)));
             let content = Content { place, applied: None, store: Store::new(db), space };
             snapshots.push((state, content));
         }
@@ -113,19 +120,25 @@ impl Divergence {
         snapshots.shared_sort_by_key(|(state, content)| (Reverse(state.contained), content.place));
         if self.voters.is_empty() || !has_dirs {
             let members = snapshots.iter().take(1).flat_map(|(state, _)| &state.members);
-            self.voters = members.filter(|one| !one.is_learner).map(|one| one.id).collect();
+            self.voters =
+                members.filter(|member| !member.is_learner).map(|member| member.id).collect();
         }
         for (state, content) in &snapshots {
-            self.points.insert(content.place, raft_point(inputs, state, content));
+            self.snapshot_points.insert(content.place, raft_point(inputs, state, content));
         }
-        self.members.extend(sources);
+        self.members.extend(source_members);
         let snapshots = Vec::from_iter(snapshots.into_iter().map(|(_, content)| content));
-        self.contents = States::default()
-            .compared(inputs, survey, &snapshots, |one, other| self.likeness(inputs, one, other))?;
+        self.contents =
+            States::default().group_with_snapshots(inputs, survey, &snapshots, |one, other| {
+                self.likeness(inputs, one, other)
+            })?;
         Ok(())
     }
 
-    /// Compares two inputs. Two that come from one member cannot show that members have diverged.
+    /// Compares the data of two inputs, each a data dir or a snapshot file, to see whether their members have diverged.
+    ///
+    /// A difference from a snapshot proves nothing, and gives `Unknown`, if both inputs come from the same member, or if
+    /// uncommitted entries of the data dir can explain it.
     fn likeness(
         &self,
         inputs: &Inputs<'_>,
@@ -163,84 +176,104 @@ impl Divergence {
         })
     }
 
-    /// The member that the input at `place` comes from.
+    /// The member that the input at index `place` comes from, or `None` if that is unknown.
     pub fn member(&self, place: usize) -> Option<MemberId> {
         self.members.get(&place).copied()
     }
 
+    /// Whether the input at index `place` was compared as a snapshot file (a backup), rather than as a data dir.
     pub fn is_snapshot(&self, place: usize) -> bool {
-        self.points.contains_key(&place)
+        self.snapshot_points.contains_key(&place)
     }
 
-    /// The inputs that belong to a group, in the caller's order.
+    /// The indexes of all inputs that were sorted into a group of equal data, ascending.
     pub fn places(&self) -> Vec<usize> {
         let places = set_of(self.contents.groups.iter().flatten().copied());
         places.into_iter().collect()
     }
 
+    /// Whether a snapshot file (a backup, as from `etcdctl snapshot save`) is among the inputs that were grouped by their data.
+    /// If not, the divergence is between data dirs alone.
     pub fn has_snapshots(&self) -> bool {
         self.places().into_iter().any(|place| self.is_snapshot(place))
     }
 
-    /// Whether some snapshots were taken so far apart that the cluster may have gone back to older data between them.
+    /// Whether two snapshot files that differ were taken many raft entries apart. The cluster may then have gone back to older
+    /// data between them, so the difference is weaker evidence that members have diverged.
     pub fn has_distant_snapshots(&self) -> bool {
         self.contents.differences.iter().any(|pair| {
-            let points = self.points.get(&pair.one).zip(self.points.get(&pair.other));
+            let points =
+                self.snapshot_points.get(&pair.one).zip(self.snapshot_points.get(&pair.other));
             points.is_some_and(|(one, other)| !one.is_near(other))
         })
     }
 
+    /// The number of voters that make a raft majority.
     pub fn quorum_size(&self) -> usize {
         self.voters.len() / 2 + 1
     }
 
-    /// The number of voters in `group`. A snapshot of an unknown member counts as one of its own. An old snapshot does not count:
-    /// it may come from the same member as a later one.
-    fn votes(&self, group: &[usize]) -> usize {
-        let points = self.places().into_iter().filter_map(|place| self.points.get(&place));
+    /// Counts the distinct raft voters that the inputs in `group`, given by index, come from.
+    ///
+    /// A snapshot file of an unknown member counts as one more voter. A snapshot taken long before the newest one does not
+    /// count, because it may come from the same member as a later one.
+    fn voter_count(&self, group: &[usize]) -> usize {
+        let points = self.places().into_iter().filter_map(|place| self.snapshot_points.get(&place));
         let newest = points.max_by_key(|point| point.index);
         let is_old = |place: &usize| {
-            self.points.get(place).zip(newest).is_some_and(|(own, newest)| !own.is_near(newest))
+            self.snapshot_points
+                .get(place)
+                .zip(newest)
+                .is_some_and(|(own, newest)| !own.is_near(newest))
         };
-        let (mut known, mut unknown) = (BTreeSet::new(), 0);
+        let (mut voter_ids, mut unattributed_snapshots) = (BTreeSet::new(), 0);
         for place in group.iter().filter(|place| !is_old(place)) {
             match self.member(*place) {
                 Some(id) if self.voters.contains(&id) => {
-                    known.insert(id);
+                    voter_ids.insert(id);
                 }
-                None if self.is_snapshot(*place) => unknown += 1,
+                None if self.is_snapshot(*place) => unattributed_snapshots += 1,
                 _ => {}
             }
         }
-        known.len() + unknown
+        voter_ids.len() + unattributed_snapshots
     }
 
-    /// The groups with a member whose db agrees with the WAL, or cannot be compared with it.
+    /// The groups of inputs with equal data that may be correct. A group is ruled out if all of its inputs are in
+    /// `contents.changed`, which lists the dbs that the WAL contradicts.
     fn plausible_groups(&self) -> Vec<&[usize]> {
         let is_plausible =
             |group: &&[usize]| group.iter().any(|place| !self.contents.changed.contains(place));
         self.contents.groups.iter().map(Vec::as_slice).filter(is_plausible).collect()
     }
 
-    /// The group that a quorum belongs to. Members can go wrong in the same way, so their WAL must not contradict them. If
-    /// there are more votes than voters, some snapshots come from the same member.
+    /// The indexes of the inputs that hold equal data and come from a majority of the voters, if there is such a group.
+    ///
+    /// Members can go wrong in the same way, so a group that the WAL contradicts does not qualify. If the groups add up to more
+    /// voters than the cluster has, some snapshots come from the same member, and the result is `None`.
     fn quorum_group(&self) -> Option<&[usize]> {
-        let all: usize = self.contents.groups.iter().map(|group| self.votes(group)).sum();
-        if all > self.voters.len() {
+        let counted_voters: usize =
+            self.contents.groups.iter().map(|group| self.voter_count(group)).sum();
+        if counted_voters > self.voters.len() {
             return None;
         }
-        self.plausible_groups().into_iter().find(|group| self.votes(group) >= self.quorum_size())
+        self.plausible_groups()
+            .into_iter()
+            .find(|group| self.voter_count(group) >= self.quorum_size())
     }
 
+    /// Says what shows which of the diverged members hold the correct data: a quorum that agrees, or else the WAL, if it
+    /// contradicts all groups of members but at most one.
     pub fn evidence(&self) -> Evidence {
         match self.quorum_group() {
-            Some(group) => Evidence::Quorum(self.votes(group)),
+            Some(group) => Evidence::Quorum(self.voter_count(group)),
             None if self.plausible_groups().len() <= 1 => Evidence::Wal,
             None => Evidence::Missing,
         }
     }
 
-    /// The inputs with the right data, or none if no input is known to have it.
+    /// The indexes of the inputs with the correct data: the group that has a quorum, or else the only group that the WAL does
+    /// not contradict. Empty if neither exists.
     pub fn right(&self) -> &[usize] {
         match (self.quorum_group(), self.plausible_groups().as_slice()) {
             (Some(group), _) | (None, &[group]) => group,
@@ -248,7 +281,7 @@ impl Divergence {
         }
     }
 
-    /// The inputs that differ from those with the right data.
+    /// The indexes of the compared inputs outside the group with the correct data. Empty if no group is known to be correct.
     pub fn wrong(&self) -> Vec<usize> {
         let right = self.right();
         let mut places = self.places();
@@ -256,13 +289,16 @@ impl Divergence {
         places
     }
 
-    /// The inputs that are wrong or may be wrong.
+    /// The indexes of the inputs whose data cannot be trusted: those outside the correct group, or all compared inputs if no
+    /// group is known to be correct.
     pub fn suspects(&self) -> Vec<usize> {
         if self.right().is_empty() { self.places() } else { self.wrong() }
     }
 
-    /// The inputs that no recovery may start from: those that differ from a quorum, and those with more revisions than their
-    /// WAL allows.
+    /// The indexes of the diverged inputs that no recovery may start from.
+    ///
+    /// If a quorum agrees, these are all that differ from it. Otherwise they are only the wrong inputs that are further ahead
+    /// of a correct one in revisions than their raft entries allow.
     pub fn outvoted(&self, facts: &[Facts]) -> Vec<usize> {
         let mut wrong = self.wrong();
         if self.quorum_group().is_none() {
@@ -273,7 +309,7 @@ impl Divergence {
         wrong
     }
 
-    /// Whether all inputs have the same keys at the same revisions.
+    /// Whether the diverged inputs all have the same keys at the same revisions, so that only stored values differ.
     pub fn differs_only_in_values(&self) -> bool {
         self.contents.differences.iter().all(|pair| !pair.difference.other_revisions)
     }
@@ -283,8 +319,11 @@ impl Divergence {
         self.contents.differences.iter().map(|pair| &pair.difference).all(Difference::may_be_damage)
     }
 
-    /// Whether a replay on the db at `base` says nothing about the db at `other`. A member that has applied entries twice would
-    /// make the others look as if they had lost writes.
+    /// Whether the db of input `base` must not be used to check the db of input `other` by replaying the WAL on it.
+    ///
+    /// That is so if the two have diverged within one raft log, and `base` is known to be wrong or, without evidence, has more
+    /// revisions than its entries allow. A member that has applied entries twice would make the others look as if they had lost
+    /// writes.
     pub fn is_misleading_base(&self, facts: &[Facts], base: usize, other: usize) -> bool {
         if !self.shares_wal || self.contents.between(base, other).is_none() {
             return false;
@@ -296,42 +335,51 @@ impl Divergence {
     }
 }
 
-/// Whether possibly uncommitted entries of a data dir can explain its difference from a snapshot. A later leader may have
-/// replaced them.
+/// Whether possibly uncommitted entries of a data dir can explain its `difference` from a snapshot file, which then does not
+/// prove divergence. Another leader may have replaced these entries if the snapshot is past the dir's commit index, is not
+/// known to be from the dir's last term, and differs in no revision that is known to be committed.
 fn may_be_overruled(dir: &Facts, snapshot: &RaftPoint, difference: &Difference) -> bool {
     let (Some(state), Some(log)) = (&dir.state, &dir.log) else { return false };
-    let committed = state.applied.unwrap_or_default().saturating_sub(state.entries_uncommitted);
-    let first = difference.first_revision.zip(state.revision_committed);
+    let commit_index = state.applied.unwrap_or_default().saturating_sub(state.entries_uncommitted);
+    let revisions = difference.first_revision.zip(state.revision_committed);
     state.entries_uncommitted > 0
-        && snapshot.index > committed
+        && snapshot.index > commit_index
         && snapshot.term != Some(log.last().term)
-        && first.is_none_or(|(first, committed)| first > committed)
+        && revisions
+            .is_none_or(|(first_differing, last_committed)| first_differing > last_committed)
 }
 
-/// Whether the input at `place` is further ahead of `other` in revisions than in entries.
+/// Whether the input at index `place` is further ahead of input `other` in revisions than in applied raft entries. An entry
+/// creates at most one revision, so this suggests that it applied entries twice. False if either db is unreadable.
 fn has_extra_revisions(facts: &[Facts], place: usize, other: usize) -> bool {
     let state = |place: usize| facts.get(place).and_then(|one| one.state.as_ref());
     state(place).zip(state(other)).is_some_and(|(own, other)| {
-        let entries = own.contained.saturating_sub(other.contained);
-        own.revision > other.revision.saturating_add_unsigned(entries)
+        let extra_entries = own.contained.saturating_sub(other.contained);
+        own.revision > other.revision.saturating_add_unsigned(extra_entries)
     })
 }
 
+/// Works out from an input's db where in its raft log it was taken, for comparing it with a snapshot file, which has no WAL.
+///
+/// An entry creates at most one revision. So the current revision minus the entries that can have written is a lower bound for
+/// the revision at which the log began, and a bound above 1 suggests a restore.
 fn raft_point(inputs: &Inputs<'_>, state: &StateFacts, content: &Content<'_>) -> RaftPoint {
     let index = content.applied.unwrap_or(state.contained);
     // Every log begins with entries that write no key: one adds each member, and one publishes each member that has started. The
     // first leader appends an empty entry and the cluster version.
-    let started = state.members.iter().filter(|member| !member.client_urls.is_empty()).count();
-    let writes = index.saturating_sub((state.members.len() + started + 2) as u64);
+    let started_members =
+        state.members.iter().filter(|member| !member.client_urls.is_empty()).count();
+    let max_writes = index.saturating_sub((state.members.len() + started_members + 2) as u64);
     let examined = inputs.examined.get(content.place);
-    let used = examined.and_then(|one| one.verification.as_ref()?.used.as_ref());
+    let used_pages = examined.and_then(|one| one.verification.as_ref()?.used.as_ref());
     // The first two pages are the meta pages.
-    let has_no_free_page = used.is_some_and(|used| used.gaps().all(|gap| gap.end <= 2));
+    let has_no_free_page =
+        used_pages.is_some_and(|used_pages| used_pages.gaps().all(|gap| gap.end <= 2));
     RaftPoint {
         index,
         term: state.term.filter(|term| *term > 0),
         members: state.members.iter().map(|member| member.id).collect_set(),
-        first_revision: content.space.current_revision().saturating_sub_unsigned(writes).max(1),
+        first_revision: content.space.current_revision().saturating_sub_unsigned(max_writes).max(1),
         is_rewritten: has_no_free_page,
     }
 }

@@ -13,27 +13,30 @@ use crate::base::collections::SharedSort;
 use crate::recovery::diagnose::Way;
 
 impl Survey {
-    /// Logs that contain more than the chosen path but cannot be saved alone, each with a db to which it can be
-    /// applied. The best pair comes first.
+    /// Finds ways to recover more than the chosen input holds, by replaying one member's WAL on the db of another input.
+    ///
+    /// A WAL qualifies if it ranks above the chosen state: first by having every entry known to be committed, then by its last
+    /// term and index. It is paired with each db that it can continue, and the best pair comes first. Empty if the inputs
+    /// contradict each other.
     pub fn pairs(&self, facts: &[Facts]) -> Vec<Pair> {
         if self.is_contradictory() {
             return Vec::new();
         }
-        let chosen = self.chosen.and_then(|place| {
-            let reach = facts.get(place)?.reach()?;
-            Some((self.floor.is_under(facts, place, reach.index), reach))
+        let chosen_rank = self.chosen.and_then(|place| {
+            let last_applied = facts.get(place)?.reach()?;
+            Some((self.floor.is_covered_by(facts, place, last_applied.index), last_applied))
         });
-        let ranked = |place: usize| {
-            let one = facts.get(place).filter(|one| one.wal_dir.is_some())?;
-            let last = one.log.as_ref().filter(|log| !log.from_db)?.last();
-            let rank = Some((self.floor.is_under(facts, place, last.index), last));
-            (rank > chosen).then_some((rank, place))
+        let rank_if_better = |place: usize| {
+            let input = facts.get(place).filter(|input| input.wal_dir.is_some())?;
+            let last = input.log.as_ref().filter(|log| !log.from_db)?.last();
+            let rank = Some((self.floor.is_covered_by(facts, place, last.index), last));
+            (rank > chosen_rank).then_some((rank, place))
         };
-        let mut logs: Vec<_> = (0..facts.len()).filter_map(ranked).collect();
+        let mut logs: Vec<_> = (0..facts.len()).filter_map(rank_if_better).collect();
         logs.shared_sort_by_key(|(rank, place)| (std::cmp::Reverse(*rank), *place));
         let mut pairs = Vec::new();
         for (_, log) in logs {
-            let base = |db: usize| Some((base(facts.get(log)?, facts.get(db)?)?, db));
+            let base = |db: usize| Some((base_for_log(facts.get(log)?, facts.get(db)?)?, db));
             let mut bases: Vec<_> =
                 (0..facts.len()).filter(|db| *db != log).filter_map(base).collect();
             bases.shared_sort_by_key(|(base, place)| (std::cmp::Reverse(*base), *place));
@@ -56,25 +59,32 @@ enum Base {
     Db(u64),
 }
 
-/// The state of `db` from which the log of `log` can continue. Returns `None` if entries between them are missing, or
-/// they have different histories.
-fn base(log: &Facts, db: &Facts) -> Option<Base> {
-    let lent = log.log.as_ref()?;
-    let (first, last) = (lent.first, lent.last().index);
-    let state = db.usable()?;
-    let meets =
-        |contained: u64| contained > 0 && first <= contained.saturating_add(1) && contained < last;
-    if db.is_file {
+/// Finds the state of `db_input` on which the WAL of `log_input` can be replayed: preferably its db as it is, or else its db
+/// with its own WAL applied first. Returns `None` if entries between them are missing, the WAL adds nothing, or they have
+/// different histories.
+fn base_for_log(log_input: &Facts, db_input: &Facts) -> Option<Base> {
+    let wal = log_input.log.as_ref()?;
+    let (first, last) = (wal.first, wal.last().index);
+    let state = db_input.usable()?;
+    let wal_continues_from = |applied_index: u64| {
+        applied_index > 0 && first <= applied_index.saturating_add(1) && applied_index < last
+    };
+    if db_input.is_file {
         // Whether the histories match is checked later, when the file is opened with the log.
-        return meets(state.contained).then_some(Base::Db(state.contained));
+        return wal_continues_from(state.contained).then_some(Base::Db(state.contained));
     }
-    let agrees = |contained: u64| match relate(log, db) {
-        Some(Relation::Same { differ_from, .. }) => differ_from.is_none_or(|from| from > contained),
+    let logs_agree_up_to = |applied_index: u64| match relate(log_input, db_input) {
+        Some(Relation::Same { differ_from, .. }) => {
+            differ_from.is_none_or(|from| from > applied_index)
+        }
         Some(Relation::Split { .. }) | None => false,
     };
-    let fits = |contained: &u64| meets(*contained) && agrees(*contained);
-    let alone = db.log.as_ref().map(|log| log.db.index).filter(fits).map(Base::Db);
-    let plain = db.ways().first() == Some(&Way::Plain);
-    let own = db.reach().filter(|_| plain).map(|reach| reach.index).filter(fits);
-    alone.or(own.map(Base::AfterOwn))
+    let fits = |applied_index: &u64| {
+        wal_continues_from(*applied_index) && logs_agree_up_to(*applied_index)
+    };
+    let db_alone = db_input.log.as_ref().map(|log| log.db.index).filter(fits).map(Base::Db);
+    let replays_normally = db_input.ways().first() == Some(&Way::Plain);
+    let index_after_own_wal =
+        db_input.reach().filter(|_| replays_normally).map(|reach| reach.index).filter(fits);
+    db_alone.or(index_after_own_wal.map(Base::AfterOwn))
 }

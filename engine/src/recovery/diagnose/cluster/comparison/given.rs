@@ -60,22 +60,30 @@ pub(crate) struct RestoreSource {
 }
 
 impl Given {
-    /// The bump of the restore that created the members' logs, if it is known.
+    /// By how much the restore that created the members' WALs raised the revision (`--bump-revision`). A value that the cluster
+    /// id proves takes precedence over the one that the user stated. Returns `None` if neither is there.
     pub(crate) fn bump(&self) -> Option<u64> {
         self.source.as_ref().and_then(|it| it.bump).or(self.restored_with_bump)
     }
 
+    /// Whether the members' cluster id proves that an earlier recovery restored them from the state in `source`, so that their
+    /// WALs continue that state. False if this is only assumed, or there is no such state.
     pub(crate) fn is_source_proven(&self) -> bool {
         self.source.as_ref().is_some_and(|it| it.is_proven)
     }
 
-    /// The caller's paths for these `facts`.
+    /// The paths as the user gave them, for repeating them in suggested commands. One of them, such as a folder, can stand for
+    /// several inputs. If none were recorded, each input in `facts` stands for itself.
     pub(crate) fn paths(&self, facts: &[Facts]) -> Vec<GivenPath> {
-        let own = |one: &Facts| GivenPath {
-            path: one.path.clone(),
-            wal_dir: one.given_wal_dir.clone(),
-            taken: vec![one.path.clone()],
+        let path_of_input = |input: &Facts| GivenPath {
+            path: input.path.clone(),
+            wal_dir: input.given_wal_dir.clone(),
+            taken: vec![input.path.clone()],
         };
-        if self.paths.is_empty() { facts.iter().map(own).collect() } else { self.paths.clone() }
+        if self.paths.is_empty() {
+            facts.iter().map(path_of_input).collect()
+        } else {
+            self.paths.clone()
+        }
     }
 }

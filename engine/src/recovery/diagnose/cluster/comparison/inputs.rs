@@ -35,9 +35,11 @@ pub(crate) struct Disagreement {
 }
 
 impl<'i> Inputs<'i> {
+    /// Gathers the data dirs and backups, which were `examined` one by one, for comparison. Their facts are copied, so that
+    /// what one input shows about another can be added, beginning with missing cluster and member ids.
     pub fn new(examined: &'i [Examined], given: &'i Given, progress: &'i dyn Progress) -> Self {
         let mut facts: Vec<Facts> = examined.iter().map(|one| one.facts.clone()).collect();
-        assign(&mut facts);
+        infer_missing_ids(&mut facts);
         Self {
             examined,
             facts,
@@ -48,24 +50,30 @@ impl<'i> Inputs<'i> {
         }
     }
 
+    /// The opened data dir or backup at index `place`, or `None` if it could not be opened.
     pub fn opened(&self, place: usize) -> Option<&'i Opened> {
         self.examined.get(place)?.opened.as_ref()
     }
 
+    /// The path of the input at index `place`, for messages. Empty if there is no such input.
     pub fn path(&self, place: usize) -> String {
         self.facts.get(place).map(|one| one.path.display().to_string()).unwrap_or_default()
     }
 
-    /// The facts, in which only the backups and the data dirs that `keep` names count.
+    /// Copies the facts of all inputs, so that a subset of the data dirs can be compared. A dir whose index `keep` rejects is
+    /// blanked rather than removed, so that the indexes stay valid. Backup files are always kept.
     pub fn only(&self, keep: impl Fn(usize) -> bool) -> Vec<Facts> {
-        let masked = |(place, one): (usize, &Facts)| match keep(place) || one.is_file {
-            true => one.clone(),
-            false => Facts { member: None, cluster: None, log: None, state: None, ..one.clone() },
+        let masked = |(place, input): (usize, &Facts)| match keep(place) || input.is_file {
+            true => input.clone(),
+            false => Facts { member: None, cluster: None, log: None, state: None, ..input.clone() },
         };
         self.facts.iter().enumerate().map(masked).collect()
     }
 
-    /// Each input as it was examined alone, and whether a replay has shown its db to be damaged.
+    /// Describes each input for the ledger, which checks whether a recovered state has everything that the inputs hold.
+    ///
+    /// An input is sound if its db is readable and no WAL replay contradicts it, or if it is the intact, empty db of a server
+    /// that started without data. Only `self.facts` has the results of replays across inputs.
     pub fn for_ledger(&self) -> Vec<ledger::Input<'i>> {
         let mut inputs = Vec::new();
         for (place, Examined { opened, facts, verification, .. }) in
@@ -85,13 +93,13 @@ impl<'i> Inputs<'i> {
         inputs
     }
 
-    /// Each input that could be opened.
+    /// The index, the facts and the opened files of each input that could be opened.
     pub fn all(&self) -> impl Iterator<Item = (usize, &Facts, &'i Opened)> {
         let facts = self.facts.iter().enumerate();
         facts.filter_map(|(place, one)| Some((place, one, self.opened(place)?)))
     }
 
-    /// The sound snapshots and db files.
+    /// The inputs that are single files (snapshots or copies of a db) and intact enough to recover from, each with its index.
     pub fn backups(&self) -> impl Iterator<Item = (usize, &Facts, &'i Opened)> {
         self.all().filter(|(_, one, _)| one.is_file && one.usable().is_some())
     }
@@ -109,44 +117,51 @@ pub(crate) fn space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Error> {
     KeySpace::open(&Store::new(db)).map(Some)
 }
 
-/// Determines the cluster of each dir whose log does not name it from its members, because member ids are unique to a cluster.
-fn assign(facts: &mut [Facts]) {
-    let known = |facts: &[Facts]| {
-        let logged = facts.iter().filter(|one| one.cluster.is_some());
-        let conf = logged.filter_map(|one| Some((one.cluster?, &one.log.as_ref()?.conf)));
-        let of = |(cluster, conf): (ClusterId, &Conf)| {
+/// Fills in the cluster id of each data dir that has lost its WAL metadata. Member ids are unique to a cluster, so the dir
+/// belongs to the cluster that has one of its voters.
+///
+/// A dir that matches no known cluster is marked as a stranger, and its log and state are dropped. If just one dir matches, and
+/// just one of its voters has no dir, it also gets that voter's member id.
+fn infer_missing_ids(facts: &mut [Facts]) {
+    let members_by_cluster = |facts: &[Facts]| {
+        let identified = facts.iter().filter(|input| input.cluster.is_some());
+        let conf = identified.filter_map(|input| Some((input.cluster?, &input.log.as_ref()?.conf)));
+        let with_member_ids = |(cluster, conf): (ClusterId, &Conf)| {
             let ids = conf.voters.iter().chain(&conf.learners).copied().collect::<Vec<u64>>();
             (cluster, ids)
         };
-        conf.map(of).collect::<Vec<(ClusterId, Vec<u64>)>>()
+        conf.map(with_member_ids).collect::<Vec<(ClusterId, Vec<u64>)>>()
     };
-    let logged = known(facts);
-    if logged.is_empty() {
+    let known_clusters = members_by_cluster(facts);
+    if known_clusters.is_empty() {
         return;
     }
-    let named: Vec<u64> = facts.iter().filter_map(|one| Some(one.member?.0)).collect();
-    let mut alone = Vec::new();
-    for (place, one) in facts.iter_mut().enumerate() {
-        let Some(log) = one.log.as_ref().filter(|_| one.cluster.is_none()) else { continue };
+    let members_with_dir: Vec<u64> =
+        facts.iter().filter_map(|input| Some(input.member?.0)).collect();
+    let mut matched_dirs = Vec::new();
+    for (place, input) in facts.iter_mut().enumerate() {
+        let Some(log) = input.log.as_ref().filter(|_| input.cluster.is_none()) else { continue };
         let voters = &log.conf.voters;
-        let shared = logged.iter().find(|(_, ids)| ids.iter().any(|id| voters.contains(id)));
-        match shared {
+        let matching_cluster =
+            known_clusters.iter().find(|(_, ids)| ids.iter().any(|id| voters.contains(id)));
+        match matching_cluster {
             Some((cluster, _)) => {
-                one.cluster = Some(*cluster);
-                let left = voters.iter().copied().filter(|id| !named.contains(id));
-                alone.push((place, left.collect::<Vec<u64>>()));
+                input.cluster = Some(*cluster);
+                let voters_without_dir =
+                    voters.iter().copied().filter(|id| !members_with_dir.contains(id));
+                matched_dirs.push((place, voters_without_dir.collect::<Vec<u64>>()));
             }
             None => {
-                one.stranger = true;
-                (one.log, one.state) = (None, None);
+                input.stranger = true;
+                (input.log, input.state) = (None, None);
             }
         }
     }
     // If there are several, they may belong to the same member.
-    if let [(place, left)] = alone.as_slice()
-        && let [left] = left.as_slice()
-        && let Some(one) = facts.get_mut(*place)
+    if let [(place, voters_without_dir)] = matched_dirs.as_slice()
+        && let [voter] = voters_without_dir.as_slice()
+        && let Some(input) = facts.get_mut(*place)
     {
-        one.member = Some(MemberId(*left));
+        input.member = Some(MemberId(*voter));
     }
 }

@@ -35,8 +35,8 @@ pub(crate) struct Conflict {
     pub trusts_backup: bool,
 }
 
-/// A db with its settings.
-struct Side<'a> {
+/// A db with the raft index of the last entry applied to it.
+struct IndexedDb<'a> {
     db: Db<'a>,
     store: Store<'a>,
     space: KeySpace<'a>,
@@ -44,23 +44,27 @@ struct Side<'a> {
     index: u64,
 }
 
-impl<'a> Side<'a> {
+impl<'a> IndexedDb<'a> {
+    /// Opens the key space and the meta bucket of `db`, which belongs to the input `opened`, and finds its last applied index.
+    /// That is the db's consistent index, or 0 without one. For a db from an archive on which no WAL was replayed, the index
+    /// that the archive recorded takes precedence.
     fn of(opened: &Opened, db: Db<'a>) -> Result<Self, mvcc::Error> {
         let store = Store::new(db);
         let (space, (meta, _)) = (KeySpace::open(&store)?, MetaRecords::read(&store)?);
-        let named =
+        let archived_index =
             opened.archived.as_ref().filter(|_| opened.report().is_none()).map(|it| it.index);
         Ok(Self {
             db,
             store,
             space,
-            index: named.or(meta.consistent_index).unwrap_or_default(),
+            index: archived_index.or(meta.consistent_index).unwrap_or_default(),
             meta,
         })
     }
 
-    /// Whether its last entry can be `entry`.
-    fn fits(&self, entry: &EntryRef<'_>) -> bool {
+    /// Whether `entry` can be from this db's history. Only the entry at the db's applied index can contradict it, by a term
+    /// below the db's. A higher term is accepted, because etcd 3.5 sometimes stored the index without updating the term.
+    fn term_fits(&self, entry: &EntryRef<'_>) -> bool {
         entry.index != self.index || self.meta.term.is_none_or(|term| term <= entry.term)
     }
 }
@@ -74,38 +78,47 @@ struct Route<'a> {
 }
 
 impl<'a> Route<'a> {
-    fn to(inputs: &Inputs<'a>, opened: &'a Opened, new: &Side<'_>) -> Option<Self> {
-        let part = |opened: &'a Opened, to: u64| {
+    /// Collects the WAL entries that end at the applied index of `new`, the db of `opened`, as far back as they go without a
+    /// gap. Returns `None` if no suitable WAL has that index.
+    ///
+    /// They come from the WAL that was replayed on this db or, for a backup, from the first WAL whose term fits. Other WALs
+    /// that share a request with them add earlier entries. Entries up to the last that `--force-new-cluster` overwrote are left
+    /// out, and nothing is added before them.
+    fn leading_to(inputs: &Inputs<'a>, opened: &'a Opened, new: &IndexedDb<'_>) -> Option<Self> {
+        let entries_up_to = |opened: &'a Opened, to: u64| {
             let log = opened.raft_files()?.as_log();
             let mut entries = Vec::from_iter(log.unbroken_to(to).into_iter().map(|it| it.entry));
-            let forced = log.last_overridden(opened.report().is_some_and(|it| it.target.alone));
-            entries.retain(|entry| Some(entry.index) > forced);
-            (!entries.is_empty()).then_some((log, entries, forced.is_some()))
+            let last_overridden_index =
+                log.last_overridden(opened.report().is_some_and(|it| it.target.alone));
+            entries.retain(|entry| Some(entry.index) > last_overridden_index);
+            (!entries.is_empty()).then_some((log, entries, last_overridden_index.is_some()))
         };
         let mut others = Vec::from_iter(inputs.all().map(|(_, one, opened)| (&one.path, opened)));
         others.shared_sort_by_key(|(path, _)| *path);
         let (last, entries, is_forced) = match opened.report() {
-            Some(_) => part(opened, new.index)?,
+            Some(_) => entries_up_to(opened, new.index)?,
             None => others
                 .iter()
-                .filter_map(|(_, other)| part(other, new.index))
-                .find(|(_, entries, _)| entries.iter().all(|it| new.fits(it)))?,
+                .filter_map(|(_, other)| entries_up_to(other, new.index))
+                .find(|(_, entries, _)| entries.iter().all(|it| new.term_fits(it)))?,
         };
         let mut route = Self { entries, first: last, last };
         for (_, other) in
             others.iter().filter(|(_, other)| !is_forced && !std::ptr::eq(*other, opened))
         {
             // Only a request has an id that no other history repeats.
-            let Some(joint) =
+            let Some(first_request) =
                 route.entries.iter().find(|it| matches!(decoded(it), Decoded::Request(_))).copied()
             else {
                 break;
             };
-            if let Some((log, mut earlier, _)) = part(other, joint.index)
-                && earlier.last().is_some_and(|it| (it.term, it.data) == (joint.term, joint.data))
+            if let Some((log, mut earlier, _)) = entries_up_to(other, first_request.index)
+                && earlier.last().is_some_and(|it| {
+                    (it.term, it.data) == (first_request.term, first_request.data)
+                })
                 && earlier.first()?.index < route.entries.first()?.index
             {
-                earlier.extend_from_slice(route.split(joint.index).1);
+                earlier.extend_from_slice(route.split_after(first_request.index).1);
                 (route.entries, route.first) = (earlier, log);
             }
         }
@@ -113,52 +126,64 @@ impl<'a> Route<'a> {
     }
 
     /// The entries up to `index`, and those after it.
-    fn split(&self, index: u64) -> (&[EntryRef<'a>], &[EntryRef<'a>]) {
+    fn split_after(&self, index: u64) -> (&[EntryRef<'a>], &[EntryRef<'a>]) {
         self.entries.split_at(self.entries.partition_point(|entry| entry.index <= index))
     }
 
-    /// The entries after `index`, if none is missing.
-    fn after(&self, index: u64) -> Option<&[EntryRef<'a>]> {
+    /// The entries to replay on a db whose applied index is `index`. Returns `None` if some are missing, if the db is past the
+    /// last entry, or if `index` is 0, which says nothing about the db's place in the log.
+    fn entries_after(&self, index: u64) -> Option<&[EntryRef<'a>]> {
         let (first, last) = (self.entries.first()?.index, self.entries.last()?.index);
         (index > 0 && first.saturating_sub(1) <= index && index <= last)
-            .then(|| self.split(index).1)
+            .then(|| self.split_after(index).1)
     }
 
-    /// Whether `old` is a db of this history at its index, and no restore or forced start lies between it and `new`.
-    fn connects(&self, old: &Side<'_>, new: &Side<'_>) -> Result<bool, mvcc::Error> {
-        let (before, since) = self.split(old.index);
-        let changes = since.iter().filter(|it| it.r#type.unwrap_or_default() != 0);
+    /// Whether these WAL entries really lead from the db `old` to the db `new`, so that a mismatch after a replay means damage.
+    ///
+    /// The entries must explain every member that `new` lists as removed since, and `new` or the removals must account for a
+    /// member of `old`; otherwise a restore or forced start lies between them. Also, the last put in `old` must not come from
+    /// an entry after its index, and its term must fit the log.
+    fn connects(&self, old: &IndexedDb<'_>, new: &IndexedDb<'_>) -> Result<bool, mvcc::Error> {
+        let (before, since) = self.split_after(old.index);
+        let conf_changes = since.iter().filter(|it| it.r#type.unwrap_or_default() != 0);
         let mut removed = members::removed(&old.store)?.records;
-        removed.extend(changes.filter_map(|entry| match decoded(entry) {
+        removed.extend(conf_changes.filter_map(|entry| match decoded(entry) {
             Decoded::ConfChange(it) if it.r#type() == ConfChangeType::RemoveNode => {
                 Some(MemberId(it.node_id()))
             }
             _ => None,
         }));
-        let (then, now) =
+        let (old_members, new_members) =
             (members::members(&old.store)?.records, members::members(&new.store)?.records);
-        let has_members =
+        let membership_fits =
             members::removed(&new.store)?.records.iter().all(|id| removed.contains(id))
-                && then
-                    .iter()
-                    .any(|one| removed.contains(&one.id) || now.iter().any(|it| it.id == one.id));
+                && old_members.iter().any(|one| {
+                    removed.contains(&one.id) || new_members.iter().any(|it| it.id == one.id)
+                });
         // A program can add revisions to a db, and leave its index.
         let last = old.space.bucket().map(|bucket| bucket.last()).transpose()?.flatten();
         let last = last.as_ref().map(Record::decode).transpose()?.filter(|it| !it.key.tombstone);
-        let is_ahead = last.is_some_and(|Record { kv, .. }| {
-            let is_it = |write: KeyWrite<'_>| matches!(write, KeyWrite::Put(put) if put.key == kv.key && old.space.form().value(kv.value).is(&put.value));
-            let wrote = |entry: &EntryRef<'_>| decoded(entry).operations().any(|it| is_it(it.change));
+        let is_ahead_of_its_index = last.is_some_and(|Record { kv, .. }| {
+            let is_last_put = |write: KeyWrite<'_>| matches!(write, KeyWrite::Put(put) if put.key == kv.key && old.space.form().value(kv.value).is(&put.value));
+            let wrote = |entry: &EntryRef<'_>| decoded(entry).operations().any(|it| is_last_put(it.change));
             !before.iter().rev().any(wrote) && since.iter().any(wrote)
         });
-        Ok(has_members && !is_ahead && before.last().is_none_or(|it| old.fits(it)))
+        Ok(membership_fits
+            && !is_ahead_of_its_index
+            && before.last().is_none_or(|it| old.term_fits(it)))
     }
 }
 
+/// Decodes the payload of a raft entry. An entry without a type is a normal one, as protobuf's default says.
 fn decoded(entry: &EntryRef<'_>) -> Decoded {
     Decoded::new(entry.r#type.unwrap_or_default(), entry.data)
 }
 
-/// Whether the logs lead from the db at `old` to the state at `new`. Returns `None` if they do not connect the two.
+/// Checks the db of input `new` for lost writes, by replaying the WAL entries between them on the db of input `old`.
+///
+/// Returns `Some(Ok(()))` if the replay gives the newer db, and `Some(Err(_))` with the conflict if it does not. `None` means
+/// that the WALs do not connect the two, so nothing is learned. For an older data dir, the replay starts from its db file as it
+/// is on disk.
 pub(crate) fn compare(
     inputs: &Inputs<'_>,
     old: usize,
@@ -167,25 +192,26 @@ pub(crate) fn compare(
     let (Some(older), Some(newer)) = (inputs.opened(old), inputs.opened(new)) else {
         return Ok(None);
     };
-    let to = Side::of(newer, newer.database().map_err(mvcc::Error::from)?)?;
+    let to = IndexedDb::of(newer, newer.database().map_err(mvcc::Error::from)?)?;
     // The last entries of a member's log may have been overruled, but not those in its db.
-    let behind = older
+    let older_replay = older
         .report()
         .filter(|it| it.applied > 0 && it.base != Base::Empty && older.located().member.is_some());
-    if behind.is_some_and(|it| it.consistent_index > to.index) {
+    if older_replay.is_some_and(|it| it.consistent_index > to.index) {
         return Ok(None);
     }
-    let Some(route) = Route::to(inputs, newer, &to) else { return Ok(None) };
-    let file = behind.map(|_| older.db_file(inputs.given.reading.access)).transpose()?;
+    let Some(route) = Route::leading_to(inputs, newer, &to) else { return Ok(None) };
+    let file = older_replay.map(|_| older.db_file(inputs.given.reading.access)).transpose()?;
     let db = file.as_ref().map_or_else(
         || older.database(),
         |file| Image::of_member(file.bytes()).db(Limits::default()),
     );
     let compared = || -> Result<_, AgainstError> {
-        let from = Side::of(older, db.map_err(mvcc::Error::from)?)?;
-        let pair = Pair { inputs, old, new, older, newer, from: &from, to: &to, route: &route };
-        Ok(match pair.continued()? {
-            None => pair.restored()?,
+        let from = IndexedDb::of(older, db.map_err(mvcc::Error::from)?)?;
+        let check =
+            ReplayCheck { inputs, old, new, older, newer, from: &from, to: &to, route: &route };
+        Ok(match check.compare_within_one_log()? {
+            None => check.compare_across_restore()?,
             found => found,
         })
     };
@@ -195,18 +221,23 @@ pub(crate) fn compare(
     compared
 }
 
-struct Pair<'p> {
+/// Two dbs, and the WAL entries that should turn the older into the newer. `old` and `new` are the indexes of their inputs.
+struct ReplayCheck<'p> {
     inputs: &'p Inputs<'p>,
     old: usize,
     new: usize,
     older: &'p Opened,
     newer: &'p Opened,
-    from: &'p Side<'p>,
-    to: &'p Side<'p>,
+    from: &'p IndexedDb<'p>,
+    to: &'p IndexedDb<'p>,
     route: &'p Route<'p>,
 }
 
-impl Pair<'_> {
+impl ReplayCheck<'_> {
+    /// Replays `entries` on the older db (`from`), and compares the result with the newer db (`to`). If a restore of the older
+    /// db began the log, `restored_at` is the revision that it began with.
+    ///
+    /// Returns `None` if the entries cannot be applied, `Some(None)` if the result matches, and otherwise the mismatch.
     fn replay(
         &self,
         entries: &[EntryRef<'_>],
@@ -237,20 +268,28 @@ impl Pair<'_> {
         if_applied(Mismatch::of(rerun, &newer, self.inputs.progress))
     }
 
-    /// Whether the newer db shows damage on its own.
-    fn is_suspect(&self) -> Result<bool, mvcc::Error> {
+    /// Whether the newer db shows damage even without a comparison with the older one: it contradicts its own WAL, or its key
+    /// bucket has an empty leaf page, which bbolt never keeps.
+    fn newer_db_shows_damage(&self) -> Result<bool, mvcc::Error> {
         Ok(self.inputs.facts.get(self.new).is_some_and(|it| it.differs_from_log())
             || has_emptied_leaf(&self.to.store)?)
     }
 
+    /// Records that the replay on the older db did not give the newer db. `damaged` is the index of the input that is shown to
+    /// be at fault, or `None` if it could be either.
     fn conflict(&self, mismatch: Mismatch, damaged: Option<usize>) -> Conflict {
         Conflict { old: self.old, new: self.new, mismatch, damaged, trusts_backup: false }
     }
 
-    /// Compares two dbs that number their entries alike.
-    fn continued(&self) -> Result<Option<Result<(), Conflict>>, mvcc::Error> {
+    /// Replays the WAL from the older db (`from`) to the newer (`to`), assuming that no restore lies between them. Returns
+    /// `None` if the WAL does not connect them, `Some(Ok(()))` if the result matches, and otherwise a conflict.
+    ///
+    /// The conflict blames the older db if that has an emptied leaf page which explains the mismatch. It blames the newer db if
+    /// that has only lost writes, and either shows damage of its own, or is a member's db while the older one cannot be the
+    /// cause or is a backup, which is trusted more. Otherwise it blames neither.
+    fn compare_within_one_log(&self) -> Result<Option<Result<(), Conflict>>, mvcc::Error> {
         let Self { inputs, old, new, from, to, route, .. } = *self;
-        let agrees = match inputs
+        let logs_agree = match inputs
             .facts
             .get(old)
             .zip(inputs.facts.get(new))
@@ -262,67 +301,90 @@ impl Pair<'_> {
             Some(Relation::Split { .. }) => false,
             None => true,
         };
-        let Some(entries) = route.after(from.index).filter(|_| agrees) else { return Ok(None) };
+        let Some(entries) = route.entries_after(from.index).filter(|_| logs_agree) else {
+            return Ok(None);
+        };
         let Some(found) = self.replay(entries, None)? else { return Ok(None) };
         let Some(mismatch) = found else { return Ok(Some(Ok(()))) };
-        let is_kin = |side: &Side<'_>, log| {
+        let db_matches_log = |side: &IndexedDb<'_>, log| {
             if_applied(require_kin(&side.db, log, inputs.progress)).map(|it| it.is_some())
         };
         if !route.connects(from, to)?
-            || !is_kin(from, route.first)?
-            || (self.newer.report().is_none() && !is_kin(to, route.last)?)
+            || !db_matches_log(from, route.first)?
+            || (self.newer.report().is_none() && !db_matches_log(to, route.last)?)
         {
             return Ok(None);
         }
-        let is_from_log =
+        let is_rebuilt_from_wal =
             |opened: &Opened| opened.report().is_some_and(|it| it.base == Base::Empty);
-        let is_loss = mismatch.is_loss() && !is_from_log(self.newer);
-        let is_shared = mismatch.foreign.is_none_or(|it| it > from.space.current_revision());
-        let is_ahead = inputs
+        let newer_lost_writes = mismatch.is_loss() && !is_rebuilt_from_wal(self.newer);
+        let shares_older_revisions =
+            mismatch.foreign.is_none_or(|it| it > from.space.current_revision());
+        let older_input_is_ahead = inputs
             .facts
             .get(old)
             .and_then(|it| it.usable())
             .is_some_and(|it| it.contained > to.index);
         // Our own commands make a snapshot of some keys or of an earlier revision, and leave its index.
-        let is_file = self.newer.is_snapshot();
+        let newer_is_snapshot = self.newer.is_snapshot();
         Ok(Some(Err(if has_emptied_leaf(&from.store)? {
-            let is_shown = mismatch.has_older && is_shared && !is_ahead && !self.is_suspect()?;
-            self.conflict(mismatch, is_shown.then_some(old))
-        } else if is_loss
-            && (self.is_suspect()?
-                || (!is_file
-                    && (is_from_log(self.older) || !(mismatch.has_older || mismatch.lacks_older))))
+            let older_is_at_fault = mismatch.has_older
+                && shares_older_revisions
+                && !older_input_is_ahead
+                && !self.newer_db_shows_damage()?;
+            self.conflict(mismatch, older_is_at_fault.then_some(old))
+        } else if newer_lost_writes
+            && (self.newer_db_shows_damage()?
+                || (!newer_is_snapshot
+                    && (is_rebuilt_from_wal(self.older)
+                        || !(mismatch.has_older || mismatch.lacks_older))))
         {
             self.conflict(mismatch, Some(new))
-        } else if is_loss && !mismatch.has_older && self.older.is_snapshot() && !is_file {
+        } else if newer_lost_writes
+            && !mismatch.has_older
+            && self.older.is_snapshot()
+            && !newer_is_snapshot
+        {
             Conflict { trusts_backup: true, ..self.conflict(mismatch, Some(new)) }
         } else {
             self.conflict(mismatch, None)
         })))
     }
 
-    /// Compares a restored member with a backup that it may come from. A restore can leave keys out, so this needs another sign of damage.
-    fn restored(&self) -> Result<Option<Result<(), Conflict>>, mvcc::Error> {
-        let is_possible = self.older.report().is_none() && self.newer.report().is_some();
+    /// Checks a restored member (the newer db) for lost writes, by replaying its WAL on a backup (the older db) that it may
+    /// have been restored from. Returns a conflict that blames the member, or `None` if nothing is proven; never
+    /// `Some(Ok(()))`.
+    ///
+    /// A restore can leave keys out, so the member must also show damage of its own. The backup only counts as the source if
+    /// the revision bump, which leaves a record with an empty key, is zero or a round number.
+    fn compare_across_restore(&self) -> Result<Option<Result<(), Conflict>>, mvcc::Error> {
+        let is_backup_and_member = self.older.report().is_none() && self.newer.report().is_some();
         let entries = self
             .route
             .first
             .restored()
-            .filter(|_| is_possible)
-            .and_then(|index| self.route.after(index));
+            .filter(|_| is_backup_and_member)
+            .and_then(|index| self.route.entries_after(index));
         let Some(entries) = entries else { return Ok(None) };
-        if !self.is_suspect()? {
+        if !self.newer_db_shows_damage()? {
             return Ok(None);
         }
-        let revision = self.from.space.current_revision();
-        let bump =
+        let backup_revision = self.from.space.current_revision();
+        let bump_record =
             KeyIndex::build(self.to.space.bucket(), i64::MAX, self.inputs.progress)?.get(b"")?;
-        let start = bump.map_or(revision, |it| it.key.revision.main.max(revision));
-        let found = self.replay(entries, Some(start))?.flatten();
-        let has_written = self.newer.report().is_some_and(|it| it.revision_before > start);
-        let is_source = |it: &Mismatch| {
-            it.is_loss() && !it.has_older && has_written && (start - revision) % USUAL_BUMP == 0
+        let start_revision =
+            bump_record.map_or(backup_revision, |it| it.key.revision.main.max(backup_revision));
+        let found = self.replay(entries, Some(start_revision))?.flatten();
+        let has_written = self.newer.report().is_some_and(|it| it.revision_before > start_revision);
+        let shows_loss_since_backup = |it: &Mismatch| {
+            it.is_loss()
+                && !it.has_older
+                && has_written
+                && (start_revision - backup_revision) % USUAL_BUMP == 0
         };
-        Ok(found.filter(is_source).map(|it| self.conflict(it, Some(self.new))).map(Err))
+        Ok(found
+            .filter(shows_loss_since_backup)
+            .map(|it| self.conflict(it, Some(self.new)))
+            .map(Err))
     }
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// Maximum number of keys to list.
-const NAMED: usize = 20;
+const MAX_LISTED_KEYS: usize = 20;
 /// Maximum number of records at the end of a db that are searched for a write.
 const LAST_RECORDS: usize = 4096;
 
@@ -33,19 +33,23 @@ pub(crate) struct RaftPoint {
 }
 
 impl RaftPoint {
-    /// Whether both can have been taken at about the same time.
+    /// Whether two dbs can have been captured at about the same time. As a heuristic, their consistent indexes may differ by 64
+    /// entries plus a tenth of the lower index.
     pub fn is_near(&self, other: &Self) -> bool {
         self.index.abs_diff(other.index) <= 64 + self.index.min(other.index) / 10
     }
 
-    /// Whether the members, the terms and the indexes allow that both come from one raft log at about the same time.
+    /// Whether this db and `later`, whose index is not lower, can come from two members of one raft log at about the same time.
+    ///
+    /// Both must list the same members, and at least two, since a single member cannot diverge. Without a term, as in etcd 3.4,
+    /// the index is unreliable too, so the members alone decide.
     fn may_share_log(&self, later: &Self) -> bool {
         if self.members != later.members || self.members.len() < 2 {
             return false;
         }
         match self.term.zip(later.term) {
-            Some((own, other)) if self.index == later.index => own == other,
-            Some((own, other)) => own <= other && self.is_near(later),
+            Some((own_term, later_term)) if self.index == later.index => own_term == later_term,
+            Some((own_term, later_term)) => own_term <= later_term && self.is_near(later),
             None => true,
         }
     }
@@ -58,7 +62,10 @@ pub(crate) struct Side<'s, 'a> {
     pub point: &'s RaftPoint,
 }
 
-/// Compares two inputs, of which at least one is a snapshot.
+/// Decides whether two inputs, of which at least one is a snapshot file, come from members that have diverged.
+///
+/// `Equal` means that the raft entries between them can explain every difference, and `Different` that they followed one raft
+/// log and still differ. `Unknown` means that another cluster, a restore or a filtered copy may be the cause.
 pub(crate) fn likeness(
     one: Side<'_, '_>,
     other: Side<'_, '_>,
@@ -66,10 +73,10 @@ pub(crate) fn likeness(
 ) -> Result<Likeness, Error> {
     let order = |side: &Side<'_, '_>| (side.point.index, side.content.space.current_revision());
     let (earlier, later) = if order(&one) <= order(&other) { (one, other) } else { (other, one) };
-    if !earlier.point.may_share_log(later.point) || is_copy(earlier, later) {
+    if !earlier.point.may_share_log(later.point) || is_rewritten_copy(earlier, later) {
         return Ok(Likeness::Unknown);
     }
-    let Some(difference) = difference(earlier, later, progress)? else {
+    let Some(difference) = unexplained_difference(earlier, later, progress)? else {
         return Ok(Likeness::Equal);
     };
     if differ_since_same_log(earlier, later, &difference, progress)? {
@@ -78,16 +85,21 @@ pub(crate) fn likeness(
     Ok(Likeness::Unknown)
 }
 
-/// Whether one was made from the other with only some keys or revisions. Such a copy keeps the index and the transaction id.
-fn is_copy(one: Side<'_, '_>, other: Side<'_, '_>) -> bool {
+/// Whether this library made one of the two dbs from the other, possibly with only some keys or revisions, so that a difference
+/// does not show divergence. Such a copy keeps the consistent index and the bbolt transaction id.
+fn is_rewritten_copy(one: Side<'_, '_>, other: Side<'_, '_>) -> bool {
     let txid = |side: Side<'_, '_>| side.content.store.db().meta().txid;
     (one.point.is_rewritten || other.point.is_rewritten)
         && one.point.index == other.point.index
         && txid(one) == txid(other)
 }
 
-/// A difference that the entries between the two inputs cannot explain.
-fn difference(
+/// Finds a difference between two dbs that the raft entries from `earlier` to `later` cannot explain, or returns `None`.
+///
+/// It looks, in this order, for different keys at a shared revision, a revision that went back, and more new revisions than
+/// entries. At the same index it then compares the other buckets, unless there is no term (etcd 3.4), where the index is
+/// unreliable. If compaction left no shared revision, it compares the keys' create revisions.
+fn unexplained_difference(
     earlier: Side<'_, '_>,
     later: Side<'_, '_>,
     progress: &dyn Progress,
@@ -96,20 +108,20 @@ fn difference(
     if let Some(difference) = compare(old, new, progress)? {
         return Ok(Some(difference));
     }
-    let entries = later.point.index.saturating_sub(earlier.point.index);
+    let entries_between = later.point.index.saturating_sub(earlier.point.index);
     if old.current_revision() > new.current_revision() {
         return later.content.lacks_revisions_of(earlier.content).map(Some);
     }
-    if old.current_revision().abs_diff(new.current_revision()) > entries {
+    if old.current_revision().abs_diff(new.current_revision()) > entries_between {
         return earlier.content.lacks_revisions_of(later.content).map(Some);
     }
     let mut keys = Vec::new();
-    if entries == 0 && earlier.point.term.is_some() {
+    if entries_between == 0 && earlier.point.term.is_some() {
         keys = records::differing(&earlier.content.store, &later.content.store)?;
         // A recovery writes its snapshot without the alarms.
         keys.retain(|key| !key.starts_with(bucket::ALARM.as_bytes()));
     } else if new.compact_revision() > old.current_revision() {
-        keys = created_differently(old, new, progress)?;
+        keys = keys_created_differently(old, new, progress)?;
     }
     if keys.is_empty() {
         return Ok(None);
@@ -119,24 +131,25 @@ fn difference(
         compared_to: old.current_revision(),
         keys_at: old.current_revision(),
         count: keys.len() as u64,
-        keys: keys.into_iter().take(NAMED).collect(),
+        keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(),
         other_revisions: true,
     }))
 }
 
-/// The keys that `new` has had since a revision of `old`, but that `old` lacks or created at another revision.
-fn created_differently(
+/// The live keys of `new` that `old` must have too, going by their create revision, but that it lacks or created at another
+/// revision. This shows divergence even after `new` has compacted all revisions of `old`.
+fn keys_created_differently(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<Vec<Vec<u8>>, Error> {
-    let (then, now) = (View::at(old, None, progress)?, View::at(new, None, progress)?);
+    let (old_view, new_view) = (View::at(old, None, progress)?, View::at(new, None, progress)?);
     let mut keys = Vec::new();
-    for item in now.prefix(b"") {
+    for item in new_view.prefix(b"") {
         let (key, record) = item?;
         let created = record.kv.create_revision;
         if created <= old.current_revision()
-            && then.get(key)?.is_none_or(|found| found.kv.create_revision != created)
+            && old_view.get(key)?.is_none_or(|found| found.kv.create_revision != created)
         {
             keys.push(key.to_vec());
         }
@@ -144,8 +157,11 @@ fn created_differently(
     Ok(keys)
 }
 
-/// Whether both applied entries of one raft log before they began to differ. Two clusters differ from their first write on, and
-/// the two sides of a restore from the revision at which the new log began.
+/// Whether two dbs applied writes of one raft log before they began to differ, so that `difference` shows diverged members.
+///
+/// Two clusters differ from their first write on, and the two sides of a restore from the revision at which the new log began.
+/// So the last shared revision must lie clearly above the estimated start of the log. The margins are heuristics, and a smaller
+/// one is enough if the later db also has the last put of the earlier one.
 fn differ_since_same_log(
     earlier: Side<'_, '_>,
     later: Side<'_, '_>,
@@ -153,51 +169,57 @@ fn differ_since_same_log(
     progress: &dyn Progress,
 ) -> Result<bool, Error> {
     let (old, new) = (&earlier.content.space, &later.content.space);
-    let compacted = old.compact_revision().max(new.compact_revision());
+    let compact_revision = old.compact_revision().max(new.compact_revision());
     let before_difference = difference.first_revision.map(|first| first.saturating_sub(1));
-    let shared = match before_difference {
-        Some(revision) if revision > compacted => revision,
+    let shared_revision = match before_difference {
+        Some(revision) if revision > compact_revision => revision,
         _ => last_shared_revision(old, new, progress)?.min(before_difference.unwrap_or(i64::MAX)),
     };
-    let starts = [earlier.point.first_revision, later.point.first_revision];
-    let start = starts[0].max(starts[1]);
-    if start <= 1 {
-        return Ok(shared > 1 || (compacted > 0 && has_same_last_write(earlier, later)?));
+    let start_revisions = [earlier.point.first_revision, later.point.first_revision];
+    let start_revision = start_revisions[0].max(start_revisions[1]);
+    if start_revision <= 1 {
+        return Ok(
+            shared_revision > 1 || (compact_revision > 0 && has_same_last_write(earlier, later)?)
+        );
     }
-    // Each entry without a write makes `start` too low by one. If only one input looks restored, it may instead have applied a
-    // few entries twice.
-    let highest_start = if starts.contains(&1) {
-        start.saturating_mul(3).saturating_add(4)
+    // Each entry without a write makes `start_revision` too low by one. If only one input looks restored, it may instead
+    // have applied a few entries twice.
+    let highest_start = if start_revisions.contains(&1) {
+        start_revision.saturating_mul(3).saturating_add(4)
     } else {
-        start.saturating_add_unsigned(8 + later.point.index / 8)
+        start_revision.saturating_add_unsigned(8 + later.point.index / 8)
     };
-    Ok(shared > highest_start
-        || (shared > start.saturating_add(4) && has_same_last_write(earlier, later)?))
+    Ok(shared_revision > highest_start
+        || (shared_revision > start_revision.saturating_add(4)
+            && has_same_last_write(earlier, later)?))
 }
 
-/// The highest revision at which the live keys show that both made the same write.
+/// The highest revision at which the live keys show that both dbs made the same write, or 1 if they show none. An identical
+/// record proves its mod revision. A key that was updated since in one db still proves its create revision.
 fn last_shared_revision(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<i64, Error> {
-    let (then, now) = (View::at(old, None, progress)?, View::at(new, None, progress)?);
-    let mut shared = 1;
-    for item in then.prefix(b"") {
-        let (key, Record { kv: one, .. }) = item?;
-        let Some(Record { kv: other, .. }) = now.get(key)? else { continue };
-        if old.form().comparable(one) == new.form().comparable(other) {
-            shared = shared.max(one.mod_revision);
-        } else if one.create_revision == other.create_revision
-            && one.mod_revision != other.mod_revision
+    let (old_view, new_view) = (View::at(old, None, progress)?, View::at(new, None, progress)?);
+    let mut shared_revision = 1;
+    for item in old_view.prefix(b"") {
+        let (key, Record { kv: old_kv, .. }) = item?;
+        let Some(Record { kv: new_kv, .. }) = new_view.get(key)? else { continue };
+        if old.form().comparable(old_kv) == new.form().comparable(new_kv) {
+            shared_revision = shared_revision.max(old_kv.mod_revision);
+        } else if old_kv.create_revision == new_kv.create_revision
+            && old_kv.mod_revision != new_kv.mod_revision
         {
-            shared = shared.max(one.create_revision);
+            shared_revision = shared_revision.max(old_kv.create_revision);
         }
     }
-    Ok(shared)
+    Ok(shared_revision)
 }
 
-/// Whether the later input has the last put of the earlier one, at a revision that the entries between them allow.
+/// Whether the last record of `earlier` is a put whose key and value are also among the last records of `later`, no more
+/// revisions from its end than there are raft entries between the two. That suggests that both followed one log, even if they
+/// number their revisions differently.
 fn has_same_last_write(earlier: Side<'_, '_>, later: Side<'_, '_>) -> Result<bool, Error> {
     let (old, new) = (&earlier.content.space, &later.content.space);
     let (Some(old_records), Some(new_records)) = (old.bucket(), new.bucket()) else {
@@ -208,10 +230,10 @@ fn has_same_last_write(earlier: Side<'_, '_>, later: Side<'_, '_>) -> Result<boo
     if last.key.tombstone {
         return Ok(false);
     }
-    let entries = later.point.index.saturating_sub(earlier.point.index);
+    let entries_between = later.point.index.saturating_sub(earlier.point.index);
     for item in new_records.last_items(LAST_RECORDS)? {
         let record = Record::decode(&item)?;
-        if new.current_revision().abs_diff(record.key.revision.main) <= entries
+        if new.current_revision().abs_diff(record.key.revision.main) <= entries_between
             && record.kv.key == last.kv.key
             && new.form().value(record.kv.value) == old.form().value(last.kv.value)
         {

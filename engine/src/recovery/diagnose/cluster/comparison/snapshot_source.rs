@@ -4,28 +4,33 @@ use std::path::Path;
 
 use crate::{base::ids::MemberId, input::member::Opened, keyspace::schema::members::Member};
 
-/// The member in the metadata of a compressed snapshot, or else the one after which the file or its directory is named. A name
-/// proves nothing, so every step that relies on it must state that condition.
+/// Guesses which of `members` the snapshot file at `path` was taken from, since a db does not say. Returns `None` without a
+/// hint.
+///
+/// The member id in the metadata of a compressed snapshot comes first, then a member name in the name of the file or its
+/// directory. A name proves nothing, so any advice that relies on it must state that condition.
 pub(crate) fn source(path: &Path, opened: &Opened, members: &[Member]) -> Option<MemberId> {
     let metadata = opened.unpacked().and_then(|unpacked| unpacked.manifest.as_ref());
     if let Some(id) = metadata.and_then(|metadata| metadata.facts.member_id) {
         return Some(id);
     }
     let mut names = path.iter().rev().take(2).filter_map(|name| name.to_str());
-    names.find_map(|name| named_in(name, members))
+    names.find_map(|name| member_named_in(name, members))
 }
 
-/// The only member whose name is a word of `text`. The name `etcd` does not count inside the name `etcd-2`.
-fn named_in(text: &str, members: &[Member]) -> Option<MemberId> {
+/// The member whose name occurs as a word in `text`, or `None` if there is none or several. A name that is part of a longer
+/// matching name does not count: `etcd-2.db` names `etcd-2`, even if another member is called `etcd`.
+fn member_named_in(text: &str, members: &[Member]) -> Option<MemberId> {
     let found: Vec<&Member> =
         members.iter().filter(|member| has_word(text, &member.name)).collect();
     let longest = found.iter().max_by_key(|member| member.name.len())?;
-    let is_part = |other: &&Member| {
+    let is_longest_or_part_of_it = |other: &&Member| {
         other.id == longest.id || (other.name != longest.name && longest.name.contains(&other.name))
     };
-    found.iter().all(is_part).then_some(longest.id)
+    found.iter().all(is_longest_or_part_of_it).then_some(longest.id)
 }
 
+/// Whether `word` occurs in `text` with no letter or digit directly before or after it. An empty word never does.
 fn has_word(text: &str, word: &str) -> bool {
     let is_whole = |(start, _): (usize, &str)| {
         let (before, rest) = text.split_at(start);
@@ -49,7 +54,7 @@ mod tests {
             is_learner: false,
         };
         let members = [(1, "cp"), (2, "cp-2"), (3, "m1"), (4, "twin"), (5, "twin"), (6, "")];
-        let named = |text| named_in(text, &members.map(member)).map(|id| id.0);
+        let named = |text| member_named_in(text, &members.map(member)).map(|id| id.0);
         assert_eq!(named("backup-m1.db"), Some(3));
         assert_eq!(named("cp-2.db"), Some(2));
         assert_eq!(named("cp.db"), Some(1));

@@ -72,7 +72,7 @@ pub enum Role {
     Unknown,
 }
 
-/// The result for one path.
+/// How one input's member and raft log stand in relation to the cluster and to the input chosen for recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Standing {
     /// The role of the member.
@@ -91,7 +91,8 @@ pub struct Standing {
 }
 
 impl Standing {
-    /// Whether its log counts for the majority.
+    /// Whether this data dir counts towards a raft majority: its member is a voter, and there is no reason (`discount`) to
+    /// distrust its WAL, such as damage or being an outdated copy.
     pub fn counts(&self) -> bool {
         self.role == Role::Voter && self.discount.is_none()
     }
@@ -156,19 +157,21 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// Finds the path that proves the most. A db proves all entries in it, because only committed entries are applied,
-    /// even if its log has lost them since.
+    /// Finds the highest raft index that any input proves to be committed, and the first input that proves it. A recovery
+    /// should reach at least this index, which is 0 without any log. A db proves all entries in it, because only committed
+    /// entries are applied, even if its WAL has lost them since.
     fn of(facts: &[Facts]) -> Self {
-        let proven = |(place, one): (usize, &Facts)| {
-            let index = one.log.as_ref()?.committed(one.member);
+        let proven = |(place, input): (usize, &Facts)| {
+            let index = input.log.as_ref()?.committed(input.member);
             Some(Self { place, index })
         };
         let proven = facts.iter().enumerate().filter_map(proven);
         proven.rev().max_by_key(|floor| floor.index).unwrap_or_default()
     }
 
-    /// Whether the entries of the path `place` up to `reach` include all of these committed entries.
-    pub(crate) fn is_under(self, facts: &[Facts], place: usize, reach: u64) -> bool {
+    /// Whether the log of input `place`, read up to `last_index`, has every entry known to be committed. It must reach the
+    /// commit index `self.index`, and agree up to there with the log of input `self.place`, which proves that index.
+    pub(crate) fn is_covered_by(self, facts: &[Facts], place: usize, last_index: u64) -> bool {
         let related = || relate(facts.get(self.place)?, facts.get(place)?);
         let differs = || match related() {
             Some(Relation::Same { differ_from, .. }) => {
@@ -176,7 +179,7 @@ impl Floor {
             }
             Some(Relation::Split { .. }) | None => true,
         };
-        reach >= self.index && (place == self.place || !differs())
+        last_index >= self.index && (place == self.place || !differs())
     }
 }
 
@@ -202,26 +205,33 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Compares the paths.
+    /// Compares the raft logs of the inputs. If they belong to one cluster and history, also determines the quorum and chooses
+    /// the input to recover from. Their keys and values are not compared.
     pub fn new(facts: &[Facts]) -> Self {
-        Self::with_contents(facts, &Contents::default())
+        Self::from_logs_and_data(facts, &Contents::default())
     }
 
-    /// Compares the paths again if their contents show that they have different histories although their logs do not.
+    /// Repeats the comparison of the raft logs with `contents`, the differences in the inputs' keys and values. These can
+    /// reveal separate histories where the logs do not overlap. Returns the new survey if it groups the inputs differently, or
+    /// else `self`.
     pub fn corrected(self, facts: &[Facts], contents: &Contents) -> Self {
-        let apart = Self::with_contents(facts, contents);
-        if apart.kinship == self.kinship { self } else { apart }
+        let with_data = Self::from_logs_and_data(facts, contents);
+        if with_data.kinship == self.kinship { self } else { with_data }
     }
 
-    fn with_contents(facts: &[Facts], contents: &Contents) -> Self {
-        let mut survey = Self::with_kinship_only(kinship(facts, contents), facts.len());
+    /// Groups the inputs by cluster and history, using their raft logs and `contents`, the known differences in their keys and
+    /// values. Only if all share one history does it go on to determine the quorum and choose the input to recover from.
+    fn from_logs_and_data(facts: &[Facts], contents: &Contents) -> Self {
+        let mut survey =
+            Self::with_kinship_only(group_by_cluster_and_history(facts, contents), facts.len());
         if survey.kinship == Kinship::One {
-            survey.weigh(facts);
+            survey.find_quorum_and_choose(facts);
         }
         survey
     }
 
-    /// A survey of `count` paths that knows only their relation.
+    /// Creates a survey of `count` inputs that only records `kinship`: whether they belong to one cluster and history. It has
+    /// no quorum, no input is chosen for recovery, and every member's role is unknown.
     pub(crate) fn with_kinship_only(kinship: Kinship, count: usize) -> Self {
         Self {
             floor: Floor::default(),
@@ -235,114 +245,143 @@ impl Survey {
         }
     }
 
-    fn weigh(&mut self, facts: &[Facts]) {
-        discount(facts, &mut self.standings);
+    /// Fills in the survey for inputs that share one raft history: which dirs are unreliable, the highest proven commit index
+    /// (`floor`), the most up-to-date log, the roles and the quorum by that log's membership, and the input to recover from. A
+    /// log with every committed entry ranks first; then the last term and index decide.
+    fn find_quorum_and_choose(&mut self, facts: &[Facts]) {
+        mark_unreliable_dirs(facts, &mut self.standings);
         self.floor = Floor::of(facts);
-        let positions = |place: &usize| {
+        let log_rank = |place: &usize| {
             let log = facts.get(*place)?.log.as_ref()?;
-            let floored = self.floor.is_under(facts, *place, log.tip().index);
-            Some((floored, log.tip()))
+            let has_all_committed = self.floor.is_covered_by(facts, *place, log.tip().index);
+            Some((has_all_committed, log.tip()))
         };
         // The members in a db without a log only count if there is also a log. Otherwise it could be a snapshot from
         // anywhere.
-        let any = facts.iter().any(|one| one.log.as_ref().is_some_and(|log| !log.from_db));
-        let by_log = (0..facts.len()).filter(|place| any && positions(place).is_some());
+        let has_any_wal = facts.iter().any(|one| one.log.as_ref().is_some_and(|log| !log.from_db));
+        let inputs_with_log =
+            (0..facts.len()).filter(|place| has_any_wal && log_rank(place).is_some());
         // If several are equal, use the first path.
-        self.newest_log = by_log.rev().max_by_key(positions);
+        self.newest_log = inputs_with_log.rev().max_by_key(log_rank);
         if let Some(log) = self.newest_log.and_then(|newest| facts.get(newest)?.log.as_ref()) {
-            self.roles(facts, &log.conf);
-            self.quorum = Some(self.quorum(facts, log));
+            self.assign_roles(facts, &log.conf);
+            self.quorum = Some(self.assess_quorum(facts, log));
         }
         self.choose(facts, |_| true);
     }
 
-    /// Chooses the most up-to-date of the `allowed` paths, and compares the others with it.
+    /// Sets `chosen` to the best input to recover from among those whose index is `allowed`, or to `None` if none is usable,
+    /// and records how each log relates to it.
+    ///
+    /// Having every committed entry matters most, then the term and index of the last applied entry. Among equals, the more
+    /// reliable and less damaged dir wins, and then the first.
     pub fn choose(&mut self, facts: &[Facts], allowed: impl Fn(usize) -> bool) {
-        let complete = self.quorum.as_ref().is_some_and(|quorum| quorum.complete);
+        let has_all_acknowledged = self.quorum.as_ref().is_some_and(|quorum| quorum.complete);
         let (standings, floor) = (&self.standings, self.floor);
         let rank = |place: &usize| {
-            let one = facts.get(*place)?;
-            let position = one.reach()?;
+            let input = facts.get(*place)?;
+            let position = input.reach()?;
             // Proven committed entries take precedence over raft's comparison, which assumes that no log has lost
             // anything.
-            let floored = floor.is_under(facts, *place, position.index);
-            let whole = one.log.as_ref().is_some_and(|log| log.whole);
+            let has_all_committed = floor.is_covered_by(facts, *place, position.index);
+            let is_wal_intact = input.log.as_ref().is_some_and(|log| log.whole);
             let discount = standings.get(*place).and_then(|standing| standing.discount);
-            let trusted = !matches!(
+            let is_current_copy = !matches!(
                 discount,
                 Some(Discount::RolledBack | Discount::Older(_) | Discount::Forgetful)
             );
             // If complete logs contain every acknowledged entry, a damaged log cannot be better.
-            let whole_first = if complete { whole } else { false };
-            let verdict = std::cmp::Reverse(one.verdict().max(Some(Verdict::Recoverable)));
-            let plain = one.ways().first() == Some(&Way::Plain) && !one.differs_from_log();
-            Some((floored, whole_first, position, trusted, whole, plain, verdict))
+            let is_preferred_as_intact = if has_all_acknowledged { is_wal_intact } else { false };
+            let verdict = std::cmp::Reverse(input.verdict().max(Some(Verdict::Recoverable)));
+            let replays_normally =
+                input.ways().first() == Some(&Way::Plain) && !input.differs_from_log();
+            Some((
+                has_all_committed,
+                is_preferred_as_intact,
+                position,
+                is_current_copy,
+                is_wal_intact,
+                replays_normally,
+                verdict,
+            ))
         };
         let usable = (0..facts.len()).filter(|place| allowed(*place) && rank(place).is_some());
         self.chosen = usable.rev().max_by_key(rank);
-        let reach = self.chosen.and_then(|place| Some((place, facts.get(place)?.reach()?)));
-        if let Some((place, reach)) = reach {
-            self.stand(facts, place, reach);
+        let last_applied = self.chosen.and_then(|place| Some((place, facts.get(place)?.reach()?)));
+        if let Some((place, last_applied)) = last_applied {
+            self.compare_logs_with_chosen(facts, place, last_applied);
         }
     }
 
-    /// Chooses the log of a path whose db is lost, together with the db of another path.
+    /// Chooses to recover by replaying the WAL of input `pair.log`, whose own db is lost, on the db of input `pair.db`, and
+    /// records how each log relates to that WAL. Does nothing if that input has no log.
     pub fn use_pair(&mut self, facts: &[Facts], pair: Pair) {
         let log = facts.get(pair.log).and_then(|one| one.log.as_ref());
         let Some(last) = log.map(LogFacts::last) else { return };
         self.chosen = Some(pair.log);
         self.pair = Some(pair);
-        self.stand(facts, pair.log, last);
+        self.compare_logs_with_chosen(facts, pair.log, last);
     }
 
-    /// Chooses a snapshot file that has the same history as the chosen path but contains more.
+    /// Chooses to recover from the snapshot file at input index `place`, in place of any data dir or pair of WAL and db chosen
+    /// before. It is meant for a file that has the same history but contains more.
     pub fn use_file(&mut self, place: usize) {
         self.chosen = Some(place);
         self.pair = None;
     }
 
-    /// Compares all paths with the one at index `place`, whose state contains the entries up to `own`.
-    fn stand(&mut self, facts: &[Facts], place: usize, own: Position) {
+    /// Records for each input how its raft log relates to that of input `place`, which was chosen for recovery and ends at
+    /// `chosen_end`: up to which index they agree, which of its entries conflict, and how many entries it lacks.
+    ///
+    /// Conflicting entries only count as overruled, that is never acknowledged, if enough intact WALs are present to have every
+    /// acknowledged entry. Inputs without a log or with another history are skipped.
+    fn compare_logs_with_chosen(&mut self, facts: &[Facts], place: usize, chosen_end: Position) {
         let Some(chosen) = facts.get(place) else { return };
-        let complete = self.quorum.as_ref().is_some_and(|quorum| quorum.complete);
-        for (number, (one, standing)) in facts.iter().zip(&mut self.standings).enumerate() {
-            let Some(Relation::Same { to, differ_from }) = relate(chosen, one) else { continue };
-            let Some(log) = one.log.as_ref() else { continue };
-            let last = log.last().index;
+        let has_all_acknowledged = self.quorum.as_ref().is_some_and(|quorum| quorum.complete);
+        for (input_index, (input, standing)) in facts.iter().zip(&mut self.standings).enumerate() {
+            let Some(Relation::Same { to, differ_from }) = relate(chosen, input) else { continue };
+            let Some(log) = input.log.as_ref() else { continue };
+            let last_index = log.last().index;
             standing.agrees_to = Some(to);
-            let diverged = differ_from.filter(|from| own > log.last() && *from <= last);
-            standing.diverged = diverged.map(|from| (from, last));
+            let diverged =
+                differ_from.filter(|from| chosen_end > log.last() && *from <= last_index);
+            standing.diverged = diverged.map(|from| (from, last_index));
             // With five members, the three missing ones may have committed these entries later.
-            standing.overruled = standing.diverged.filter(|_| complete);
-            let behind = if number == place { 0 } else { own.index.saturating_sub(to) };
-            standing.behind = Some(behind);
+            standing.overruled = standing.diverged.filter(|_| has_all_acknowledged);
+            let missing_entries =
+                if input_index == place { 0 } else { chosen_end.index.saturating_sub(to) };
+            standing.behind = Some(missing_entries);
         }
     }
 
-    /// The states that should be compared, and up to which index. Overruled entries are excluded, because members need
-    /// not agree on them.
+    /// Lists the data dirs whose keys and values should agree. Empty if no input was chosen for recovery.
+    ///
+    /// If a dir has applied entries beyond its agreement with the chosen log, `to` is the raft index at which to stop, because
+    /// members need not agree on those. Backup files, unusable dirs and older copies of a member's dir are left out.
     pub fn comparable(&self, facts: &[Facts]) -> Vec<Comparable> {
         if self.chosen.is_none() {
             return Vec::new();
         }
-        let one = |(place, (one, standing)): (usize, (&Facts, &Standing))| {
-            let applied = one.usable()?.applied?;
-            let older = matches!(standing.discount, Some(Discount::Older(_)));
+        let comparable_dir = |(place, (input, standing)): (usize, (&Facts, &Standing))| {
+            let applied_index = input.usable()?.applied?;
+            let is_older_copy = matches!(standing.discount, Some(Discount::Older(_)));
             // If the logs do not overlap, it is unknown whether the end of the shorter one was overruled.
-            let log = one.log.as_ref()?.last().index;
-            let to = standing.agrees_to.filter(|to| *to < log && *to < applied);
-            (!older && !one.is_file).then_some(Comparable { place, to })
+            let last_index = input.log.as_ref()?.last().index;
+            let to = standing.agrees_to.filter(|to| *to < last_index && *to < applied_index);
+            (!is_older_copy && !input.is_file).then_some(Comparable { place, to })
         };
-        facts.iter().zip(&self.standings).enumerate().filter_map(one).collect()
+        facts.iter().zip(&self.standings).enumerate().filter_map(comparable_dir).collect()
     }
 
-    /// Chooses none, because what the paths contain contradicts each other.
+    /// Withdraws the choice of an input to recover from, because the members hold different data and nothing shows which is
+    /// right.
     pub fn undecide(&mut self) {
         self.chosen = None;
         self.undecided = true;
     }
 
-    /// Chooses again, among the paths with the right contents. If no majority agrees, chooses none.
+    /// Revises the choice of the input to recover from, if members of one raft history hold different data. It chooses again
+    /// among the inputs that `contents` takes to be correct, or chooses none if it cannot tell.
     pub fn apply_contents(&mut self, facts: &[Facts], contents: &Contents) {
         if contents.groups.len() < 2 || self.kinship != Kinship::One {
             return;
@@ -353,74 +392,87 @@ impl Survey {
         }
     }
 
-    /// Whether the paths contradict each other, so that no choice would be right.
+    /// Whether no input can safely be chosen for recovery: they come from different clusters or raft histories, or they hold
+    /// different data and nothing shows which is right.
     pub fn is_contradictory(&self) -> bool {
         self.kinship != Kinship::One || self.undecided
     }
 
-    /// Whether a snapshot file may be chosen. This requires that no member's dir is chosen, for another reason than
-    /// contradictions.
+    /// Whether recovery may fall back on a snapshot file (a backup): no data dir was chosen, and the reason is not that the
+    /// inputs contradict each other.
     pub fn may_use_file(&self) -> bool {
         self.chosen.is_none() && !self.is_contradictory()
     }
 
-    /// Entries that only one path has. For two histories, these are all entries since they diverged. For one history,
-    /// these are the entries that the chosen path lacks.
+    /// Lists the ranges of raft entries that one input has and another lacks, to show what recovering from the other would
+    /// lose.
+    ///
+    /// For two histories, these are the entries of each since they split. For one history, these are the entries that the input
+    /// chosen for recovery lacks.
     pub fn alone(&self, facts: &[Facts]) -> Vec<Alone> {
-        let last = |place: usize| Some(facts.get(place)?.log.as_ref()?.last().index);
-        let mut alone = Vec::new();
-        let mut add = |place: usize, lacking: usize, from: u64| {
-            if let Some(to) = last(place).filter(|to| *to >= from) {
-                alone.push(Alone { place, lacking, from, to });
+        let last_index = |place: usize| Some(facts.get(place)?.log.as_ref()?.last().index);
+        let mut ranges = Vec::new();
+        let mut add_range = |place: usize, lacking: usize, from: u64| {
+            if let Some(to) = last_index(place).filter(|to| *to >= from) {
+                ranges.push(Alone { place, lacking, from, to });
             }
         };
         if let Kinship::Histories { partings, .. } = &self.kinship {
             for Parting { one, other, at } in partings {
                 // Without a common beginning, each may lack all that clients wrote to the other.
-                let first = |place: usize| {
+                let first_own_index = |place: usize| {
                     let log = facts.get(place)?.log.as_ref().filter(|log| !log.marks.is_empty())?;
-                    Some(log.first.max(log.restored.map_or(0, |last| last.saturating_add(1))))
+                    Some(log.first.max(log.restored.map_or(0, |index| index.saturating_add(1))))
                 };
                 for (place, lacking) in [(*one, *other), (*other, *one)] {
-                    at.or_else(|| first(place)).inspect(|from| add(place, lacking, *from));
+                    at.or_else(|| first_own_index(place))
+                        .inspect(|from| add_range(place, lacking, *from));
                 }
             }
         }
-        let Some(chosen) = self.chosen else { return alone };
+        let Some(chosen) = self.chosen else { return ranges };
         if facts.get(chosen).is_some_and(|one| one.is_file) {
             // The log of a restored member has what was written since the restore.
             for (place, one) in facts.iter().enumerate().filter(|(_, one)| one.usable().is_none()) {
                 if let Some(restored) = one.log.as_ref().and_then(|log| log.restored) {
-                    add(place, chosen, restored.saturating_add(1));
+                    add_range(place, chosen, restored.saturating_add(1));
                 }
             }
         }
-        let reach = match self.pair {
+        let chosen_end = match self.pair {
             Some(pair) => facts.get(pair.log).and_then(|one| one.log.as_ref()).map(LogFacts::last),
             None => facts.get(chosen).and_then(Facts::reach),
         };
-        let Some(reach) = reach else { return alone };
+        let Some(chosen_end) = chosen_end else { return ranges };
         for (place, standing) in self.standings.iter().enumerate() {
             if let Some(to) = standing.agrees_to {
-                add(place, chosen, to.min(reach.index).saturating_add(1));
+                add_range(place, chosen, to.min(chosen_end.index).saturating_add(1));
             }
         }
-        alone
+        ranges
     }
 
-    fn roles(&mut self, facts: &[Facts], conf: &Conf) {
-        for (one, standing) in facts.iter().zip(&mut self.standings) {
-            standing.role = match one.member {
+    /// Records the raft role of each input's member according to `conf`, the newest membership. The member of a data dir that
+    /// it does not list has been removed, unless `conf` has no voters, which means that the membership is unknown.
+    fn assign_roles(&mut self, facts: &[Facts], conf: &Conf) {
+        for (input, standing) in facts.iter().zip(&mut self.standings) {
+            standing.role = match input.member {
                 Some(id) if conf.voters.contains(&id.0) => Role::Voter,
                 Some(id) if conf.learners.contains(&id.0) => Role::Learner,
-                Some(_) if !one.is_file && !conf.voters.is_empty() => Role::Former,
+                Some(_) if !input.is_file && !conf.voters.is_empty() => Role::Former,
                 _ => Role::Unknown,
             };
         }
     }
 
-    fn quorum(&mut self, facts: &[Facts], log: &LogFacts) -> Quorum {
-        let logs = || facts.iter().filter_map(|one| Some((one.log.as_ref()?, one.member)));
+    /// Works out what the available data dirs amount to under the membership of `log`, the most up-to-date log. It first marks
+    /// the dirs that have lost committed entries, because a dir with a `discount` does not count.
+    ///
+    /// The result says whether the voters that can start can elect a leader (`majority`), whether the intact WALs must include
+    /// every acknowledged entry (`complete`), and the last index that all logs (`agreed`) and a majority (`held`) share.
+    /// `outvoted` is set if servers would start with the membership before the last change, and lack a majority in it.
+    fn assess_quorum(&mut self, facts: &[Facts], log: &LogFacts) -> Quorum {
+        let logs = || facts.iter().filter_map(|input| Some((input.log.as_ref()?, input.member)));
         let committed = logs().map(|(log, member)| log.committed(member)).max().unwrap_or_default();
         let pending = log.change.as_ref().filter(|change| change.index > committed);
         let mut quorum = Quorum {
@@ -429,54 +481,64 @@ impl Survey {
             committed,
             ..Quorum::default()
         };
-        self.roll_back_leaders(facts, &quorum.conf);
-        self.roll_back(facts, log);
+        self.mark_rolled_back_leaders(facts, &quorum.conf);
+        self.mark_rolled_back_voters(facts, log);
         let voters: Vec<MemberId> = quorum.conf.voters.iter().map(|id| MemberId(*id)).collect();
-        let dirs = |id: &MemberId| {
+        let dirs_of = |id: &MemberId| {
             let id = *id;
-            facts.iter().zip(&self.standings).filter(move |(one, _)| one.member == Some(id))
+            facts.iter().zip(&self.standings).filter(move |(input, _)| input.member == Some(id))
         };
-        quorum.here = voters.iter().filter(|id| dirs(id).next().is_some()).copied().collect();
-        let startable = |(one, standing): (&Facts, &Standing)| {
-            standing.discount.is_none() && one.starts.is_some()
+        quorum.here = voters.iter().filter(|id| dirs_of(id).next().is_some()).copied().collect();
+        let startable = |(input, standing): (&Facts, &Standing)| {
+            standing.discount.is_none() && input.starts.is_some()
         };
-        quorum.intact = voters.iter().filter(|id| dirs(id).any(startable)).copied().collect();
+        quorum.intact = voters.iter().filter(|id| dirs_of(id).any(startable)).copied().collect();
         // If a membership change is pending, majorities of both the old and the new membership are required.
         let confs = || [Some(&quorum.conf), quorum.pending.as_ref().map(|(_, before)| before)];
-        let counted = |conf: &Conf, counts: &dyn Fn(MemberId) -> bool| {
+        let count_voters = |conf: &Conf, counts: &dyn Fn(MemberId) -> bool| {
             conf.voters.iter().filter(|id| counts(MemberId(**id))).count()
         };
         // An empty log proves nothing: the member may have lost its disk.
-        let whole = |id: MemberId| {
-            dirs(&id).any(|(one, standing)| standing.discount.is_none() && !one.has_nothing())
+        let has_intact_wal = |id: MemberId| {
+            dirs_of(&id)
+                .any(|(input, standing)| standing.discount.is_none() && !input.has_nothing())
         };
-        let starts = |id: MemberId| dirs(&id).any(startable);
-        let every = |enough: &dyn Fn(&Conf) -> bool| {
+        let can_start = |id: MemberId| dirs_of(&id).any(startable);
+        let in_every_conf = |enough: &dyn Fn(&Conf) -> bool| {
             let mut confs = confs().into_iter().flatten();
             confs.all(|conf| !conf.voters.is_empty() && enough(conf))
         };
-        let complete = every(&|conf| counted(conf, &whole) >= conf.covering());
-        let elects = |conf: &Conf| counted(conf, &starts) >= conf.majority();
-        let knows = |change: &LastChange| {
-            let mut started = facts.iter().zip(&self.standings).filter(|one| startable(*one));
-            started.any(|(one, _)| one.log.as_ref().is_some_and(|it| it.starts_at >= change.index))
+        let complete =
+            in_every_conf(&|conf| count_voters(conf, &has_intact_wal) >= conf.covering());
+        let can_elect_leader = |conf: &Conf| count_voters(conf, &can_start) >= conf.majority();
+        let is_known_at_start = |change: &LastChange| {
+            let mut started = facts.iter().zip(&self.standings).filter(|input| startable(*input));
+            started
+                .any(|(input, _)| input.log.as_ref().is_some_and(|it| it.starts_at >= change.index))
         };
         // A damaged log has lost what it knew.
-        let unknown = log.change.as_ref().filter(|change| log.whole && !knows(change));
-        let outvoted =
-            unknown.filter(|change| !change.before.voters.is_empty() && !elects(&change.before));
+        let change_unknown_at_start =
+            log.change.as_ref().filter(|change| log.whole && !is_known_at_start(change));
+        let outvoted = change_unknown_at_start
+            .filter(|change| !change.before.voters.is_empty() && !can_elect_leader(&change.before));
         let outvoted = outvoted.map(|change| (change.index, change.before.clone()));
-        let majority = outvoted.is_none() && every(&elects);
-        let newest = |one: &Facts| match relate_to(facts, self.newest_log, one) {
-            Some(Relation::Same { to, .. }) => Some(to),
-            _ => None,
-        };
-        let agreed = facts.iter().filter(|one| one.log.is_some()).map(newest).min().flatten();
+        let majority = outvoted.is_none() && in_every_conf(&can_elect_leader);
+        let last_agreeing_index =
+            |input: &Facts| match relation_to_newest_log(facts, self.newest_log, input) {
+                Some(Relation::Same { to, .. }) => Some(to),
+                _ => None,
+            };
+        let agreed = facts
+            .iter()
+            .filter(|input| input.log.is_some())
+            .map(last_agreeing_index)
+            .min()
+            .flatten();
         let mut held: Vec<u64> = voters
             .iter()
             .filter_map(|id| {
-                let counted = dirs(id).filter(|(_, standing)| standing.discount.is_none());
-                counted.filter_map(|(one, _)| newest(one)).max()
+                let counted = dirs_of(id).filter(|(_, standing)| standing.discount.is_none());
+                counted.filter_map(|(input, _)| last_agreeing_index(input)).max()
             })
             .collect();
         held.shared_sort_by_key(|index| std::cmp::Reverse(*index));
@@ -484,61 +546,71 @@ impl Survey {
         Quorum { majority, outvoted, complete, agreed, held, ..quorum }
     }
 
-    /// Finds a member that won the election of a term, but lacks an entry of this term that another log knows to be
-    /// committed. A leader sends a commit index only after it has written the entries up to there.
-    fn roll_back_leaders(&mut self, facts: &[Facts], conf: &Conf) {
-        let logs = || facts.iter().filter_map(|one| one.log.as_ref());
-        let voter = |one: &&Facts| one.member.is_some_and(|id| conf.voters.contains(&id.0));
+    /// Marks the data dir of a leader as rolled back (an older copy, or a WAL without its end), so that it does not count
+    /// towards a majority, if it lacks an entry of its own term that another log knows to be committed.
+    ///
+    /// A leader sends a commit index only after it has written the entries up to there. The votes in the WALs, as pairs of term
+    /// and candidate, show who led a term. `known` is a log's proven commit index.
+    fn mark_rolled_back_leaders(&mut self, facts: &[Facts], conf: &Conf) {
+        let logs = || facts.iter().filter_map(|input| input.log.as_ref());
+        let is_voter = |input: &&Facts| input.member.is_some_and(|id| conf.voters.contains(&id.0));
         let votes_for = |vote: (u64, u64)| {
             let votes = facts
                 .iter()
-                .filter(voter)
-                .filter(|one| one.log.as_ref().is_some_and(|log| log.votes.contains(&vote)));
-            votes.filter_map(|one| one.member).collect_set().len()
+                .filter(is_voter)
+                .filter(|input| input.log.as_ref().is_some_and(|log| log.votes.contains(&vote)));
+            votes.filter_map(|input| input.member).collect_set().len()
         };
-        for (one, standing) in facts.iter().zip(&mut self.standings) {
-            let (Some(id), Some(log)) = (one.member, one.log.as_ref()) else { continue };
-            let led = |term: u64| votes_for((term, id.0)) >= conf.majority();
-            let lacks = |other: &LogFacts| {
+        for (input, standing) in facts.iter().zip(&mut self.standings) {
+            let (Some(id), Some(log)) = (input.member, input.log.as_ref()) else { continue };
+            let was_leader_in = |term: u64| votes_for((term, id.0)) >= conf.majority();
+            let proves_lost_entry = |other: &LogFacts| {
                 let term = other.term_at(other.known);
-                other.known > log.tip().index && term.is_some_and(led)
+                other.known > log.tip().index && term.is_some_and(was_leader_in)
             };
-            if standing.discount.is_none() && logs().any(lacks) {
+            if standing.discount.is_none() && logs().any(proves_lost_entry) {
                 standing.discount = Some(Discount::RolledBack);
             }
         }
     }
 
-    /// Finds members that lack committed entries although a majority would not have been possible without them. Their
-    /// files are an older copy, or have lost their end.
-    fn roll_back(&mut self, facts: &[Facts], log: &LogFacts) {
+    /// Marks the voters that lack committed entries as rolled back, if the other voters are too few to have committed them.
+    ///
+    /// At least one of these dirs must then be an older copy or have lost the end of its WAL, so none of them counts towards a
+    /// majority. `log` is the most up-to-date log, and `floor` the highest proven commit index.
+    fn mark_rolled_back_voters(&mut self, facts: &[Facts], log: &LogFacts) {
         let floor = self.floor;
         // A membership change takes effect when its entry is applied, so the old voters may have committed entries
         // after it.
-        let before = log.change.as_ref().map(|change| &change.before);
-        let short: Vec<bool> = (0..facts.len())
+        let previous_conf = log.change.as_ref().map(|change| &change.before);
+        let lacks_committed: Vec<bool> = (0..facts.len())
             .map(|place| {
-                let log = facts.get(place).and_then(|one| one.log.as_ref());
-                log.is_some_and(|log| !floor.is_under(facts, place, log.last().index))
+                let log = facts.get(place).and_then(|input| input.log.as_ref());
+                log.is_some_and(|log| !floor.is_covered_by(facts, place, log.last().index))
             })
             .collect();
-        let lacks = |place: usize, one: &Facts, standing: &Standing, conf: &Conf| {
-            let voter = one.member.is_some_and(|id| conf.voters.contains(&id.0));
-            let short = short.get(place).is_some_and(|short| *short);
-            voter && standing.discount.is_none() && short
+        let is_lagging_voter = |place: usize, input: &Facts, standing: &Standing, conf: &Conf| {
+            let is_voter = input.member.is_some_and(|id| conf.voters.contains(&id.0));
+            let lacks_committed =
+                lacks_committed.get(place).is_some_and(|lacks_committed| *lacks_committed);
+            is_voter && standing.discount.is_none() && lacks_committed
         };
-        let impossible = |conf: &Conf| {
+        let is_commit_impossible = |conf: &Conf| {
             let paths = facts.iter().zip(&self.standings).enumerate();
-            let lacking =
-                paths.filter(|(place, (one, standing))| lacks(*place, one, standing, conf));
+            let lacking = paths.filter(|(place, (input, standing))| {
+                is_lagging_voter(*place, input, standing, conf)
+            });
             conf.voters.len().saturating_sub(lacking.count()) < conf.majority()
         };
         let conf = &log.conf;
-        if conf.voters.is_empty() || !impossible(conf) || !before.is_none_or(impossible) {
+        if conf.voters.is_empty()
+            || !is_commit_impossible(conf)
+            || !previous_conf.is_none_or(is_commit_impossible)
+        {
             return;
         }
-        for (place, (one, standing)) in facts.iter().zip(&mut self.standings).enumerate() {
-            if lacks(place, one, standing, conf) {
+        for (place, (input, standing)) in facts.iter().zip(&mut self.standings).enumerate() {
+            if is_lagging_voter(place, input, standing, conf) {
                 standing.discount = Some(Discount::RolledBack);
             }
         }
@@ -546,6 +618,8 @@ impl Survey {
 }
 
 impl Standing {
+    /// The initial result for an input whose raft log has not been compared yet: its role is unknown, and it does not count
+    /// towards a majority, as if its log were unreadable.
     fn unknown() -> Self {
         Self {
             role: Role::Unknown,
@@ -558,24 +632,42 @@ impl Standing {
     }
 }
 
-fn relate_to(facts: &[Facts], newest: Option<usize>, one: &Facts) -> Option<Relation> {
-    relate(facts.get(newest?)?, one)
+/// Compares the raft log of `input` with the most up-to-date one, which is at index `newest` in `facts`. Returns `None` if
+/// either log is missing.
+fn relation_to_newest_log(
+    facts: &[Facts],
+    newest: Option<usize>,
+    input: &Facts,
+) -> Option<Relation> {
+    relate(facts.get(newest?)?, input)
 }
 
-/// Compares the histories of two paths by their logs. If these have no entry in common, compares them by their contents.
-/// Returns `None` if nothing shows that the histories differ.
-fn parting(facts: &[Facts], contents: &Contents, one: usize, other: usize) -> Option<Parting> {
+/// Checks whether the inputs at the indexes `one` and `other` have different raft histories. Returns `None` if nothing shows
+/// it.
+///
+/// Either their logs show the split, or the logs share no entry and the data differs by more than one damaged value. In that
+/// case the raft index of the split (`at`) is unknown.
+fn find_history_split(
+    facts: &[Facts],
+    contents: &Contents,
+    one: usize,
+    other: usize,
+) -> Option<Parting> {
     let (a, b) = (facts.get(one)?, facts.get(other)?);
     if let Relation::Split { at } = relate(a, b)? {
         return Some(Parting { one, other, at });
     }
     let difference = contents.between(one, other).filter(|found| !found.may_be_damage());
-    let apart = difference.is_some() && !share_entries(a.log.as_ref()?, b.log.as_ref()?);
-    apart.then_some(Parting { one, other, at: None })
+    let data_shows_split = difference.is_some() && !share_entries(a.log.as_ref()?, b.log.as_ref()?);
+    data_shows_split.then_some(Parting { one, other, at: None })
 }
 
-/// Determines whether the paths belong together.
-fn kinship(facts: &[Facts], contents: &Contents) -> Kinship {
+/// Determines whether the inputs come from several clusters, from several raft histories under one cluster id (as after a
+/// restore or `--force-new-cluster`), or from one history.
+///
+/// Each input joins the first group from which it has not split, or starts a new one. A second pass adds it to every other
+/// group that it fits, because a log that ends before a split belongs to both sides.
+fn group_by_cluster_and_history(facts: &[Facts], contents: &Contents) -> Kinship {
     let mut clusters: BTreeMap<ClusterId, Vec<usize>> = BTreeMap::new();
     for (place, one) in facts.iter().enumerate() {
         if let Some(cluster) = one.cluster {
@@ -593,18 +685,19 @@ fn kinship(facts: &[Facts], contents: &Contents) -> Kinship {
     // A new member has no history.
     let has_history = |one: &Facts| one.log.is_some() && !one.is_new();
     for (place, _) in facts.iter().enumerate().filter(|(_, one)| has_history(one)) {
-        let (mut at, mut splits) = (None, Vec::new());
+        let (mut matching_group, mut splits) = (None, Vec::new());
         for (number, group) in groups.iter().enumerate() {
-            let split = group.iter().find_map(|other| parting(facts, contents, *other, place));
+            let split =
+                group.iter().find_map(|other| find_history_split(facts, contents, *other, place));
             match split {
                 None => {
-                    at = Some(number);
+                    matching_group = Some(number);
                     break;
                 }
                 Some(parting) => splits.push(parting),
             }
         }
-        match at.and_then(|at| groups.get_mut(at)) {
+        match matching_group.and_then(|matching_group| groups.get_mut(matching_group)) {
             Some(group) => group.push(place),
             None => {
                 groups.push(vec![place]);
@@ -616,31 +709,34 @@ fn kinship(facts: &[Facts], contents: &Contents) -> Kinship {
         return Kinship::One;
     }
     let fits = |place: usize, group: &[usize]| {
-        group.iter().all(|other| parting(facts, contents, *other, place).is_none())
+        group.iter().all(|other| find_history_split(facts, contents, *other, place).is_none())
     };
-    let founding = groups.clone();
-    for (group, own) in groups.iter_mut().zip(&founding) {
-        let others = founding.iter().flatten().copied();
+    let initial_groups = groups.clone();
+    for (group, own) in groups.iter_mut().zip(&initial_groups) {
+        let others = initial_groups.iter().flatten().copied();
         group.extend(others.filter(|place| !own.contains(place) && fits(*place, own)));
         group.sort_unstable();
     }
     Kinship::Histories { groups, partings }
 }
 
-/// Whether the other logs show that the log of `one` lacks something that its member wrote.
+/// Whether the other WALs show that the WAL of `input` lacks something that its member wrote. If so, the dir is an older copy
+/// or was wiped, and must not count towards a majority.
 ///
-/// A member writes its own vote before it asks others for theirs. To propose an entry, it must know a leader, whose term
-/// it writes before. Both hold for every term after 1, in which there is no leader yet. And a server only accepts clients
-/// after it has applied the entry that publishes its attributes.
+/// A member writes its own vote before it asks others for theirs. To propose an entry, it must know a leader, whose term it
+/// writes before. Both hold for every term after 1, in which there is no leader yet. And a server only accepts clients after it
+/// has applied the entry that publishes its attributes. A request id names its proposer only by the low 16 bits of the member
+/// id, so these must be unique.
 ///
-/// If the other voters are a majority without it and it has caught up, nothing is lost.
-fn lacks_own_records(facts: &[Facts], one: &Facts) -> bool {
-    let (Some(id), Some(log)) = (one.member, one.log.as_ref().filter(|log| !log.from_db)) else {
+/// The result is still false if the other voters are a majority without it and it has caught up, because nothing is lost.
+fn lacks_own_records(facts: &[Facts], input: &Facts) -> bool {
+    let (Some(id), Some(log)) = (input.member, input.log.as_ref().filter(|log| !log.from_db))
+    else {
         return false;
     };
-    let logs = || facts.iter().filter_map(|one| one.log.as_ref());
+    let logs = || facts.iter().filter_map(|input| input.log.as_ref());
     let own_votes = || logs().flat_map(|log| &log.votes).filter(|(_, vote)| *vote == id.0);
-    let lacks = |vote: &(u64, u64)| {
+    let lacks_vote = |vote: &(u64, u64)| {
         !log.votes.contains(vote) && vote.0 > 1 && (log.from_start || vote.0 > log.term)
     };
     let ids = || log.conf.voters.iter().chain(&log.conf.learners);
@@ -649,48 +745,57 @@ fn lacks_own_records(facts: &[Facts], one: &Facts) -> bool {
         let own = logs().filter_map(|log| log.proposers.get(&(id.0 as u16)));
         own.filter(|_| is_unique)
     };
-    let first_led = log.votes.iter().map(|(term, _)| *term).find(|term| *term > 1);
+    let first_election_term = log.votes.iter().map(|(term, _)| *term).find(|term| *term > 1);
     let proposed_before = log.from_start
-        && proposers().any(|one| one.term > 1 && first_led.is_none_or(|first| one.term < first));
-    let applied_more = proposers().any(|one| one.applied > log.tip().index);
-    if !proposed_before && !applied_more && !own_votes().any(lacks) {
+        && proposers().any(|proposer| {
+            proposer.term > 1 && first_election_term.is_none_or(|first| proposer.term < first)
+        });
+    let applied_more = proposers().any(|proposer| proposer.applied > log.tip().index);
+    if !proposed_before && !applied_more && !own_votes().any(lacks_vote) {
         return false;
     }
-    let others: BTreeSet<MemberId> = facts
+    let other_intact_voters: BTreeSet<MemberId> = facts
         .iter()
         .filter(|other| other.log.as_ref().is_some_and(|log| log.whole && !log.from_db))
         .filter_map(|other| other.member)
         .filter(|other| *other != id && log.conf.voters.contains(&other.0))
         .collect_set();
-    let known = logs().map(|log| log.known).max().unwrap_or_default();
-    others.len() < log.conf.majority() || log.last().index < known
+    let commit_index = logs().map(|log| log.known).max().unwrap_or_default();
+    other_intact_voters.len() < log.conf.majority() || log.last().index < commit_index
 }
 
-/// Determines which dirs do not count: those with a damaged log, and older dirs of the same member.
-fn discount(facts: &[Facts], standings: &mut [Standing]) {
-    let age = |one: &Facts| {
-        let log = one.log.as_ref()?;
-        let applied = one.state.as_ref().and_then(|state| state.applied);
+/// Sets each input's `discount`: the reason why it must not count towards a raft majority, or `None` if it may.
+///
+/// The reasons are a damaged or missing WAL, a newer dir of the same member, a damaged dir of the same member that may have
+/// been newer, and a WAL that lacks records which its member is known to have written.
+fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) {
+    let recency = |input: &Facts| {
+        let log = input.log.as_ref()?;
+        let applied = input.state.as_ref().and_then(|state| state.applied);
         Some((log.term.max(log.tip().term), log.tip(), log.known, applied))
     };
-    for (place, one) in facts.iter().enumerate() {
+    for (place, input) in facts.iter().enumerate() {
         let Some(standing) = standings.get_mut(place) else { continue };
-        let whole = one.log.as_ref().is_some_and(|log| log.whole);
-        let mut discount = (!whole).then_some(Discount::Log);
-        let twins = facts.iter().enumerate().filter(|(other, twin)| {
-            *other != place && one.member.is_some() && twin.member == one.member && !twin.is_file
+        let is_wal_intact = input.log.as_ref().is_some_and(|log| log.whole);
+        let mut discount = (!is_wal_intact).then_some(Discount::Log);
+        let dirs_of_same_member = facts.iter().enumerate().filter(|(other, other_dir)| {
+            *other != place
+                && input.member.is_some()
+                && other_dir.member == input.member
+                && !other_dir.is_file
         });
-        for (other, twin) in twins {
+        for (other, other_dir) in dirs_of_same_member {
             // If two dirs are equal, use the first one.
-            let newer = age(twin) > age(one) || (age(twin) == age(one) && other < place);
-            let damaged = twin.log.as_ref().is_some_and(|log| !log.whole);
+            let newer = recency(other_dir) > recency(input)
+                || (recency(other_dir) == recency(input) && other < place);
+            let damaged = other_dir.log.as_ref().is_some_and(|log| !log.whole);
             if newer {
                 discount = Some(Discount::Older(other));
             } else if damaged && discount.is_none() {
                 discount = Some(Discount::Doubtful(other));
             }
         }
-        if discount.is_none() && lacks_own_records(facts, one) {
+        if discount.is_none() && lacks_own_records(facts, input) {
             discount = Some(Discount::Forgetful);
         }
         standing.discount = discount;
