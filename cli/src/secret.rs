@@ -24,7 +24,9 @@ pub fn new_passphrase() -> io::Result<String> {
 
 fn ask(prompt: &str) -> io::Result<String> {
     env::var(VARIABLE).or_else(|_| rpassword::prompt_password(prompt)).map_err(|_| {
-        io::Error::other(format!("no terminal is available for the passphrase prompt: set {VARIABLE}"))
+        io::Error::other(format!(
+            "no terminal is available for the passphrase prompt: set {VARIABLE}"
+        ))
     })
 }
 

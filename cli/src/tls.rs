@@ -54,8 +54,7 @@ pub fn signing_key(
 ) -> Result<Arc<dyn tokio_rustls::rustls::sign::SigningKey>> {
     provider().key_provider.load_private_key(private_key(path)?).map_err(|_| {
         let why = chain.first().and_then(|first| unusable_key(first));
-        let why =
-            why.unwrap_or_else(|| "is damaged or does not match the certificate".to_owned());
+        let why = why.unwrap_or_else(|| "is damaged or does not match the certificate".to_owned());
         anyhow::anyhow!("{}: no usable private key: it {why}", path.display())
     })
 }

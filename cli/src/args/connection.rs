@@ -22,11 +22,7 @@ const FLAGS: [(&str, &str, &str); 19] = [
     ("--password", "PASSWORD", "The password of --user"),
     ("--auth-jwt-token", "TOKEN", "Authenticate with this JSON Web Token"),
     ("--dial-timeout", "TIME", "How long to wait for a connection. [default: 2s]"),
-    (
-        "--command-timeout",
-        "TIME",
-        "Timeout for a request, such as downloading an entire snapshot",
-    ),
+    ("--command-timeout", "TIME", "Timeout for a request, such as downloading an entire snapshot"),
     (
         "--keepalive-time",
         "TIME",
@@ -127,8 +123,7 @@ impl FromArgMatches for Connection {
 
 impl Connection {
     /// What to do instead, in a command that only reads files.
-    pub(super) const SAVE_FIRST: &str =
-        "take a snapshot with `etcdsnap save --endpoints URL backup.db` and use that file as the input";
+    pub(super) const SAVE_FIRST: &str = "take a snapshot with `etcdsnap save --endpoints URL backup.db` and use that file as the input";
 
     /// Whether `flag` is one of these.
     pub fn has_flag(flag: &str) -> bool {

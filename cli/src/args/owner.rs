@@ -14,7 +14,9 @@ pub fn owner(text: &str) -> Result<Owner, String> {
     let known = User::from_name(user).map_err(unreadable)?;
     let uid = match &known {
         Some(user) => user.uid.as_raw(),
-        None => number(user).ok_or_else(|| format!("user {user:?} does not exist on this system"))?,
+        None => {
+            number(user).ok_or_else(|| format!("user {user:?} does not exist on this system"))?
+        }
     };
     let gid = if group.is_empty() {
         let known = known.ok_or_else(|| {

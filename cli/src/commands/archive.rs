@@ -43,7 +43,9 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
     );
     let listening = args.listen_metrics.map(|address| {
         listen(address, options.monitor.insert(Monitor::default()).clone()).with_context(|| {
-            format!("cannot listen on {address}: --listen-metrics requires a free port on this machine")
+            format!(
+                "cannot listen on {address}: --listen-metrics requires a free port on this machine"
+            )
         })
     });
     let _listening = listening.transpose()?.inspect(|listening| {

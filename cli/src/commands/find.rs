@@ -150,8 +150,7 @@ fn say_flags<'u>(
     mut unopened: impl Iterator<Item = &'u Unopened>,
 ) {
     if args.encryption_config.is_none() && unopened.any(|it| it.is_encrypted) {
-        context
-            .warn("note: use --encryption-config to read objects encrypted by the API server");
+        context.warn("note: use --encryption-config to read objects encrypted by the API server");
     }
     if hides && !args.keys_only {
         context.warn("note: pass --show-secrets to display the hidden text");

@@ -164,7 +164,9 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::Created => ("created", detached),
         Outcome::Replaced => ("replaced", detached),
         Outcome::Equal => ("kept", "equal"),
-        Outcome::Kept => ("kept", "the server has another version of this key; pass --overwrite to replace it"),
+        Outcome::Kept => {
+            ("kept", "the server has another version of this key; pass --overwrite to replace it")
+        }
         Outcome::LeaseEnded => (
             "skipped",
             "the key's lease no longer exists; pass --detach-leases to write the key without a lease",

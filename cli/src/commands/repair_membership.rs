@@ -49,7 +49,8 @@ fn sentence(change: Change) -> &'static str {
 
 fn ending(repaired: &Repaired) -> String {
     if repaired.changes.is_empty() {
-        "the member list in the db already matches the raft membership; nothing was written\n".to_owned()
+        "the member list in the db already matches the raft membership; nothing was written\n"
+            .to_owned()
     } else if repaired.dry_run {
         DRY_RUN.to_owned()
     } else {

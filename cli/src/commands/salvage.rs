@@ -132,7 +132,11 @@ fn verdict(answer: &Salvaged) -> String {
         _ if answer.wal.records_supplied > 0
             && answer.findings.iter().all(|it| it.code != Code::NoIntactCopy) =>
         {
-            ("SALVAGED", Tone::Uneasy, "from a damaged db, with the lost values recovered from the WAL")
+            (
+                "SALVAGED",
+                Tone::Uneasy,
+                "from a damaged db, with the lost values recovered from the WAL",
+            )
         }
         (false, false) => ("PARTLY SALVAGED", Tone::Bad, "but some data is lost or unverified"),
     };

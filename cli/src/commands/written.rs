@@ -17,7 +17,9 @@ impl Context {
     pub fn say_source(&self, findings: &[Finding], state: &StateRead) {
         findings.iter().for_each(|finding| self.warn(&output::finding(finding)));
         if state.db_alone {
-            self.warn("note: the WAL was not applied, so entries that are not yet in the db are omitted");
+            self.warn(
+                "note: the WAL was not applied, so entries that are not yet in the db are omitted",
+            );
         }
         self.say_state(state);
     }

@@ -30,7 +30,10 @@ impl Endpoint {
     /// Parses a URL or `HOST:PORT`. `prefers_tls` decides if the scheme does not.
     pub fn parse(given: &str, prefers_tls: bool) -> Result<Self> {
         let has_user = given.contains('@') && !given.starts_with("unix");
-        ensure!(!has_user, "an endpoint cannot contain a user name or password: use --user instead");
+        ensure!(
+            !has_user,
+            "an endpoint cannot contain a user name or password: use --user instead"
+        );
         let (scheme, address) = match given.split_once(':') {
             Some((scheme @ ("unix" | "unixs"), path)) => {
                 (scheme, path.strip_prefix("//").unwrap_or(path))

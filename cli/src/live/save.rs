@@ -166,7 +166,8 @@ impl Cluster<'_> {
         let (endpoint, settings) = (sender.endpoint.clone(), &*self.settings);
         sender.leader_revision = sender.leader_revision.or(peers.leader_revision);
         for id in peers.unreachable.iter().filter(|id| sender.leader != Some(**id)) {
-            self.context.warn(&format!("note: member {id} did not respond, so it was not compared"));
+            self.context
+                .warn(&format!("note: member {id} did not respond, so it was not compared"));
         }
         let mut transfer = receiver.begin(sender)?;
         if let Some(disagreement) = peers.disagreement {

@@ -116,7 +116,9 @@ impl Given<'_> {
         let given = self.connection.given.iter().find(|(id, _)| *id == flag);
         match (given, self.variables.remove(&name)) {
             (Some(_), Some(_)) => {
-                bail!("{flag} conflicts with the environment variable ETCDCTL_{name}: remove one of them")
+                bail!(
+                    "{flag} conflicts with the environment variable ETCDCTL_{name}: remove one of them"
+                )
             }
             (Some((_, value)), None) => Ok(Some(value.clone())),
             // As in etcdctl, an empty variable sets nothing, although it conflicts with its flag.
@@ -175,7 +177,10 @@ impl Given<'_> {
             }
             (None, None) => {
                 let line = std::io::stdin().lines().next();
-                (user, line.context("--user requires a password: pass NAME:PASSWORD or --password")??)
+                (
+                    user,
+                    line.context("--user requires a password: pass NAME:PASSWORD or --password")??,
+                )
             }
         };
         Ok(Some(AuthenticateRequest { name, password }))

@@ -24,9 +24,7 @@ const OPENSHIFT_PEER: &str = "secrets/etcd-all-certs/etcd-peer-";
 pub fn command(root: &Path, address: &str, typed: Request) -> (String, String) {
     let found = KNOWN.iter().find_map(|[name, dir, ca, client]| {
         let (ca, client) = (root.join(dir).join(ca), certificate(&root.join(dir).join(client))?);
-        ca.is_file().then(|| {
-            (format!("with the {name} certificates on this machine"), ca, client)
-        })
+        ca.is_file().then(|| (format!("with the {name} certificates on this machine"), ca, client))
     });
     let (sentence, ca, client) = found.unwrap_or_else(|| {
         let [[_, dir, ca, client], ..] = KNOWN;

@@ -45,9 +45,7 @@ impl Enclosure {
         guard.arg0(GUARD).current_dir(&dir).process_group(0);
         guard.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         Ok(Self {
-            guard: guard
-                .spawn()
-                .context("cannot start the cleanup process for the server")?,
+            guard: guard.spawn().context("cannot start the cleanup process for the server")?,
             dir,
         })
     }

@@ -161,7 +161,11 @@ pub(super) fn move_in(node: &Node, source: &Path, source_wal: Option<&Path>) -> 
         private_directory(&node.data_dir, node.owner)?;
         rename(&member, &node.member_dir())?;
     }
-    ensure!(exists(&node.member_dir())?, "{} no longer exists: place a data dir at that path", member.display());
+    ensure!(
+        exists(&node.member_dir())?,
+        "{} no longer exists: place a data dir at that path",
+        member.display()
+    );
     let usual = node.member_dir().join("wal");
     if let Some(wal_dir) = &node.wal_dir {
         move_all(&segments(&usual)?, wal_dir, node.owner)?;

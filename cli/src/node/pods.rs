@@ -167,7 +167,9 @@ impl<'h> Pods<'h> {
                 stopped.insert(name);
             }
         }
-        bail!("something other than kubelet.service keeps starting the control plane: stop that program")
+        bail!(
+            "something other than kubelet.service keeps starting the control plane: stop that program"
+        )
     }
 
     /// Whether a container has ended with an error. An init container ends without one.

@@ -396,7 +396,10 @@ impl<'h> Run<'h> {
     /// Ends an exchange that has changed nothing, and starts what it has stopped.
     fn give_up(&mut self, error: anyhow::Error) -> anyhow::Error {
         let (ended, node) = (
-            self.plan.journal.take().map(|it| it.ended("the command failed before making any changes")),
+            self.plan
+                .journal
+                .take()
+                .map(|it| it.ended("the command failed before making any changes")),
             &self.host.node,
         );
         let actions = if self.done == 0 { Vec::new() } else { std::mem::take(&mut self.undo) };

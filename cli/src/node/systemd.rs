@@ -212,7 +212,9 @@ fn properties(unit: &str, names: &str) -> Result<String> {
 fn run(program: &str, arguments: &[&str]) -> Result<String> {
     // In a group of its own, it survives the terminal.
     let ran = Command::new(program).args(arguments).stdin(Stdio::null()).process_group(0).output();
-    let ran = ran.with_context(|| format!("this command requires systemd, but {program} could not be run"))?;
+    let ran = ran.with_context(|| {
+        format!("this command requires systemd, but {program} could not be run")
+    })?;
     let [out, said] =
         [ran.stdout, ran.stderr].map(|it| String::from_utf8_lossy(&it).trim().to_owned());
     ensure!(ran.status.success(), "{program} {}: {}", arguments.join(" "), said.replace('\n', " "));

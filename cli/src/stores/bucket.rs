@@ -134,7 +134,9 @@ impl Bucket {
                 "; pass the object store's CA certificate with SSL_CERT_FILE"
             }
             Kind::S3(_) if text.contains("/latest/api/token") => aws::NO_CREDENTIALS,
-            _ if is_unanswered => "; check the endpoint and make sure that it is reachable from this machine",
+            _ if is_unanswered => {
+                "; check the endpoint and make sure that it is reachable from this machine"
+            }
             _ => "",
         };
         let is_missing = matches!(error, object_store::Error::NotFound { .. });

@@ -185,7 +185,9 @@ impl Writing {
 fn taken(doubt: &str) -> io::Error {
     io::Error::new(
         io::ErrorKind::AlreadyExists,
-        format!("the object already exists, and objects are never replaced: choose another name{doubt}"),
+        format!(
+            "the object already exists, and objects are never replaced: choose another name{doubt}"
+        ),
     )
 }
 

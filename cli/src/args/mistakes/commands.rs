@@ -141,7 +141,11 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
             "to copy keys from a backup into a running cluster, use `etcdsnap put-back BACKUP --prefix PREFIX --endpoints URL`",
         ),
     ),
-    ("move-leader lock elect", "", Say("this operation requires a running cluster; use etcdctl instead")),
+    (
+        "move-leader lock elect",
+        "",
+        Say("this operation requires a running cluster; use etcdctl instead"),
+    ),
     ("forget cleanup rotate", "", Use("prune --dry-run")),
     (
         "init unlock",

@@ -405,7 +405,8 @@ impl<'l> Typed<'l> {
         let is_key = |operand: &&Arg| is_among(operand.get_id().as_str(), "key pattern");
         if self.is_among("--pattern --regex --regexp --text -e") {
             line.command.get_positionals().find(is_key)?;
-            let advice = Advice::new("specify the text as a positional argument after the file name");
+            let advice =
+                Advice::new("specify the text as a positional argument after the file name");
             return Some(advice.corrected([self.replaced(&[]), vec![value.to_owned()]].concat()));
         }
         let others = Line::new(line.program, self.replaced(&[]));

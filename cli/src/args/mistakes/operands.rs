@@ -298,13 +298,18 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
     if !Connection::is_used_by(&verb) || verb == "restore" {
         if let Some(flag) = line.given(&["-d"]).filter(|_| is_path(operand)) {
             let rest = Line::new(line.program, line.replaced(flag.words, &[]));
-            let advice = Advice::new("specify the path as the first positional argument instead of using -d");
+            let advice = Advice::new(
+                "specify the path as the first positional argument instead of using -d",
+            );
             return Some(advice.corrected(rest.replaced(0..0, &[&flag.value?])));
         }
         if let Some(flag) = line.given(&["--key"]).filter(|_| operand.get_id() == "key") {
             let corrected = [line.replaced(flag.words, &[]), vec![flag.value?]].concat();
             return Some(
-                Advice::new("remove --key and specify the key as a positional argument after the file name").corrected(corrected),
+                Advice::new(
+                    "remove --key and specify the key as a positional argument after the file name",
+                )
+                .corrected(corrected),
             );
         }
         if line.given(&["--endpoints"]).is_some()
@@ -324,8 +329,10 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
         && is_among(line.operands()[1].1, "get list watch create update patch delete *")
     {
         return Some(
-            Advice::new("there is no current user when reading a file: specify a user with --as USER")
-                .with_examples_of(line),
+            Advice::new(
+                "there is no current user when reading a file: specify a user with --as USER",
+            )
+            .with_examples_of(line),
         );
     }
     if verb == "recover"

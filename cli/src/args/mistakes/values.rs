@@ -30,7 +30,9 @@ pub(super) fn not_a_number(line: &Line<'_>, name: &str, error: &Error) -> Option
         "--compress" => {
             "snapshots are always compressed with zstd: use --compress with an optional level, such as --compress=3"
         }
-        "--compaction" => "specify the revision as a number; `etcdsnap info FILE` shows the latest revision",
+        "--compaction" => {
+            "specify the revision as a number; `etcdsnap info FILE` shows the latest revision"
+        }
         _ if name.starts_with("--keep-") && line.flag("--keep-within").is_some() => {
             "specify a whole number, such as 7. To keep backups by age, use --keep-within with a duration, such as 7d"
         }

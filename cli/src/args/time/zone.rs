@@ -72,9 +72,7 @@ fn local() -> Result<TimeZone, String> {
 }
 
 fn unknown(name: &str) -> String {
-    format!(
-        "time zone {name:?} is not recognised on this system: use a UTC offset, such as +09:00"
-    )
+    format!("time zone {name:?} is not recognised on this system: use a UTC offset, such as +09:00")
 }
 
 /// Returns the offset of an abbreviation such as `JST`, if it has only one.

@@ -147,7 +147,10 @@ fn refusals(answer: &Answer) -> String {
         Vec::from_iter(all.iter().map(|one| format!("{} ({})", one.version, escape(&one.why))));
     wrapped(
         "refused by: ",
-        &format!("etcd {}. To run an affected release, use `recover --for-etcd`", all.join(" and ")),
+        &format!(
+            "etcd {}. To run an affected release, use `recover --for-etcd`",
+            all.join(" and ")
+        ),
     )
 }
 

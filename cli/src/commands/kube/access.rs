@@ -97,7 +97,8 @@ fn access(context: &Context, verb: &str, resource: &str, scope: &Scope) -> Acces
 fn say_doubts<T>(context: &Context, args: &Input, allowed: &Allowed<T>) {
     objects::say_closed(context, args, &allowed.closed);
     if let Some(resource) = &allowed.unknown_resource {
-        context.warn(&format!("warning: the input contains no resource named {}", escape(resource)));
+        context
+            .warn(&format!("warning: the input contains no resource named {}", escape(resource)));
     }
     for role in &allowed.outdated_roles {
         context.warn(&format!(

@@ -74,9 +74,8 @@ fn say_left_out(context: &Context, args: &Diff, counts: &Counts) {
         let objects = counted(counts.unreadable, "object", "objects");
         context.warn(&format!("warning: {objects} could not be compared field by field"));
         if args.encryption_config.is_none() {
-            context.warn(
-                "note: use --encryption-config to read objects encrypted by the API server",
-            );
+            context
+                .warn("note: use --encryption-config to read objects encrypted by the API server");
         }
     }
     if counts.events > 0 {

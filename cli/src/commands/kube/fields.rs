@@ -26,8 +26,9 @@ pub fn shown(args: kube::Shown) -> Shown {
 /// With `--verbose`, lists the fields that are not shown.
 pub fn say_left_out(context: &Context, args: kube::Shown) {
     if !args.all_fields && output::is_verbose() {
-        context
-            .warn(&format!("note: these fields are hidden: {LEFT_OUT}; use --all-fields to show them"));
+        context.warn(&format!(
+            "note: these fields are hidden: {LEFT_OUT}; use --all-fields to show them"
+        ));
     }
 }
 

@@ -66,7 +66,9 @@ pub fn run(context: &Context, args: &Get) -> Result<Answer> {
         context.warn(&match &options.namespace {
             Some(namespace) => {
                 let namespace = for_terminal(namespace.as_bytes());
-                format!("note: nothing found in namespace {namespace}; use -A to search all namespaces")
+                format!(
+                    "note: nothing found in namespace {namespace}; use -A to search all namespaces"
+                )
             }
             None => "note: nothing found".to_owned(),
         });

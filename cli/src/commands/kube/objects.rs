@@ -145,8 +145,7 @@ pub fn say_closed(context: &Context, args: &Input, closed: &[Closed]) {
 /// Suggests an encryption configuration if `unreadable` objects could not be read without one.
 pub fn offer_key(context: &Context, args: &Input, unreadable: usize) {
     if unreadable > 0 && args.objects.encryption_config.is_none() {
-        context
-            .warn("note: use --encryption-config to read objects encrypted by the API server");
+        context.warn("note: use --encryption-config to read objects encrypted by the API server");
     }
 }
 

@@ -131,9 +131,8 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
 
 fn say_calls(context: &Context, args: &Up) {
     if args.allow_calls {
-        return context.warn(
-            "warning: the API server will connect to the addresses stored in the file",
-        );
+        return context
+            .warn("warning: the API server will connect to the addresses stored in the file");
     }
     context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod in the file; pass --allow-calls to allow these connections");
     if args.clients.scratch {
@@ -223,8 +222,8 @@ fn start(
 /// Finds kube-apiserver. Its path is absolute, because it runs in another directory.
 fn program(args: &Up) -> Result<PathBuf> {
     let program = args.apiserver.clone().or_else(|| on_path("kube-apiserver"));
-    let program =
-        program.context("kube-apiserver was not found in PATH; specify its location with --apiserver")?;
+    let program = program
+        .context("kube-apiserver was not found in PATH; specify its location with --apiserver")?;
     program.canonicalize().with_context(|| program.display().to_string())
 }
 

@@ -74,7 +74,9 @@ impl NoMatch<'_> {
             if !found.similar_names.is_empty() {
                 self.note(&format!("these names are similar: {}", listed(&found.similar_names)));
             } else if name.is_some() {
-                self.note("to list the existing names, run `etcdsnap kube get` with only the type and -A");
+                self.note(
+                    "to list the existing names, run `etcdsnap kube get` with only the type and -A",
+                );
             }
         } else if let Some(typed) =
             namespace.filter(|typed| namespaces.iter().all(|it| it != typed))

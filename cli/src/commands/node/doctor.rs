@@ -60,8 +60,9 @@ pub fn doctor(
     ) {
         Ok(host) => host,
         Err(error) => {
-            let managed = super::managed(&error)
-                .ok_or_else(|| error.context("doctor examines this node when no path is specified"))?;
+            let managed = super::managed(&error).ok_or_else(|| {
+                error.context("doctor examines this node when no path is specified")
+            })?;
             ensure!(
                 managed.data_dir.join("member").exists(),
                 "{} has no etcd data in {}. It may be using a different datastore. If the etcd data is lost and other servers are running, see `etcdsnap node rejoin`",

@@ -45,11 +45,9 @@ pub(in crate::node) fn is_starting(host: &Host<'_>) -> bool {
 pub(in crate::node) fn check(host: &Host<'_>) -> ControlPlane {
     let mut found = ControlPlane::default();
     let Some(kubelet) = &host.node.kubelet else {
-        found.unchecked.extend(
-            host.node.kubernetes_prefix.iter().map(|_| {
-                "the control plane was not checked, because it is not managed by a kubelet".to_owned()
-            }),
-        );
+        found.unchecked.extend(host.node.kubernetes_prefix.iter().map(|_| {
+            "the control plane was not checked, because it is not managed by a kubelet".to_owned()
+        }));
         return found;
     };
     let mut troubles = Vec::new();
@@ -181,7 +179,9 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
         (None, _) => "is not running".to_owned(),
         (Some(_), Some(server)) => match readiness(host, server) {
             Ok((200, _)) => return Ok(None),
-            Ok((401 | 403, _)) => anyhow::bail!("access to the API server's readiness endpoint was denied"),
+            Ok((401 | 403, _)) => {
+                anyhow::bail!("access to the API server's readiness endpoint was denied")
+            }
             Ok((_, page)) => format!(
                 "is not ready ({})",
                 page.lines().find_map(|line| line.strip_prefix("[-]")).unwrap_or_default()
@@ -211,7 +211,11 @@ fn of_pod(host: &Host<'_>, kubelet: &Kubelet, pod: &StaticPod) -> Result<Option<
     Ok(Some(match flag.filter(has_flag) {
         Some(flag) => trouble(
             TroubleKind::Manifest,
-            format!("{} does not recognise {flag}: fix the flag in {}", pod.name, pod.file.display()),
+            format!(
+                "{} does not recognise {flag}: fix the flag in {}",
+                pod.name,
+                pod.file.display()
+            ),
         ),
         None => trouble(TroubleKind::Down, format!("{} {what}: {said}", pod.name)),
     }))

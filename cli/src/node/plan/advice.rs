@@ -336,11 +336,7 @@ impl Adviser<'_> {
             }
         } else {
             let save = Step::Shell(format!("{} etcdsnap save {RESCUED}", seen.client.variables));
-            Advice::new(
-                State::NoData,
-                format!("{cause}. Save the data before etcd stops"),
-                save,
-            )
+            Advice::new(State::NoData, format!("{cause}. Save the data before etcd stops"), save)
         }
     }
 

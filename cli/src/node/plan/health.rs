@@ -229,9 +229,7 @@ impl Adviser<'_> {
         if !self.seen.has_founded_by_itself() {
             return Outcome::Passed;
         }
-        Outcome::Failed(
-            self.of_lost_data("etcd found no data and bootstrapped an empty cluster"),
-        )
+        Outcome::Failed(self.of_lost_data("etcd found no data and bootstrapped an empty cluster"))
     }
 
     fn check_started(&self) -> Outcome {

@@ -170,8 +170,7 @@ fn resume(seen: &Observation, journal: &Journal) -> Result<Plan, Refusal> {
         "has already written the new data. The inputs are not read again"
     };
     plan.notes.extend(journal.losses.iter().map(|loss| ("accepted earlier: ", loss.clone())));
-    plan.notes
-        .push(("resuming: ", format!("the command started at {} {what}", journal.began)));
+    plan.notes.push(("resuming: ", format!("the command started at {} {what}", journal.began)));
     if let Some(local) =
         seen.local.status().filter(|it| !is_exchanged && Some(it.cluster) != journal.cluster_id)
     {

@@ -189,7 +189,9 @@ fn lack(found: Option<&Comparison>, result: &Destination<'_>) -> Option<String> 
     }
     if found.hidden > 0 && !matches!(found.origin, Origin::Same | Origin::Recovered) {
         let (count, first) = (keys(found.hidden), found.hidden_keys.join(" "));
-        return Some(format!("may contain writes to {count} that are missing from {name}: {first}"));
+        return Some(format!(
+            "may contain writes to {count} that are missing from {name}: {first}"
+        ));
     }
     None
 }
@@ -227,10 +229,8 @@ impl Adviser<'_> {
             };
         };
         let (old, present) = (data_dir_of(dir), seen.settings.data_dir.display());
-        let cause = format!(
-            "etcd is using {present}, which is missing writes found in {}",
-            old.display()
-        );
+        let cause =
+            format!("etcd is using {present}, which is missing writes found in {}", old.display());
         if dir.relation == Relation::Ahead && seen.is_alone() {
             return Outcome::Failed(self.recover(State::Alarm, &cause, vec![PathBuf::from(old)]));
         }

@@ -288,7 +288,8 @@ fn present_losses(
         ));
     }
     if let Some(why) = &found.unread {
-        let text = format!("this node's writes could not be compared with the cluster's data: {why}");
+        let text =
+            format!("this node's writes could not be compared with the cluster's data: {why}");
         if found.is_ahead || !matches!(found.origin, Origin::Same | Origin::Restored) {
             losses.push(text);
         } else {

@@ -49,9 +49,7 @@ impl Wanted {
             }
             (Self::Recipients, Kind::SshPrivateKey) => "specify the public key file (.pub)",
             (Self::Recipients, _) => "`age-keygen -y FILE` prints the public key of an identity",
-            (Self::Encryption, _) => {
-                "specify the API server's encryption-provider-config file"
-            }
+            (Self::Encryption, _) => "specify the API server's encryption-provider-config file",
             (Self::Manifest, _) => {
                 "pass the static pod manifest, systemd unit, env file or configuration file used to start etcd"
             }

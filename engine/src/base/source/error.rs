@@ -199,7 +199,9 @@ impl fmt::Display for Change {
             Change::Replaced => f.write_str("the file was replaced"),
             Change::Removed => f.write_str("the file was moved or deleted"),
             Change::Written => f.write_str("its modification time changed"),
-            Change::Status => f.write_str("the file's owner, mode, link count or timestamps changed"),
+            Change::Status => {
+                f.write_str("the file's owner, mode, link count or timestamps changed")
+            }
         }
     }
 }

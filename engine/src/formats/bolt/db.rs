@@ -274,4 +274,5 @@ impl<'a> Db<'a> {
     }
 }
 
-const _: () = assert!(layout::META + layout::META_SIZE <= 512, "a meta must fit in the smallest page");
+const _: () =
+    assert!(layout::META + layout::META_SIZE <= 512, "a meta must fit in the smallest page");

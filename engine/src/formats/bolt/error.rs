@@ -206,7 +206,9 @@ pub enum Error {
         index: usize,
     },
     /// The caller stopped the operation. Only deprecated functions report it in this way.
-    #[deprecated(note = "match `ReadError::Interrupted` or the `Interrupted` variant of the returned error")]
+    #[deprecated(
+        note = "match `ReadError::Interrupted` or the `Interrupted` variant of the returned error"
+    )]
     #[error("interrupted")]
     Interrupted,
 }

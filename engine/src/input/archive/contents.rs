@@ -261,9 +261,7 @@ impl Search<'_> {
             self.renamed_log = self.renamed_log.take().or(member);
             unknown("a WAL segment that was renamed")
         } else if file.ends_with(".piece") {
-            unknown(
-                "a WAL chunk that cannot be read outside its archiver run directory",
-            )
+            unknown("a WAL chunk that cannot be read outside its archiver run directory")
         } else if is_ruined && (names::promises_backup(file) || may_be_anything) {
             Some(Unapplied::ruined(name))
         } else {

@@ -82,7 +82,10 @@ pub enum Error {
         names: Vec<String>,
     },
     /// An archive does not have the backup that the caller chose.
-    #[error("the tar or zip file contains no backup named {wanted:?}, only {}", listed(names, NAMED))]
+    #[error(
+        "the tar or zip file contains no backup named {wanted:?}, only {}",
+        listed(names, NAMED)
+    )]
     NoSuchEntry {
         /// The caller's choice.
         wanted: String,

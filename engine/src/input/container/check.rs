@@ -106,7 +106,9 @@ impl Container {
         };
         let ranges: Vec<String> = lost.iter().map(range).collect();
         let keys = match (*keys, keys - names.len() as u64) {
-            _ if !knows_keys => "the affected keys cannot be determined from the key index".to_owned(),
+            _ if !knows_keys => {
+                "the affected keys cannot be determined from the key index".to_owned()
+            }
             (0, _) => "the damage does not affect the value of any live key".to_owned(),
             (keys, unnamed) => {
                 let more = (unnamed > 0).then(|| format!("{unnamed} that are not listed"));

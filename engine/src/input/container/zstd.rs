@@ -46,9 +46,7 @@ impl<R: Read> Read for Stream<R> {
         self.0.read(buffer).map_err(|error| {
             match error.get_ref().and_then(|cause| cause.downcast_ref::<zstd::Error>()) {
                 Some(cause) if cause.is(ZSTD_ErrorCode::ZSTD_error_memory_allocation) => {
-                    out_of_memory(
-                        "zstd cannot allocate the decompression window for this file",
-                    )
+                    out_of_memory("zstd cannot allocate the decompression window for this file")
                 }
                 _ => error,
             }

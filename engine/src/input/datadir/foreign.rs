@@ -128,7 +128,8 @@ const EMPTY: &str = "the copy or download stopped before writing any data, so lo
 const ZEROS: &str =
     "disk space was allocated, but the data was lost or never written; look for another copy";
 const SQLITE: &str = "k3s keeps its data in SQLite (kine) unless it runs etcd. Copy the database with `sqlite3 FILE '.backup OUT'`, or with `.recover` if it is damaged";
-const ANSWERED: &str = "a server returned this response instead of the requested file; retry the download";
+const ANSWERED: &str =
+    "a server returned this response instead of the requested file; retry the download";
 const RECODED: &str = "PowerShell's `>` or `|` re-encoded the file as text, which cannot be undone; copy the original again with `kubectl cp`, `scp` or `cmd /c`";
 const PART: &str = "put all parts in one directory with their original `split` names, or concatenate them in order with `cat`";
 const PYTHON: &str = "python3 -c 'import sys,zlib; sys.stdout.buffer.write(zlib.decompress(sys.stdin.buffer.read()))' < FILE > OUT";

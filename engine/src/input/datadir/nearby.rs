@@ -131,7 +131,8 @@ impl fmt::Display for Nearby {
         let databases: Vec<_> = self.paths(|near| *near == Near::Database).collect();
         match databases.as_slice() {
             [] => {}
-            [only] => parts.push(format!("the directory contains the snapshot or db file {}", only.display())),
+            [only] => parts
+                .push(format!("the directory contains the snapshot or db file {}", only.display())),
             [newest, ..] => parts.push(format!(
                 "the directory contains {} snapshots or db files, of which the newest is {}",
                 databases.len(),
@@ -162,10 +163,8 @@ impl fmt::Display for Nearby {
                 "permission denied: the current user cannot list {}",
                 only.display()
             )),
-            several => parts.push(format!(
-                "permission denied: the current user cannot list {}",
-                list(several)
-            )),
+            several => parts
+                .push(format!("permission denied: the current user cannot list {}", list(several))),
         }
         if self.cut_short {
             parts.push("the directory contains too many files to search all of them".to_owned());
@@ -367,9 +366,9 @@ mod tests {
         let nearby = Nearby::of(dir.path());
         assert_eq!(nearby.meant(), Some(dir.path().join("a").as_path()));
         assert!(
-            nearby
-                .to_string()
-                .starts_with("the directory contains 2 snapshots or db files, of which the newest is"),
+            nearby.to_string().starts_with(
+                "the directory contains 2 snapshots or db files, of which the newest is"
+            ),
             "{nearby}"
         );
         assert_eq!(nearby.found.len(), 3, "a text is nothing that somebody meant: {nearby:?}");

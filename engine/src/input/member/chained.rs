@@ -78,7 +78,9 @@ impl Links {
         let orphans =
             self.orphans.iter().filter(|file| !Link::of(&file.path).is_some_and(is_older));
         parts.extend(
-            orphans.map(|file| Unapplied::unknown(&file.path, "a delta whose full snapshot is missing")),
+            orphans.map(|file| {
+                Unapplied::unknown(&file.path, "a delta whose full snapshot is missing")
+            }),
         );
         for dir in &self.chunks {
             let last_revision = Link::of_chunks(dir).map(|link| link.last);
@@ -162,9 +164,9 @@ pub(super) fn name_later(path: &Path, opened: &mut Opened, unpacking: &Unpacking
     );
     opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
     opened.unapplied.extend(
-        later.into_iter().map(|delta| {
-            part(delta, "a delta snapshot that is newer than the specified file")
-        }),
+        later
+            .into_iter()
+            .map(|delta| part(delta, "a delta snapshot that is newer than the specified file")),
     );
     Some(())
 }
@@ -174,7 +176,8 @@ fn unread_tags(chain: &Chain, unpacking: &Unpacking, path: &Path) -> Option<Find
     let is_object = is_url(&chain.full.path)
         && !path.starts_with("file://")
         && unpacking.series_in(path).is_none();
-    let message = "the x-etcd-snapshot-exclude tag was not read, so objects with this tag are not excluded";
+    let message =
+        "the x-etcd-snapshot-exclude tag was not read, so objects with this tag are not excluded";
     is_object.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 

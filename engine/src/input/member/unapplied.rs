@@ -117,6 +117,7 @@ pub(super) fn name_archives(mut error: Error) -> Error {
     let is_rival =
         |(_, near): &(PathBuf, Near)| !matches!(near, Near::Foreign(file) if !file.is_opened());
     let only = archives.pop().filter(|_| archives.is_empty() && !nearby.found.iter().any(is_rival));
-    nearby.judged = Some((only, format!("the directory contains a continuous archive in {names}{rest}")));
+    nearby.judged =
+        Some((only, format!("the directory contains a continuous archive in {names}{rest}")));
     error
 }

@@ -118,7 +118,9 @@ impl Disagreement {
     pub(super) fn finding(&self) -> Finding {
         let position = |one: &Reading| {
             let Reading { member_id, revision, applied_index, .. } = one;
-            format!("member {member_id} reports revision {revision} at applied index {applied_index}")
+            format!(
+                "member {member_id} reports revision {revision} at applied index {applied_index}"
+            )
         };
         let others = Vec::from_iter(self.differing.iter().map(position)).join(", and ");
         let (id, own) = (self.own.member_id, position(&self.own));

@@ -105,8 +105,9 @@ impl Sender {
                 format!("lags {lag} behind its leader, which was at revision {theirs}")
             }),
         };
-        let learner =
-            self.is_learner.then(|| "is a learner, so the cluster does not wait for it to catch up".to_owned());
+        let learner = self
+            .is_learner
+            .then(|| "is a learner, so the cluster does not wait for it to catch up".to_owned());
         let warning = |what| {
             Finding::warning(
                 Code::SenderBehind,

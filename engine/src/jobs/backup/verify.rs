@@ -187,8 +187,7 @@ fn of_state(
 ) -> Result<Verification, Error> {
     let (mut verification, is_usable) = of_input(input, known, &options.reading, progress)?;
     if options.against_log && verification.checks.iter().all(|check| check.name != AGAINST_WAL) {
-        verification
-            .skip(AGAINST_WAL, "not compared: no WAL can be applied to the db");
+        verification.skip(AGAINST_WAL, "not compared: no WAL can be applied to the db");
     }
     let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
     of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;

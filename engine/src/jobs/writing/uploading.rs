@@ -34,7 +34,8 @@ pub(crate) fn new_object<'u>(
         .at(out));
     }
     if unless_denied(stores.find(out)).map_err(of_archive(out))?.is_some() {
-        let message = "the object already exists, and objects are never replaced: choose another name";
+        let message =
+            "the object already exists, and objects are never replaced: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(out));
     }
     Ok(Some(stores))

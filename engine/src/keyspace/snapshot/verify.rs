@@ -400,8 +400,10 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
         let name = String::from_utf8_lossy(item.key).into_owned();
         let place = Place::Element { page: item.page.0, index: item.index };
         if !item.is_bucket() {
-            let message =
-                format!("{name:?} is a plain value in the list of buckets; {}", RecordError::Bucket);
+            let message = format!(
+                "{name:?} is a plain value in the list of buckets; {}",
+                RecordError::Bucket
+            );
             findings.push(Finding::damage(Code::Bucket, place, message));
         } else if !bucket::ALL.contains(&name.as_str()) {
             findings.push(Finding::note(

@@ -68,9 +68,7 @@ pub enum Error {
         reason: String,
     },
     /// The text cannot be changed at this place, because it is an alias or has an unusual format.
-    #[error(
-        "{place} cannot be changed: write its value as plain text, without anchors or aliases"
-    )]
+    #[error("{place} cannot be changed: write its value as plain text, without anchors or aliases")]
     Unchangeable {
         /// The place, such as `spec.volumes.0.hostPath.path`.
         place: String,

@@ -59,7 +59,9 @@ impl Manifest {
             )));
         };
         if !mount["subPathExpr"].is_null() || !is_plain(host_path) {
-            return Err(refused(format!("the path of volume {name:?} must be an absolute path below /, without `..` or subPathExpr")));
+            return Err(refused(format!(
+                "the path of volume {name:?} must be an absolute path below /, without `..` or subPathExpr"
+            )));
         }
         let others = self.settings.all().filter(|other| {
             !matches!(other.flag.as_str(), "--data-dir" | "--wal-dir")
@@ -67,7 +69,8 @@ impl Manifest {
                 && innermost(&mounts, &other.value).is_some_and(|mount| mount["name"] == name)
         });
         if let Some(other) = others.last() {
-            let reason = format!("volume {name:?} also contains the file specified by {}", other.flag);
+            let reason =
+                format!("volume {name:?} also contains the file specified by {}", other.flag);
             return Err(refused(reason));
         }
         let mounted_at = mount["mountPath"].as_str().unwrap_or_default();

@@ -71,7 +71,9 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
             has.map_or_else(|| "an unreadable db".to_owned(), revision)
         ),
         StrayKind::Log { lacking: Some((first, last)), .. } if first == last => {
-            format!("a partial WAL containing entry {first}, which is missing from the member's WAL")
+            format!(
+                "a partial WAL containing entry {first}, which is missing from the member's WAL"
+            )
         }
         StrayKind::Log { lacking, .. } => {
             let (first, last) = lacking.unwrap_or_default();
@@ -111,8 +113,7 @@ pub(super) fn unjudged(
         if let Some(why) = entry.read_error()
             && entry.may_hold_data()
         {
-            let message =
-                format!("{} cannot be read ({why}) and may contain data", path.display());
+            let message = format!("{} cannot be read ({why}) and may contain data", path.display());
             return Some(Finding::warning(Code::StrayData, Place::File, message));
         }
         let more = match &entry.kind {

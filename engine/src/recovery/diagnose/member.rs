@@ -661,8 +661,9 @@ fn replayed(opened: &Opened, report: &Report, found: &mut Found) {
             }
             None => "etcd will not start with these files: the beginning of the WAL is missing",
         };
-        let message =
-            format!("{cause}. The db contains the entries up to {index}, and the WAL contains the rest");
+        let message = format!(
+            "{cause}. The db contains the entries up to {index}, and the WAL contains the rest"
+        );
         found.damage(Verdict::Recoverable, Code::WalPurged, message);
     }
     if let Some(sentence) = report.uncommitted() {

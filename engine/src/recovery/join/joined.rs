@@ -113,8 +113,8 @@ fn built<'a>(
             verify(&Image::without_trailer(db.bytes()), Limits::default(), progress)?;
         let wrong = verification.findings.iter().find(|it| it.hinders(Purpose::Serving));
         if mending.holes.is_empty() {
-            let revoked =
-                (!held_still).then_some("some keys are attached to a lease that is revoked in the WAL");
+            let revoked = (!held_still)
+                .then_some("some keys are attached to a lease that is revoked in the WAL");
             let why = wrong.map(|it| it.message.as_str()).or(revoked);
             mending.holes.extend(
                 why.map(|why| hole(format!("the combined records contradict each other: {why}"))),
@@ -221,9 +221,7 @@ impl Mending {
             }
             Doubt::Torn => "every copy of the value appears to be damaged",
             Doubt::Discredited => "the record exists only in a file whose checksum does not match",
-            Doubt::Contradicted => {
-                "replaying the WAL does not reproduce the record found in a db"
-            }
+            Doubt::Contradicted => "replaying the WAL does not reproduce the record found in a db",
             Doubt::Guessed => "the last change was inferred and could not be confirmed",
             Doubt::Outdated => "a later change or deletion may be lost",
         };

@@ -10,11 +10,14 @@ use crate::base::finding::{counted, first_of};
 /// The clause that explains `reason` to a user. In it, "it" or "they" stands for the part of the input.
 pub(super) fn explanation_of(reason: &Reason) -> String {
     use Reason::*;
-    const SET_BACK: &str = "which can happen when etcd starts with no data or a machine is rolled back";
+    const SET_BACK: &str =
+        "which can happen when etcd starts with no data or a machine is rolled back";
     const WHICH_IS_WANTED: &str = "etcdsnap cannot determine which timeline you want";
     const WHICH_IS_LATER: &str = "the order cannot be determined from the file timestamps";
     let text: &str = match reason {
-        NoEvidence => "there is no evidence that the recovered data contains the writes from this input",
+        NoEvidence => {
+            "there is no evidence that the recovered data contains the writes from this input"
+        }
         HasNoWrites => "it contains no writes",
         Unreadable { error } => &format!("it cannot be read: {error}"),
         OtherHistory => "the recovered data is on a diverged timeline",
@@ -111,7 +114,9 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         BeginsAfterState => {
             "this WAL begins after the recovered data ends, and no input contains the entries in between"
         }
-        ClientsSawHigherRevisions => "this member's clients saw revisions higher than any in the recovered data",
+        ClientsSawHigherRevisions => {
+            "this member's clients saw revisions higher than any in the recovered data"
+        }
         OverruledByLaterLeader => "these entries were superseded by the leader of a later term",
         MissedByLaterLeader => {
             "the leader of a later term did not have these entries, and the inputs include too few voters to determine whether the entries were acknowledged"
@@ -157,14 +162,16 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         SpecialFile => {
             "this path is a device, another special file, or a link to a path that is already listed"
         }
-        UnreadableCompanion { error } => {
-            &format!("this path cannot be read ({error}), but its name suggests that it is not etcd data")
-        }
+        UnreadableCompanion { error } => &format!(
+            "this path cannot be read ({error}), but its name suggests that it is not etcd data"
+        ),
         HasNoRecordsOrEntries => "this file contains no records or WAL entries",
         NeedsUnpacking => "this file must be unpacked first",
         DeltaWithoutSnapshot => "this file is a delta whose full snapshot is missing",
         NothingReadable => "this file appears to be a db or a WAL, but nothing in it can be read",
-        NestedTooDeeply => "this file cannot be read because it is nested in too many tar or zip files",
+        NestedTooDeeply => {
+            "this file cannot be read because it is nested in too many tar or zip files"
+        }
 
         Skipped(cause) => skip_cause(*cause),
         UnusableButPassed => {
@@ -184,9 +191,9 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "this backup is assumed to be older based only on its revision ({})",
             explanation_of(inner)
         ),
-        LaterBackupsHaveOtherHistory => &format!(
-            "the later backups are on a diverged timeline, {SET_BACK}. {WHICH_IS_WANTED}"
-        ),
+        LaterBackupsHaveOtherHistory => {
+            &format!("the later backups are on a diverged timeline, {SET_BACK}. {WHICH_IS_WANTED}")
+        }
         UnorderedWithOtherHistory => {
             &format!("this backup has diverged from the recovered data, and {WHICH_IS_LATER}")
         }
@@ -246,9 +253,7 @@ fn skip_cause(cause: SkipCause) -> &'static str {
         SkipCause::BeforeRestore => {
             "this backup was not read because the next backup follows a restore and has the same or a higher revision"
         }
-        SkipCause::OlderByTime => {
-            "this backup was not compared because it has an older timestamp"
-        }
+        SkipCause::OlderByTime => "this backup was not compared because it has an older timestamp",
     }
 }
 

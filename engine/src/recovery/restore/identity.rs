@@ -74,7 +74,9 @@ pub enum IdentityError {
         second: String,
     },
     /// The member's id is 0, which raft uses for "no member". The chance of this is one in 2^64.
-    #[error("member {name:?} would be assigned id 0, which is reserved in raft: use a different cluster token")]
+    #[error(
+        "member {name:?} would be assigned id 0, which is reserved in raft: use a different cluster token"
+    )]
     ZeroId {
         /// The member.
         name: String,
@@ -401,10 +403,16 @@ mod tests {
         let twice = "a=http://10.0.0.1:1,b=http://10.0.0.1:1";
         let known = vec!["a".to_owned(), "b".to_owned()];
         let error = IdentityError::UnknownName { name: "c".to_owned(), known };
-        assert_eq!(error.to_string(), "member \"c\" was not found in the initial cluster, which has a, b");
+        assert_eq!(
+            error.to_string(),
+            "member \"c\" was not found in the initial cluster, which has a, b"
+        );
         assert_eq!(identify("c", twice, "t", "http://h:1"), Err(error));
         let error = identify("a", ",", "t", TEN).unwrap_err();
-        assert_eq!(error.to_string(), "member \"a\" was not found in the initial cluster, which has none");
+        assert_eq!(
+            error.to_string(),
+            "member \"a\" was not found in the initial cluster, which has none"
+        );
     }
 
     #[test]

@@ -25,7 +25,10 @@ pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
     let outdated = node.certificates.needed.iter().filter_map(|file| outdated_file(file));
     let problem = outdated.chain(kubeconfigs.filter_map(outdated_kubeconfig)).next()?;
     let (cause, remedy) = if let Some(obstacle) = obstacles.first() {
-        let cause = format!("{problem}. Renewing the certificate requires a restart, but {}", obstacle.cause);
+        let cause = format!(
+            "{problem}. Renewing the certificate requires a restart, but {}",
+            obstacle.cause
+        );
         (cause, obstacle.remedy.clone())
     } else {
         let can_renew = node.unit.is_none()

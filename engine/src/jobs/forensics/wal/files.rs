@@ -68,9 +68,14 @@ impl Files {
         let what = match datadir::foreign(bytes) {
             _ if is_db => "this is a bbolt file, not a WAL segment".into(),
             Some(foreign) => format!("this is not a WAL segment: the file is {}", foreign.name),
-            None if bytes.is_empty() => "this is not a WAL segment: the file is empty (0 bytes)".into(),
+            None if bytes.is_empty() => {
+                "this is not a WAL segment: the file is empty (0 bytes)".into()
+            }
             None if bytes.iter().all(|byte| *byte == 0) => {
-                format!("this is not a WAL segment: the file contains only zeros ({} bytes)", bytes.len())
+                format!(
+                    "this is not a WAL segment: the file contains only zeros ({} bytes)",
+                    bytes.len()
+                )
             }
             None if looks_like_text(bytes) => "this is a text file, not a WAL segment".into(),
             None => "this is not a WAL segment: the file contains no WAL records".into(),

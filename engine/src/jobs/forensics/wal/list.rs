@@ -84,8 +84,7 @@ pub fn wal_with<T: Send, S: Sink<T>>(
 ) -> Result<Long<Head, S>, Error> {
     if let Some(unknown) = options.types.iter().find(|name| !TYPES.contains(&name.as_str())) {
         let known = TYPES.join(" ");
-        let message =
-            format!("unknown type {unknown}; valid record and entry types are: {known}");
+        let message = format!("unknown type {unknown}; valid record and entry types are: {known}");
         return Err(Cause::Option(message.into()).into());
     }
     let files = Files::open(path, options.wal_dir.as_deref(), (unpacking, options.access))?;
@@ -246,8 +245,7 @@ fn end_mark(end: &LogEnd, behind: Option<&Behind<'_>>) -> Option<Mark> {
     match end {
         LogEnd::Clean(_) => None,
         LogEnd::Torn(at) => {
-            let what =
-                "this record is incomplete because of a crash; etcd truncates the segment here on its next start";
+            let what = "this record is incomplete because of a crash; etcd truncates the segment here on its next start";
             let detail = match behind {
                 Some(behind) => format!("{what}; {}", follow(behind)),
                 None => what.to_owned(),

@@ -82,7 +82,10 @@ impl Account {
         });
         let partial = joined(partial, |main| main.saturating_add(1));
         if !partial.is_empty() {
-            self.warn(format!("additional records from {} may be lost", named("revision", &partial)));
+            self.warn(format!(
+                "additional records from {} may be lost",
+                named("revision", &partial)
+            ));
         }
         if !report.source.tree.is_newest() || keys.holes.iter().any(|hole| hole.before.is_none()) {
             self.warn(format!("revisions after {} may be lost", report.revision));

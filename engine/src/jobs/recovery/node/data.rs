@@ -206,7 +206,8 @@ impl Node {
             let store = Store::new(input.sound_db(progress)?);
             let Some(identity) = input.raft_identity(reading).filter(|_| !input.is_running())
             else {
-                return Err(refused("the data dir has no WAL or is in use by a running server").at(data_dir));
+                return Err(refused("the data dir has no WAL or is in use by a running server")
+                    .at(data_dir));
             };
             let mut own = Voter::all(known_voters::in_db(&store)?);
             own.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);

@@ -39,9 +39,10 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
     let launcher = Launcher::read(&path)?;
     let mut node = match &launcher {
         Launcher::Pod(..) if unit.is_some() => {
-            return Err(
-                refused("a systemd unit cannot be specified for a pod that is run by the kubelet").at(&path)
-            );
+            return Err(refused(
+                "a systemd unit cannot be specified for a pod that is run by the kubelet",
+            )
+            .at(&path));
         }
         Launcher::Pod(pod, _) => {
             let node = Node::read(&path, &launcher)?;

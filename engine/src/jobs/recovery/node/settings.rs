@@ -27,8 +27,10 @@ impl Node {
             Launcher::Pod(pod, _) => Ok(pod.directory(flag)?.map(|it| it.on(&it.host_path))),
             Launcher::Service(service, ..) => service.directory(flag),
         };
-        let unset =
-            || refused("--data-dir is not set: add the flag, or specify the file that contains it").at(path);
+        let unset = || {
+            refused("--data-dir is not set: add the flag, or specify the file that contains it")
+                .at(path)
+        };
         let data_dir = directory("--data-dir").map_err(of)?.ok_or_else(unset)?;
         let peer_urls =
             PeerUrl::parse_list(&or("--initial-advertise-peer-urls", DEFAULT_PEER_URL)?).map_err(

@@ -37,7 +37,8 @@ pub(super) fn read(
     }
     let mut service = parse("etcd", kind, path, text, None)?;
     let Some((unit, whole)) = unit_of(path, site) else {
-        let doubt = "the unit or script that starts etcd was not read; its settings may override this file";
+        let doubt =
+            "the unit or script that starts etcd was not read; its settings may override this file";
         service.doubts.push(doubt.to_owned());
         return Ok((service, None));
     };
@@ -107,7 +108,10 @@ fn read_unit(
     let installed = systemd::root_of(path);
     let loaded = installed.and_then(|root| systemd::units(root).remove(path.file_name()?));
     if let Some(loaded) = loaded.filter(|loaded| !is_same(loaded, path)) {
-        return Err(refused(format!("systemd loads {} instead: specify that unit file", loaded.display())));
+        return Err(refused(format!(
+            "systemd loads {} instead: specify that unit file",
+            loaded.display()
+        )));
     }
     let root = installed.or(site.root());
     let mut len_bytes = text.len();

@@ -62,7 +62,9 @@ impl Judgement {
             };
             sentence = match is_healthy(answer) {
                 true => start,
-                false => format!("{start} Use this fallback only if that is not possible: {sentence}"),
+                false => {
+                    format!("{start} Use this fallback only if that is not possible: {sentence}")
+                }
             };
         }
         let lacks_majority = lacks_majority(answer);

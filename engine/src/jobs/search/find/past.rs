@@ -45,7 +45,11 @@ pub(super) fn search(
 ) -> Result<(), Error> {
     // The state of these inputs is built in memory, and has other free pages than their files.
     if input.archived.is_some() || !input.deltas.is_empty() {
-        report.leave("the free pages of the full snapshots; search each snapshot file separately", 1, None);
+        report.leave(
+            "the free pages of the full snapshots; search each snapshot file separately",
+            1,
+            None,
+        );
     }
     let files = input.files();
     let mut paths = Vec::new();

@@ -70,8 +70,9 @@ impl Reader<'_> {
         (is_whole.ok()? && bytes <= INDEXED_BYTES).then_some(())?;
         let fetch = |keys: &[&[u8]]| -> Fetched {
             self.progress.go_on()?;
-            let unusable =
-                || mvcc::Error::Value { reason: "the key index does not point to the value".into() };
+            let unusable = || mvcc::Error::Value {
+                reason: "the key index does not point to the value".into(),
+            };
             Ok(indexed(container, &places, keys).ok_or_else(unusable)?)
         };
         let sorted = Vec::from_iter(places.iter().map(|(key, _)| key.as_slice()));

@@ -69,15 +69,18 @@ impl Shelf {
             }
         }
         if items.is_empty() {
-            return refuse("no backups were found in the requested period: specify a longer period");
+            return refuse(
+                "no backups were found in the requested period: specify a longer period",
+            );
         }
         let (unread, companions): (Vec<_>, _) = found
             .companions
             .into_iter()
             .filter(|it| !it.is_paired)
             .partition(|it| it.may_hold_data);
-        let archive =
-            |path| (path, "a continuous archive, which is only read if you specify its path directly");
+        let archive = |path| {
+            (path, "a continuous archive, which is only read if you specify its path directly")
+        };
         let unread = unread.into_iter().map(|it| (it.path, it.reason));
         let unread = unread.chain(found.archives.into_iter().map(archive)).collect();
         Ok(Some(Self { items, members, unread, companions, options: options.clone() }))

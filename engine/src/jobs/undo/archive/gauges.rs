@@ -106,9 +106,9 @@ fn health(archiver: &Archiver<'_>) -> Result<&'static str, &'static str> {
             Err("the member is down or disconnected from its cluster")
         }
         Role::Standby => Ok("standby"),
-        Role::Waiting | Role::Leaving => Err(
-            "this archiver does not hold the lock and has not detected another active archiver",
-        ),
+        Role::Waiting | Role::Leaving => {
+            Err("this archiver does not hold the lock and has not detected another active archiver")
+        }
         Role::Writer if shared.newest.is_none() => {
             Err("the continuous archive has no base snapshot yet")
         }

@@ -44,11 +44,7 @@ impl Applied {
         let header = status.header.unwrap_or_default();
         let unknown = || {
             Cause::Option(
-                format!(
-                    "the server reports an unknown etcd version: {:?}",
-                    status.version
-                )
-                .into(),
+                format!("the server reports an unknown etcd version: {:?}", status.version).into(),
             )
         };
         Ok(Self {

@@ -21,7 +21,9 @@ pub enum Refused {
         key_id: Option<String>,
     },
     /// The configuration has no key for this provider.
-    #[error("encrypted by {provider}, but the encryption configuration contains no key for that provider")]
+    #[error(
+        "encrypted by {provider}, but the encryption configuration contains no key for that provider"
+    )]
     NoProvider {
         /// The provider of the value.
         provider: String,

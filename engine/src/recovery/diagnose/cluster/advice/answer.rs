@@ -134,7 +134,9 @@ pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed:
         _ if damaged > 0 => format!(
             "{intact} of the {voters} voters have all their data, including {damaged} with damaged files (quorum is {needed})"
         ),
-        (1, 0) => "the only voting member is either missing from the inputs or not intact".to_owned(),
+        (1, 0) => {
+            "the only voting member is either missing from the inputs or not intact".to_owned()
+        }
         (1, _) => "the only voting member is present and intact".to_owned(),
         (_, 0) => format!("none of the {voters} voters is present and intact (quorum is {needed})"),
         (_, 1) => format!("1 of the {voters} voters is present and intact (quorum is {needed})"),

@@ -332,10 +332,14 @@ fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
                 ),
                 None => match [parting.one, parting.other].map(is_restored) {
                     [true, false] => {
-                        format!("{one} was restored, so the timelines diverge at the restored snapshot")
+                        format!(
+                            "{one} was restored, so the timelines diverge at the restored snapshot"
+                        )
                     }
                     [false, true] => {
-                        format!("{other} was restored, so the timelines diverge at the restored snapshot")
+                        format!(
+                            "{other} was restored, so the timelines diverge at the restored snapshot"
+                        )
                     }
                     _ => {
                         "their revisions, raft indexes or members contradict each other".to_owned()
@@ -414,8 +418,9 @@ fn add_quorum_findings(
         );
         findings.push(Finding::note(Code::NoMajority, Place::File, message));
     } else {
-        let message =
-            format!("{here}. The other members may have accepted writes that are not in these files");
+        let message = format!(
+            "{here}. The other members may have accepted writes that are not in these files"
+        );
         findings.push(Finding::warning(Code::NoMajority, Place::File, message));
     }
 }

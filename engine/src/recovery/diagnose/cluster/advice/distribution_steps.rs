@@ -115,10 +115,7 @@ impl Distribution {
         vec![
             step(stop, format!("systemctl stop {unit}")),
             reset.after(["remove `server:` from the configuration of one server"]),
-            step(
-                "start this server after the restore finishes",
-                format!("systemctl start {unit}"),
-            ),
+            step("start this server after the restore finishes", format!("systemctl start {unit}")),
             self.rejoin("on all other servers, one at a time"),
         ]
     }

@@ -128,17 +128,14 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
         (format!("salvaged-{}", salvage.revision), Given { salvage: true, ..given.clone() });
     let mut step = step(why, command(gathered, &given, None, &name, salvage.bump_revision));
     let only_if = match checked.recovery {
-        Some(_) => {
-            "only if you prefer newer data to the consistent data from the recovery above"
-        }
+        Some(_) => "only if you prefer newer data to the consistent data from the recovery above",
         None => NOTHING_ELSE,
     };
     limit(std::slice::from_mut(&mut step), &format!("{only_if}{}", no_majority(gathered)));
     Some(step)
 }
 
-const NOTHING_ELSE: &str =
-    "only if no other member or backup is available as an additional input";
+const NOTHING_ELSE: &str = "only if no other member or backup is available as an additional input";
 
 /// The step for a data dir with a damaged db and no log. Such a db is only joined on request, so its state is not known here.
 fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
@@ -321,8 +318,7 @@ fn new_cluster(
         // This command says itself how to go on.
         vec![step(format!("recover {state} for a new cluster. {has}{then}"), command)]
     } else if nodes.are_ours() {
-        let accept =
-            if recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
+        let accept = if recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
         applied(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
     } else {
         return;
@@ -465,10 +461,8 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
         outputs.push(output);
     }
     for output in outputs {
-        let why = format!(
-            "check {} for recovery instructions if its data is correct",
-            output.display()
-        );
+        let why =
+            format!("check {} for recovery instructions if its data is correct", output.display());
         steps.push(step(
             why,
             (gathered.command)(&Task::Doctor { paths: vec![output], wal_dirs: Vec::new() }),

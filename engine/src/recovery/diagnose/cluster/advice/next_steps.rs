@@ -128,9 +128,7 @@ pub(super) fn next(
     match &gathered.survey.kinship {
         Kinship::Clusters(clusters) => {
             let why = |id: String| {
-                format!(
-                    "check the members of cluster {id} separately, ignoring the other inputs"
-                )
+                format!("check the members of cluster {id} separately, ignoring the other inputs")
             };
             // A member without its db needs the backup that fits it.
             let with_backups = |members: &[usize]| {
@@ -450,8 +448,7 @@ fn doctor_task_with_replacements(
 fn nested_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
     gathered.facts.iter().find(|one| one.inside.is_some())?;
     let doctor = doctor_task_with_replacements(gathered, given, |one| one.inside.clone());
-    let why =
-        "check the data dir inside the specified path. The path itself is not a data dir";
+    let why = "check the data dir inside the specified path. The path itself is not a data dir";
     Some(step(why, (gathered.command)(&doctor)))
 }
 
@@ -512,9 +509,14 @@ fn add_ignored_file_steps(
             let because = format!("it contains data missing from {}", input.path.display());
             steps.push(match stray.kind {
                 // It may continue the history of the dirs.
-                StrayKind::Db(_) => step(format!("check {shown} too, because {because}"), doctor_command_with_file(gathered, &stray.path)),
+                StrayKind::Db(_) => step(
+                    format!("check {shown} too, because {because}"),
+                    doctor_command_with_file(gathered, &stray.path),
+                ),
                 _ => step(
-                    format!("check {shown} instead, because {because}. The current member is ignored"),
+                    format!(
+                        "check {shown} instead, because {because}. The current member is ignored"
+                    ),
                     doctor(
                         stray.path.clone(),
                         input.given_wal_dir.as_ref().map(|_| stray.path.join("wal")),

@@ -87,9 +87,9 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
             Some(format!("{} cannot be read", gathered.paths(places)))
         }
         _ if running > 0 => Some(counted(running, "member is running", "members are running")),
-        (Some(Obstacle::Unsure(..)), _) => {
-            Some("cannot determine from the WAL which backup the cluster was restored from".to_owned())
-        }
+        (Some(Obstacle::Unsure(..)), _) => Some(
+            "cannot determine from the WAL which backup the cluster was restored from".to_owned(),
+        ),
         (Some(Obstacle::TwoStates), _) => {
             Some("the db and the WAL contain different data".to_owned())
         }
@@ -107,7 +107,10 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
             let open = recovery.ledger.iter().filter(|it| it.is_open());
             let mut paths = Vec::from_iter(open.map(|it| &it.path));
             paths.dedup();
-            Some(format!("the recovered data may not include every write from {}", listed(paths, 2)))
+            Some(format!(
+                "the recovered data may not include every write from {}",
+                listed(paths, 2)
+            ))
         }
         (None, Some(_)) if verdict(gathered, checked) == Verdict::RecoverableWithLoss => {
             Some("later writes may be missing from all of these files".to_owned())
@@ -207,7 +210,9 @@ fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
     match gathered.survey.kinship {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",
-        Kinship::One if has_state => "the inputs differ, and etcdsnap cannot determine which is correct",
+        Kinship::One if has_state => {
+            "the inputs differ, and etcdsnap cannot determine which is correct"
+        }
         Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
             "nothing was ever stored here"
         }

@@ -103,7 +103,10 @@ fn predict_starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> 
         if matches!(discount, Some(Discount::RolledBack | Discount::Forgetful))
             || best.apart.contains(&place)
         {
-            start.unless(StartOutcome::Unknown, "this member is missing writes found in another input");
+            start.unless(
+                StartOutcome::Unknown,
+                "this member is missing writes found in another input",
+            );
         }
         Some(start)
     };
