@@ -123,7 +123,7 @@ mod tests {
             assert_eq!(addresses(list).unwrap(), expected);
         }
         for list in ["[::1]", "https://[::1]", "[127.0.0.1]", "[]"] {
-            assert!(addresses(list).unwrap_err().to_string().contains("no port"), "{list}");
+            assert!(addresses(list).unwrap_err().to_string().contains("missing a port"), "{list}");
         }
     }
 }

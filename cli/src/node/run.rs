@@ -230,7 +230,7 @@ impl<'h> Run<'h> {
             (Action::StopContainers, ..) => listed(
                 "stopped",
                 host.pods()?.stop(true)?,
-                "no containers were running in the control plane",
+                "no control plane containers were running",
             ),
             (Action::RestartClients, ..) => {
                 systemd::stop("kubelet")?;

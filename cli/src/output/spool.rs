@@ -43,7 +43,7 @@ impl Spool {
             self.move_to_file().map_err(|error| match error.downcast() {
                 Ok(archive::Error::Spool { directory, source }) => {
                     let place = directory.display();
-                    let what = format!("write the output to a temporary file in {place} (set TMPDIR to use another directory): {source}");
+                    let what = format!("cannot write the output to a temporary file in {place} (set TMPDIR to use another directory): {source}");
                     io::Error::new(source.kind(), FlattenedError::new(what, SystemFault::of(&source)))
                 }
                 Ok(error) => error.into(),

@@ -44,7 +44,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     if found.removed > 0 {
         let objects = counted(found.removed, "object was", "objects were");
         context.warn(&format!(
-            "left out: {objects} deleted or expired, but the files do not show which occurred. To list the affected Events, run `etcdsnap kube history PATH events -A`"
+            "left out: {objects} deleted or expired, but the files do not distinguish deletion from expiry. To list the Events among these objects, run `etcdsnap kube history PATH events -A`"
         ));
     }
     if found.timeless > 0 {

@@ -111,7 +111,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
     if let Some(key) = &seen.first_stray {
         let (objects, key) = (counted(seen.strays, "object is", "objects are"), for_terminal(key));
         context.warn(&format!(
-            "warning: {path}: {objects} omitted because the key is not a valid API server key. The first such key is {key}; use `etcdsnap get` to print its value"
+            "warning: {path}: {objects} omitted because no API server would use such a key. The first affected key is {key}; use `etcdsnap get` to print its value"
         ));
     }
 }

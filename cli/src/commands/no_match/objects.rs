@@ -72,7 +72,7 @@ impl NoMatch<'_> {
             self.note(&format!("no Kubernetes objects were found under {}; use `etcdsnap keys` to list the keys in this input", escape(prefix)));
         } else if namespaces.is_empty() {
             if !found.similar_names.is_empty() {
-                self.note(&format!("these names are similar: {}", listed(&found.similar_names)));
+                self.note(&format!("similar names were found: {}", listed(&found.similar_names)));
             } else if name.is_some() {
                 self.note(
                     "to list the existing names, run `etcdsnap kube get` with only the type and -A",

@@ -112,7 +112,7 @@ pub(super) fn require_word(
     let others = names(others);
     let message = if seen.has_lost_data() && seen.counting_dirs().next().is_none() {
         format!(
-            "{lister} lists other voting members ({others}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop them and add --others-stopped only if their data is also lost, or is among the inputs"
+            "{lister} lists other voting members ({others}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or is among the inputs"
         )
     } else {
         format!(

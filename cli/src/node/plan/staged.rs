@@ -194,7 +194,7 @@ impl Verdict {
             } else if has(LossKind::Misfit) {
                 MISFIT
             } else if has(LossKind::ForkedDir) {
-                "an old data dir and the current one each contain different writes that cannot be merged, so nothing was changed. Add \
+                "an old data dir and the current one each contain writes that are missing from the other. They cannot be merged, so nothing was changed. Add \
              --accept-loss to keep the current data. The old data dir is not deleted, and `etcdsnap diff` shows the differences"
             } else if has(LossKind::V2) {
                 "the new data does not contain the v2 keys, so nothing was changed. Save the keys with `etcdsnap export-v2`, then add --accept-loss"
