@@ -198,7 +198,7 @@ catalogue! {
         "If the downgrade is intended, let it continue. Otherwise, cancel it.", [CancelDowngrade, RestoreWithoutDowngrade]),
     /// An element of a page lies outside the page.
     ElementBounds("element-bounds", Pages, [Damage],
-        "A page points to a key or a value beyond the end of the page, or it lists more elements than a page can contain. Some or all of the records on that page cannot be read.",
+        "A page points to a key or a value beyond the end of the page, or it lists more elements than the page can contain. Some or all of the records on that page cannot be read.",
         "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// An element of a page has unknown flags.
     ElementFlags("element-flags", Pages, [Damage],
@@ -242,7 +242,7 @@ catalogue! {
         "Do not start etcd on this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
     /// Two consecutive records of a key are inconsistent.
     Generation("generation", History, [Damage],
-        "The version of a key increases by one with each change, but this key skips a version. A record of this key is therefore missing or was modified. This record can be read, but older values of the key may be lost.",
+        "The version of a key increases by one with each change, but this record breaks that sequence. A record of this key is therefore missing or was modified. The reported record can be read, but older values of the key may be lost.",
         "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging lists every key that may be incorrect.", [Diagnose, History, Salvage]),
     /// An input contains writes that are not in the data chosen for recovery.
     HeldAlone("held-alone", Cluster, [Warning, Note],
@@ -338,7 +338,7 @@ catalogue! {
         "Address the listed findings. A file with this many findings is rarely worth repairing, so run doctor on the data dirs and your backups.", [Diagnose, Verify, Salvage]),
     /// Two places in the file refer to the same page.
     MultipleReferences("multiple-references", Pages, [Damage],
-        "Every page should be referenced exactly once in the tree, but this page is referenced twice. One reference therefore points to the wrong data, and the original data is unreachable. Starting etcd on this file makes the damage worse.",
+        "Every page should be referenced exactly once in the tree, but this page is referenced more than once. One reference therefore points to the wrong data, and the original data is unreachable. Starting etcd on this file makes the damage worse.",
         "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The WAL segment that follows a full segment is missing.
     NextSegmentMissing("next-segment-missing", Member, [Warning],
@@ -366,7 +366,7 @@ catalogue! {
         "Copy the file from its source again, and compare the sizes and checksums of both copies. If there is no other copy, restore this one without verifying the checksum.", [RestoreUnchecked]),
     /// Another data dir of the same member is newer, or may be newer.
     OlderCopy("older-copy", Cluster, [Warning, Note],
-        "Two data dirs belong to the same member, and this one is ignored. If this is reported as a note, the other data dir is at least as new. If it is reported as a warning, the other data dir is damaged, and either data dir may be newer.",
+        "Two data dirs belong to the same member, and this one is ignored. If this is reported as a note, the other data dir is at least as new. If it is reported as a warning, the other data dir is damaged, and either copy may be newer.",
         "Omit the older copy and recover from the newer one. Never start etcd on both copies.", [DiagnoseAll]),
     /// A page refers to a page that does not exist in the db.
     OutOfBounds("out-of-bounds", Pages, [Damage],
@@ -419,7 +419,7 @@ catalogue! {
     /// Some etcd releases do not start on the restored data.
     RefusingServers("refusing-servers", Restore, [Note],
         "The data prevents the listed etcd releases from starting. No data is lost.",
-        "Start an etcd release that is compatible with the data. The finding lists the compatible releases.", []),
+        "Start an etcd release that is compatible with the data. The finding lists the compatible releases, if any.", []),
     /// The member was removed from its cluster.
     Removed("removed", Member, [Warning],
         "This member no longer belongs to its cluster. The cluster continued without it, so the member's files contain no writes made after the removal.",
@@ -555,7 +555,7 @@ catalogue! {
     /// The data dir contains an unknown file.
     UnknownFile("unknown-file", Member, [Note],
         "The data dir contains a file or directory that etcd did not create. etcd ignores it.",
-        "Find out who created the file or directory. If it is not needed, move it out of the data dir.", []),
+        "Find out where the file or directory came from. If it is not needed, move it out of the data dir.", []),
     /// Elements of a page overlap.
     Unpacked("unpacked", Pages, [Damage],
         "Every key and value should occupy a separate part of the page, but here some of them overlap or are in the wrong place. At least one record contains bytes that belong to another record.",
@@ -582,12 +582,12 @@ catalogue! {
         "Save a snapshot of the v3 keys, and restore from it. If you need the v2 keys, look for them in older raft snapshots.", [Save, Restore]),
     /// A record in the db differs from the write in the WAL.
     ValueChanged("value-changed", Member, [Damage],
-        "The WAL is complete back to entry 1, but a key or value in the db does not match the WAL. The db was modified by a disk fault or by something other than etcd. The WAL contains the correct data.",
+        "The WAL is complete back to entry 1, but a key or value in the db does not match the WAL. The db was modified by a disk fault or by a program other than etcd. The WAL contains the correct data.",
         "Recover this member. The recovery takes the values from the WAL. Also check the disk.", [Recover, SaveLogAlone]),
     /// The WAL ends before the db does.
     WalBehind("wal-behind", Member, [Damage],
         "The db contains committed entries that are not in the WAL. Either the end of the WAL is missing, or the WAL belongs to another db. The db may contain more data than the WAL.",
-        "Look for the missing last part of the WAL. If you cannot find it, save a snapshot of the db alone, or use another member.", [SaveDbAlone, DiagnoseAll]),
+        "Look for the rest of the WAL. If you cannot find it, save a snapshot of the db alone, or use another member.", [SaveDbAlone, DiagnoseAll]),
     /// The WAL is damaged before its end.
     WalDamaged("wal-damaged", Member, [Damage],
         "A record in the WAL is damaged, and the records after it cannot be trusted. Writes that are only in that part of the WAL are lost from this member.",
@@ -626,7 +626,7 @@ catalogue! {
         "Specify the full member list, or run a recovery instead, which can keep the old members. If only one member is lost, do not restore. Remove that member from the running cluster, and add it again.", [Recover]),
     /// The data does not fit within the quota.
     OverQuota("over-quota", Restore, [Warning],
-        "Even without history and free pages, the db is close to or exceeds the quota. A cluster that starts on this db raises the NOSPACE alarm at its first write.",
+        "Even without history and free pages, the db size is near or above the quota. A cluster that starts on this db raises the NOSPACE alarm at its first write.",
         "Start the members with a larger quota, or exclude the keys that you do not need.", [ShowSpace]),
     /// The WAL of a restored cluster does not say how it was restored.
     RestoreUnknown("restore-unknown", Cluster, [Damage, Warning],
@@ -730,11 +730,11 @@ catalogue! {
         "If the cluster really is new, no action is needed. Otherwise, let this node rejoin the other members. If there are no other members, restore a backup.", [DiagnoseAll]),
     /// One backup in a directory was chosen as the input.
     BackupChosen("backup-chosen", Snapshot, [Warning, Note],
-        "etcdsnap selected this cluster's intact backup with the most recent data. Later backups were compared with the result, and earlier backups were not read.",
+        "etcdsnap selected the intact backup that contains this cluster's most recent data. Later backups were compared with the result, and earlier backups were not read.",
         "To use another backup, specify its path. If the finding lists damaged backups, check the process that creates your backups.", [Verify]),
     /// The backup contains encrypted objects, but not their encryption key.
     KeyNotKept("key-not-kept", Snapshot, [Note],
-        "An API server has encrypted some objects, usually Secrets, with a key from a file on its node. If all control plane nodes are lost, these objects cannot be decrypted.",
+        "An API server has encrypted some objects, usually Secrets, with a key from a file on its node. If all control plane nodes are lost, these objects can no longer be decrypted.",
         "Save the certificates and configuration with each backup, or keep the encryption configuration and the PKI in another safe place.", []),
     /// The certificate and configuration bundle is missing, damaged or unsafe.
     NodeFiles("node-files", Snapshot, [Damage, Warning],

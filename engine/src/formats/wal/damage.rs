@@ -129,7 +129,7 @@ impl Damage {
 fn length_said(says: u64, left: u64) -> String {
     let bytes = if says == 1 { "byte" } else { "bytes" };
     if says > left {
-        format!("{says} {bytes}, but the space left in the segment is only {left}")
+        format!("{says} {bytes}, but the segment has only {left} left")
     } else {
         format!("{says} {bytes}, which is wrong")
     }

@@ -65,10 +65,10 @@ impl Links {
             let why = match chain.history.cmp(&own.history) {
                 Ordering::Equal => continue,
                 Ordering::Less => {
-                    "belongs to an earlier timeline, before the revision went backwards; to read that timeline, specify its last file"
+                    "part of an earlier timeline, from before the revision went backwards; to read that timeline, specify its last file"
                 }
                 Ordering::Greater => {
-                    "belongs to a later timeline, after the revision went backwards; to read that timeline, specify its last file"
+                    "part of a later timeline, from after the revision went backwards; to read that timeline, specify its last file"
                 }
             };
             parts.extend(chain.files().map(|file| Unapplied::unknown(&file.path, why)));

@@ -34,9 +34,13 @@ impl Summary {
 
     /// A finding for a member with such data, or `None` if it has none.
     pub fn finding(&self) -> Option<Finding> {
+        let verb = match (self.keys, self.directories, self.auth) {
+            (1, 0, 0) | (0, 1, 0) | (0, 0, 1) => "is",
+            _ => "are",
+        };
         let message = match self.content() {
             Some(content) => format!(
-                "{content} from the v2 API are in the raft snapshot and the WAL, not in the db. This data is not saved or restored, and etcd 3.6.16 does not start on these files. Use export-v2 to list the v2 data"
+                "{content} from the v2 API {verb} in the raft snapshot and the WAL, not in the db. Snapshots and restores omit this data, and etcd 3.6.16 does not start on these files. Use export-v2 to list the v2 data"
             ),
             None if self.requests > 0 => format!(
                 "the v2 store is empty, but the WAL has {} to the v2 API. As a result, etcd 3.6.16 does not start on these files",
@@ -61,7 +65,11 @@ mod tests {
     #[test]
     fn content_is_counted_in_words() {
         let where_they_are = "from the v2 API are in the raft snapshot and the WAL, not in the db";
-        assert_eq!(said(1, 0, 0, 0), format!("1 key {where_they_are}"));
+        assert_eq!(
+            said(1, 0, 0, 0),
+            "1 key from the v2 API is in the raft snapshot and the WAL, not in the db"
+        );
+        assert_eq!(said(1, 1, 0, 0), format!("1 key and 1 directory {where_they_are}"));
         assert_eq!(
             said(3, 1, 2, 9),
             format!("3 keys, 1 directory and 2 users and roles {where_they_are}")

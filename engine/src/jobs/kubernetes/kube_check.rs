@@ -73,7 +73,7 @@ pub fn check(
 fn require_one_cluster(store: &Store<'_>) -> Result<(), Error> {
     let [one, other, ..] = store.layout.coverage.clusters.as_slice() else { return Ok(()) };
     let message = format!(
-        "found several clusters, including {one:?} and {other:?}: specify the prefix of one cluster"
+        "found several clusters, including those under {one:?} and {other:?}: specify the prefix of one cluster"
     );
     Err(Error::new(Cause::Option(message.into())))
 }

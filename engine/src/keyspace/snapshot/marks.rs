@@ -95,7 +95,7 @@ pub(super) fn record_at_mark(
         let alive = KeyIndex::build(space.bucket(), mark, progress)?.live_keys();
         if judged.records_below == alive {
             let message = format!(
-                "{missing}. This happens when etcd before 3.4.34 and 3.5.16 stops between the last batch and the end of a compaction (etcd#17780), or when the db is copied while a server is writing to it{beyond}. Compare the number of keys with another member or backup"
+                "{missing}. This can happen when etcd before 3.4.34 and 3.5.16 stops between the last batch and the end of a compaction (etcd#17780), or when the db is copied while a server is writing to it{beyond}. Compare the number of keys with another member or backup"
             );
             return Ok(Some(Finding::warning(Code::MarkRecord, place(SCHEDULED_COMPACT), message)));
         }

@@ -25,7 +25,7 @@ use crate::{
         meta::Meta,
     },
     keyspace::mvcc::{self, KeySpace, Scan, rules},
-    keyspace::schema::{MetaRecords, RecordError, Store, auth, bucket, compacted, members, small},
+    keyspace::schema::{MetaRecords, Store, auth, bucket, compacted, members, small},
 };
 
 /// Verifies a db file or snapshot. Checks the digest and the structure in parallel.
@@ -145,7 +145,7 @@ fn trailer(
     let stored = image.original.and_then(|it| it.digest).map_or(image.trailer(), Trailer::Present);
     let behind = (image.behind() > 0).then(|| {
         let message = format!(
-            "{} the SHA-256 checksum. Trailing bytes are added when a file is copied from a block device or tape, or with `dd conv=sync`. `etcdutl snapshot restore` expects the checksum at the end of the file and refuses this file",
+            "{} the SHA-256 checksum. Trailing bytes can be added when a file is copied from a block device or tape, or with `dd conv=sync`. `etcdutl snapshot restore` expects the checksum at the end of the file and refuses this file",
             counted(image.behind(), "byte follows", "bytes follow")
         );
         Finding::note(Code::BehindDigest, Place::Offset(db.size_bytes().saturating_add(32)), message)
@@ -400,10 +400,7 @@ fn buckets(store: &Store<'_>) -> Result<Vec<Finding>, bolt::Error> {
         let name = String::from_utf8_lossy(item.key).into_owned();
         let place = Place::Element { page: item.page.0, index: item.index };
         if !item.is_bucket() {
-            let message = format!(
-                "{name:?} is a plain value in the list of buckets; {}",
-                RecordError::Bucket
-            );
+            let message = format!("top-level key {name:?} is a plain value, not a bucket");
             findings.push(Finding::damage(Code::Bucket, place, message));
         } else if !bucket::ALL.contains(&name.as_str()) {
             findings.push(Finding::note(

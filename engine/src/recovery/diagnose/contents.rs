@@ -67,7 +67,7 @@ pub(super) fn contents(
         .map(|metadata| MemberId(metadata.node_id()));
     if let Some(own) = own.filter(|own| removed.contains(own)) {
         let message = format!(
-            "these files belong to member {own}, which was removed. The cluster continued without this member"
+            "these files belong to member {own}, which was removed from its cluster. The cluster continued without this member"
         );
         found.add(Verdict::Recoverable, Finding::warning(Code::Removed, Place::File, message));
     }

@@ -118,7 +118,7 @@ pub(super) fn unjudged(
         }
         let more = match &entry.kind {
             EntryKind::SetAside => {
-                ". This item was moved here by etcdsnap at a user's request. To use it, specify its path"
+                ". etcdsnap moved this data here on request. To use it, specify its path"
             }
             _ if entry.may_hold_data() => ". It may contain data, so keep it",
             _ if is_among_own(opened, path) => "",

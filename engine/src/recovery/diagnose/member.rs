@@ -227,7 +227,7 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
         let last = last_snapfile(opened);
         if last > 0 && opened.wal().is_some_and(|wal| wal.last_index.is_none()) {
             let message = format!(
-                "a raft snapshot shows that this member reached entry {last}, but the entries were not found in any db or WAL"
+                "a raft snapshot shows that this member reached entry {last}, but its entries were not found in any db or WAL"
             );
             found.damage(lost, Code::WalBehind, message);
         }
@@ -544,7 +544,7 @@ fn torn(opened: &Opened, at: &At, found: &mut Found) {
     }
     let (follow, them) = if unsynced == 1 { ("follows", "it") } else { ("follow", "them") };
     let message = format!(
-        "{} {follow} a sector of zeros at {at}. The WAL shows no sign of a sync. If there was a power cut, this write was never synced, so the member never acknowledged {them}. If there was no power cut, writes are lost. etcd silently discards {them}",
+        "{} {follow} a sector of zeros at {at}. The WAL shows no sign that this write was synced. If there was a power cut, the write was never synced, so the member never acknowledged {them}. If there was no power cut, writes are lost. etcd silently discards {them}",
         counted(unsynced, "entry", "entries")
     );
     found.warn(Verdict::Healthy, Code::UnsyncedWal, message);

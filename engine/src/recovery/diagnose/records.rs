@@ -58,7 +58,7 @@ pub(super) fn against_log(
         let place = Place::Record { bucket: name, key: Vec::new() };
         if changed.count > 0 {
             let message = format!(
-                "{} in the db without a matching write in the WAL: {}. The WAL is complete from entry 1 onward",
+                "{} in the db without a matching write in the WAL: {}. The WAL is complete back to entry 1",
                 counted(changed.count, "record has a value", "records have values"),
                 first_of(changed.count, &changed.keys)
             );

@@ -166,7 +166,7 @@ impl Mending {
             format!("no input contains all records for {it}, so some keys may be missing")
         });
         let entries = ranges("entry", "entries", &plan.lost_entries)
-            .map(|it| format!("no WAL contains {it}: those writes may be missing, and later transactions may take the wrong branch"));
+            .map(|it| format!("no WAL contains {it}: the corresponding writes may be missing, and later transactions may take the wrong branch"));
         let start = plan.start.is_guess.then(|| {
             format!("cannot determine which WAL entry follows revision {}, so later writes may be missing or repeated", plan.start.revision)
         });

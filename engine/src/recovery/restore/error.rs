@@ -27,7 +27,7 @@ pub enum Error {
     Advertised(#[source] UrlError),
     /// etcd allows neither without the other: without the compaction, watches could miss events.
     #[error(
-        "the revision must be both raised and marked as compacted, or watches would silently miss events"
+        "raising the revision and marking it as compacted must be requested together; otherwise, watches would silently miss events"
     )]
     BumpWithoutMark,
     /// The raised revision would exceed the range of revisions, or leave too few for the new cluster.

@@ -28,7 +28,7 @@ pub enum IdentityError {
     },
     /// The member to restore is not in the cluster.
     #[error(
-        "member {name:?} was not found in the initial cluster, which has {}",
+        "member {name:?} was not found in the initial cluster (members: {})",
         if known.is_empty() { "none".to_owned() } else { known.join(", ") }
     )]
     UnknownName {
@@ -405,13 +405,13 @@ mod tests {
         let error = IdentityError::UnknownName { name: "c".to_owned(), known };
         assert_eq!(
             error.to_string(),
-            "member \"c\" was not found in the initial cluster, which has a, b"
+            "member \"c\" was not found in the initial cluster (members: a, b)"
         );
         assert_eq!(identify("c", twice, "t", "http://h:1"), Err(error));
         let error = identify("a", ",", "t", TEN).unwrap_err();
         assert_eq!(
             error.to_string(),
-            "member \"a\" was not found in the initial cluster, which has none"
+            "member \"a\" was not found in the initial cluster (members: none)"
         );
     }
 

@@ -34,7 +34,7 @@ impl Plan {
         let (path, Owner { uid, gid }) =
             others.find(|(_, other)| self.owner.is_none() && other.uid != own)?;
         let message = format!(
-            "the files belong to user {own}, but {} belongs to user {uid}. The server will not start as that user. Change the owner of the files to {uid}:{gid}",
+            "the files belong to user {own}, but {} belongs to user {uid}. If the server runs as that user, it will not start. Change the owner of the files to {uid}:{gid}",
             path.display()
         );
         Some(Finding::warning(Code::FileOwner, Place::File, message))

@@ -54,7 +54,7 @@ pub(crate) enum Unsure {
     Bump,
     #[error("the WAL matches more than one backup")]
     Backup,
-    #[error("{} not found in the WAL or the backup: either clients were out of date, or this is the wrong backup",
+    #[error("{} found in neither the WAL nor the backup: either clients were out of date, or this is the wrong backup",
         counted(*.0 as u64, "transaction condition refers to a revision", "transaction conditions refer to revisions"))]
     Doubts(usize),
     #[error(

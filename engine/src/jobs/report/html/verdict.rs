@@ -63,7 +63,9 @@ impl Judgement {
             sentence = match is_healthy(answer) {
                 true => start,
                 false => {
-                    format!("{start} Use this fallback only if that is not possible: {sentence}")
+                    format!(
+                        "{start} Use the following fallback only if that is not possible. {sentence}"
+                    )
                 }
             };
         }

@@ -73,7 +73,7 @@ impl Expirer {
         };
         if is_pinned {
             let text = format!(
-                "the end of timeline {history} is kept until you release it, because the next timeline may not contain the same keys: {}",
+                "the end of timeline {history} is kept until you release it, because the next timeline might not contain all of that timeline's keys: {}",
                 path.display()
             );
             archiver.report(Incident::HistoryKept { history: *history }, &text);

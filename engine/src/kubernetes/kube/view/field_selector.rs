@@ -212,7 +212,7 @@ mod tests {
         };
         check("pods", "spec.nodeName=a,metadata.namespace=b").unwrap();
         let error = check("nodes", "metadata.namespace=b").unwrap_err().to_string();
-        let known = "nodes cannot be selected by metadata.namespace, only by metadata.name, spec.unschedulable";
+        let known = "nodes cannot be selected by metadata.namespace (supported fields: metadata.name, spec.unschedulable)";
         assert_eq!(error, known);
     }
 }

@@ -248,10 +248,10 @@ fn an_idle_day_takes_under_thirty_thousand_requests() {
 #[test]
 fn a_writer_and_a_standby_end_after_ten_seconds_beside_an_abandoned_wal() {
     for (id, puts, is_removed, why) in [
-        (2, 8, false, "it belongs to member"),
+        (2, 8, false, "the WAL belongs to member"),
         (1, 2, false, "after entry 8 of term 2, but the member is at entry 2 "),
         (1, 20, false, "after entry 8 of term 2, but the member is at entry 20 "),
-        (1, 8, true, "it is gone"),
+        (1, 8, true, "the WAL no longer exists"),
     ] {
         let site = Site::new(0, week);
         let mut bed = Bed::new(&site, &[0, 1, 2]);
