@@ -62,7 +62,8 @@ impl Proof<'_, '_> {
         // A purged WAL may just have lost the common entries. Then look at the newest record that both dbs share: if the state's log
         // never put it, it came through the restore, and `old` has nothing from after that.
         let Some(db) = &old.db else { return Ok(false) };
-        let newest_common = Compared::of(db, db.revision, self.state, self.progress)?.newest_shared;
+        let newest_common =
+            Compared::of(db, db.revision, self.state, self.progress)?.newest_shared_revision;
         Ok(db.record(newest_common)?.is_none_or(|record| !self.has_logged_put(&record.kv)))
     }
 
@@ -71,7 +72,7 @@ impl Proof<'_, '_> {
     ///
     /// A revision bump shows where that restore was. Without one, only the state's very last record is sure to be from after it.
     pub fn records_allow_restore_after(&self, old: &Stored<'_>) -> Result<bool, Error> {
-        let (mut is_after_last_bump, mut shares_record_since, mut shares_last_record) =
+        let (mut is_after_last_bump, mut shares_record_after_bump, mut shares_last_record) =
             (false, false, false);
         for item in self.state.items() {
             let item = item?;
@@ -79,21 +80,21 @@ impl Proof<'_, '_> {
             if item.value.is_empty() {
                 is_after_last_bump =
                     Record::key_of(&item)?.revision.main >= self.state.lowest_start_revision();
-                (shares_record_since, shares_last_record) = (false, false);
+                (shares_record_after_bump, shares_last_record) = (false, false);
                 continue;
             }
-            shares_last_record = old.item(item.key)?.is_some_and(|twin| {
-                self.state.space.form().is_same(item.value, (old.space.form(), twin.value))
+            shares_last_record = old.item(item.key)?.is_some_and(|old_item| {
+                self.state.space.form().is_same(item.value, (old.space.form(), old_item.value))
             });
-            shares_record_since |= is_after_last_bump && shares_last_record;
+            shares_record_after_bump |= is_after_last_bump && shares_last_record;
         }
         let compared = Compared::of(old, old.revision, self.state, self.progress)?;
         // A cluster that has started empty creates its first keys at the same revisions again.
         let differs_only_later =
-            compared.first_difference.is_none_or(|first| first > compared.newest_shared);
+            compared.first_difference.is_none_or(|first| first > compared.newest_shared_revision);
         let has_common_past = compared.equal_records >= RECORDS_OF_ONE_CLUSTER
             || (compared.equal_records > 0 && differs_only_later);
-        Ok(has_common_past && !shares_record_since && !shares_last_record)
+        Ok(has_common_past && !shares_record_after_bump && !shares_last_record)
     }
 
     /// Whether the db `old` and the recovered state had already diverged before the state's last restore, for example because a machine
@@ -102,14 +103,14 @@ impl Proof<'_, '_> {
     /// The state's records up to its `lowest_start_revision` came from the restored backup. If `old` continues that backup, it had each
     /// of them too. Records from before the raft log of `old` are not compared, because `old` may itself come from a restore.
     fn has_diverged_before_restore(&self, old: &Stored<'_>) -> Result<bool, Error> {
-        let last_inherited = self.state.lowest_start_revision().min(old.revision);
+        let last_inherited_revision = self.state.lowest_start_revision().min(old.revision);
         // Building this index reads all of `old`, so it waits until a compacted record needs it.
         let mut old_keys = None;
         for item in self.state.items() {
             self.progress.go_on().map_err(mvcc::Error::from)?;
             let item = item?;
             let revision = Record::key_of(&item)?.revision.main;
-            if revision > last_inherited {
+            if revision > last_inherited_revision {
                 break;
             }
             let is_revision_bump = item.value.is_empty();
@@ -117,8 +118,8 @@ impl Proof<'_, '_> {
                 continue;
             }
             let old_had_record = match old.item(item.key)? {
-                Some(twin) => {
-                    self.state.space.form().is_same(item.value, (old.space.form(), twin.value))
+                Some(old_item) => {
+                    self.state.space.form().is_same(item.value, (old.space.form(), old_item.value))
                 }
                 None if revision > old.compacted => false,
                 // A compaction only removes a record if a later one has overwritten or deleted its key.
@@ -144,13 +145,13 @@ impl Proof<'_, '_> {
 }
 
 /// A backup or a copy of a member that may be from before a restore.
-struct OldPart {
+struct OldCopy {
     facts: BackupFacts,
     has_db: bool,
     /// Whether it is a renamed member dir beside the present one.
-    is_set_aside: bool,
+    is_renamed_member_dir: bool,
     /// Whether the time in its facts is that of its own last write.
-    has_own_time: bool,
+    is_time_reliable: bool,
     /// Whether it is shown to have writes that the state lacks.
     has_other_writes: bool,
 }
@@ -204,52 +205,43 @@ impl NearbyFiles<'_> {
         }
     }
 
-    /// Whether the recovered state contains a backup that was taken after a restore, while `input` is from before that restore. `parts`
-    /// are the db and the WAL of `input`, and `has_other_writes` says whether it is proven to have writes that the state lacks.
+    /// Whether three things happened in this order: `input`, an old backup or member dir, was written; the cluster was restored
+    /// from a snapshot; and a new backup was taken, which the recovered state contains. That shows that the admin has accepted
+    /// the restore, so the caller need not report the writes that it discarded as lost.
+    ///
+    /// `parts` are the db and the WAL of `input`. `has_other_writes` says whether they are proven to have writes that the state
+    /// lacks.
     fn has_backup_after_restore(
         &self,
         input: &Input<'_>,
         parts: &DbAndLog<'_>,
         has_other_writes: bool,
     ) -> Result<bool, Error> {
-        let time = input.opened.ok().and_then(|opened| last_written(opened, self.options));
-        let Some(facts) = parts.backup_facts(time) else { return Ok(false) };
-        // A renamed member dir beside the present one, such as `member.old`, is the older one unless its time says otherwise. In a
-        // tar, where its path does not exist on disk, that time may only be the time of the tar.
-        let is_set_aside = parts.log.is_some() && self.lies_beside_member(input.path);
-        let has_own_time = !is_set_aside || input.path.exists();
-        let old = OldPart {
-            facts,
-            has_db: parts.db.is_some(),
-            is_set_aside,
-            has_own_time,
-            has_other_writes,
+        let Some(old) = self.describe_old_copy(input, parts, has_other_writes) else {
+            return Ok(false);
         };
-        // A member dir only gets another name by somebody's decision, but a backup may be from a history that was lost by accident.
-        if let Some(db) = &parts.db
-            && !is_set_aside
-            && self.proof.has_diverged_before_restore(db)?
-            && !self.has_sibling_after_earlier_restore(&old.facts)
-        {
+        if self.may_be_lost_by_accident(&old, parts)? {
             return Ok(false);
         }
-        let is_before_restored_log = is_set_aside && self.proof.is_before_restored_log(parts)?;
+        let predates_current_wal =
+            old.is_renamed_member_dir && self.proof.is_before_restored_log(parts)?;
+        // Try each backup that the state contains. Unlike a data dir, a backup has no WAL that names a member.
         for backup in self.proof.contained_dbs.iter().filter(|input| input.member().is_none()) {
             let opened = self.given.get(backup.place).and_then(|input| input.opened.ok());
             let (Some(db), Some(opened)) = (&backup.db, opened) else { continue };
             let facts = db.backup_facts(last_written(opened, self.options));
-            // If both were copied together, both files have the time of that copy, whatever date the name of the backup has. So the
-            // old part only counts as later if it is later than the file of the backup too.
-            let file = self.options.unpacking.stored(&opened.located().db).ok().flatten();
-            let latest_time = file.map(|file| file.modified).max(facts.time);
-            let is_old_part_later =
-                old.has_own_time && is_clearly_later(old.facts.time, latest_time);
-            // A restore forgets the removed members.
-            if is_old_part_later || !old.facts.members.is_disjoint(&db.removed) {
+            // A restore clears the list of removed members. If the backup has a member of `old` there, it may simply continue
+            // `old`.
+            let remembers_old_member = !old.facts.members.is_disjoint(&db.removed);
+            if self.is_written_after_backup(&old, opened, facts.time) || remembers_old_member {
                 continue;
             }
-            if self.is_after_restore_of(&old, db, &facts)
-                || (is_before_restored_log && self.proof.own_log_made(db, db.end())? == Fit::Yes)
+            if self.is_after_restore_of(&old, db, &facts) {
+                return Ok(true);
+            }
+            // A restore that keeps the ids and the revision only shows in the WAL that it began. It lies between the two if `old`
+            // is from before that WAL, and the entries of that WAL produced the backup.
+            if predates_current_wal && self.proof.match_db_with_state_log(db, db.end())? == Fit::Yes
             {
                 return Ok(true);
             }
@@ -257,8 +249,58 @@ impl NearbyFiles<'_> {
         Ok(false)
     }
 
+    /// Collects what is needed to decide whether `input`, an old backup or member dir, is from before a restore: its time,
+    /// revision and member ids. `parts` are its db and its WAL, and `has_other_writes` says whether they are proven to have
+    /// writes that the recovered state lacks. Returns `None` if it has neither an intact db nor a WAL.
+    fn describe_old_copy(
+        &self,
+        input: &Input<'_>,
+        parts: &DbAndLog<'_>,
+        has_other_writes: bool,
+    ) -> Option<OldCopy> {
+        let time = input.opened.ok().and_then(|opened| last_written(opened, self.options));
+        let facts = parts.backup_facts(time)?;
+        // An example is `member.old` beside `member`.
+        let is_renamed_member_dir = parts.log.is_some() && self.lies_beside_member(input.path);
+        // If such a dir is not on disk, it lies in a tar file, and `time` may only be the time of that file.
+        let is_time_reliable = !is_renamed_member_dir || input.path.exists();
+        let has_db = parts.db.is_some();
+        Some(OldCopy { facts, has_db, is_renamed_member_dir, is_time_reliable, has_other_writes })
+    }
+
+    /// Whether the cluster may have lost the writes of `old`, a backup or member dir whose db is in `parts`, without anybody
+    /// deciding so. The caller must then keep reporting them.
+    ///
+    /// The sign is that this db had diverged from the recovered state even before the last restore. Two things still show a
+    /// decision: somebody has renamed the member dir, or another backup in the folder shows an earlier restore.
+    fn may_be_lost_by_accident(&self, old: &OldCopy, parts: &DbAndLog<'_>) -> Result<bool, Error> {
+        let Some(db) = &parts.db else { return Ok(false) };
+        Ok(!old.is_renamed_member_dir
+            && self.proof.has_diverged_before_restore(db)?
+            && !self.has_sibling_after_earlier_restore(&old.facts))
+    }
+
+    /// Whether the timestamps show that `old`, a backup or member dir that is suspected to be outdated, is in fact newer than
+    /// `backup`.
+    ///
+    /// `taken_at` may come from a date in the backup's name. Copying both together gives their files a new time but keeps that
+    /// name, which would make `old` look newer. So `old` must also be later than the modification time of the backup's file.
+    fn is_written_after_backup(
+        &self,
+        old: &OldCopy,
+        backup: &Opened,
+        taken_at: Option<Time>,
+    ) -> bool {
+        let backup_file = self.options.unpacking.stored(&backup.located().db).ok().flatten();
+        let backup_time = backup_file.map(|file| file.modified).max(taken_at);
+        old.is_time_reliable && is_clearly_later(old.facts.time, backup_time)
+    }
+
     /// Whether another backup in the folder shows that the cluster was restored to a revision below that of the backup `old`, and that
     /// this happened before the recovered state's last restore.
+    ///
+    /// That earlier restore then explains why the state lacks the last writes of `old`. `lowest_start_revision` estimates the
+    /// revision at which a db's raft log began, and so the one to which its cluster was restored.
     fn has_sibling_after_earlier_restore(&self, old: &BackupFacts) -> bool {
         let last_restore = Some(self.proof.state.lowest_start_revision());
         self.siblings.iter().filter_map(|sibling| sibling.role.facts()).any(|backup| {
@@ -268,32 +310,35 @@ impl NearbyFiles<'_> {
         })
     }
 
-    /// Whether a backup, which has this `db` and these `facts`, was taken after a restore that came later than `old`, another backup or
-    /// a copy of a member.
+    /// Whether the cluster was restored from a snapshot after `old`, a backup or member dir, was written, and before the backup
+    /// with this `db` and these `facts` was taken.
     ///
-    /// It is enough if the backup shows a restore and is clearly later by its time. If the times do not confirm that, a higher revision
-    /// can take their place. `old.has_other_writes` means that `old` is proven to have writes that the recovered state lacks.
-    fn is_after_restore_of(&self, old: &OldPart, db: &Stored<'_>, facts: &BackupFacts) -> bool {
+    /// The backup must show a restore, by a revision that is too high for its raft index, and it must be the later of the two.
+    /// The timestamps decide that if they confirm it, and otherwise the revisions do. `old.has_other_writes` means that `old` is
+    /// proven to have writes that the recovered state lacks. `lowest_start_revision` estimates the revision right after the
+    /// restore.
+    fn is_after_restore_of(&self, old: &OldCopy, db: &Stored<'_>, facts: &BackupFacts) -> bool {
         if facts.order_to(&old.facts) == BackupOrder::AfterRestore {
             return true;
         }
-        let has_higher_revision = match old.facts.revision {
+        let is_backup_newer = match old.facts.revision {
             // Without writes of its own, the old db may be the very backup that was restored. Otherwise the restore must begin above it.
             Some(revision @ 1..) if old.has_db && !old.has_other_writes => revision < db.revision,
             Some(revision @ 1..) => revision < db.lowest_start_revision(),
             // Without a revision: a renamed member dir with other ids is older than a backup with the ids of the recovered state.
             _ => {
-                old.is_set_aside
+                old.is_renamed_member_dir
                     && old.facts.members.is_disjoint(&db.members)
                     && self.proof.state.members == db.members
             }
         };
         // A later restore may have had a lower bump, so revisions alone do not order two histories. A member's WAL shows the present one.
         let is_present_history = !old.has_other_writes || self.proof.has_wal_of_state();
-        facts.follows_restore(&[&old.facts]) && has_higher_revision && is_present_history
+        facts.follows_restore(&[&old.facts]) && is_backup_newer && is_present_history
     }
 
-    /// Whether `path` has another name than `member`, and lies in the same folder as a member dir with that name.
+    /// Whether `path` may be a member dir that an admin has renamed to make room for a new one, such as `member.old`: it is not
+    /// called `member`, and its folder also has a member dir with that name.
     fn lies_beside_member(&self, path: &Path) -> bool {
         let has_member = |dir: &Path| self.options.unpacking.is_member(&dir.join("member"));
         !path.ends_with("member") && path.parent().is_some_and(has_member)

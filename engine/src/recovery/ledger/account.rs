@@ -7,7 +7,7 @@ use super::{
     line::{LedgerLine, Origin, Part},
     log_entries::LogEntries,
     logs::MAX_PLAUSIBLE_REVISION,
-    member_lines::KnownSoFar,
+    member_lines::EarlierResults,
     parts::{DbAndLog, Error, Input},
     proof::{ContainedLog, Proof},
     reason::Reason,
@@ -101,7 +101,7 @@ impl Ledger {
         let mut db_lines = lines_of_intact_dbs(&mut proof, state)?;
         for (parts, input) in inputs.iter().zip(given) {
             let first_line = ledger.lines.len();
-            let results = KnownSoFar {
+            let results = EarlierResults {
                 db_line: db_lines.remove(&parts.place),
                 replay_doubt: replay_doubts.remove(&parts.place),
                 contained_log: proof.contained_log_of(parts.place),
@@ -127,6 +127,7 @@ impl Ledger {
             }
         }
         for (input, extra) in given.iter().zip(&extra_files) {
+            // The results are void if a file has changed while it was read.
             if let (Ok(opened), Some(file)) = (input.opened, &extra.damaged_db) {
                 file.check().map_err(|source| opened.moved(source))?;
             }
@@ -253,24 +254,26 @@ fn lines_of_intact_dbs(
     let inputs = proof.inputs;
     // First find the WALs in which the state ends. They are copies of its own raft log.
     for input in inputs {
-        let known = proof.contained_log_of(input.place);
+        let contained_so_far = proof.contained_log_of(input.place);
         if let Some(log) = &input.log
-            && known.is_none_or(|known| known.index < proof.state.index)
+            && contained_so_far.is_none_or(|so_far| so_far.index < proof.state.index)
             && let Some(contained) = proof.state_ends_in(log)?
         {
             proof.learn_contained_log(input.place, contained);
         }
     }
-    let mut intact = Vec::from_iter(inputs.iter().filter_map(|it| Some((it, it.db.as_ref()?))));
-    intact.shared_sort_by_key(|(input, db)| {
+    let mut intact_dbs = Vec::from_iter(inputs.iter().filter_map(|it| Some((it, it.db.as_ref()?))));
+    intact_dbs.shared_sort_by_key(|(input, db)| {
         (input.place != state.base, Reverse((db.revision, db.index)), &input.path)
     });
     let mut lines = BTreeMap::new();
-    for (input, db) in intact {
+    for (input, db) in intact_dbs {
         let mut contained_log = proof.contained_log_of(input.place);
         let has_entries_of_db =
             |log: Option<ContainedLog>| log.is_some_and(|log| log.index >= db.index);
-        // Another log may have replaced the last entries of the base's own log.
+        // The base is the input whose db the recovery started from, so it needs no comparison. The exceptions are a state that
+        // was joined from several inputs, and one in which another WAL has replaced the last entries that were replayed onto the
+        // base.
         let is_whole_base = input.place == state.base
             && state.joined.is_none()
             && (!input.is_replayed || has_entries_of_db(contained_log));

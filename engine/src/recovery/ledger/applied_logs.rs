@@ -74,6 +74,7 @@ impl Ledger {
         let opened_base = given.get(state.base).and_then(|input| input.opened.ok());
         let file_base = opened_base.filter(|opened| opened.located().member.is_none());
         let given_replay = file_base.and_then(|opened| AppliedLog::of(state.base, opened));
+        // The db before any other input's WAL was applied to it. It is not available if it was opened with such a WAL.
         let mut first_db = None;
         if given_replay.is_none() {
             first_db = base.and_then(|base| base.db.as_ref());
@@ -162,6 +163,9 @@ impl<'a> Proof<'_, 'a> {
     ///
     /// `backup` is that db as it was before, unless the user gave it together with the WAL. `is_vouched` is whether the user says that
     /// the cluster was restored from it.
+    ///
+    /// The result is `Yes` if that is proven, `No` if the WAL contradicts the db or another applied WAL, and `Unknown` without
+    /// evidence.
     fn continues_db(
         &self,
         log: &LogEntries<'_>,
@@ -172,11 +176,11 @@ impl<'a> Proof<'_, 'a> {
         if self.first_conflict(log, 0).is_some() {
             return Ok(Fit::No);
         }
-        let earlier = log.up_to(applied.index_before);
+        let entries_before_replay = log.up_to(applied.index_before);
         let starts_on_empty_db = applied.revision_before <= 1
             && log.has_entry(1)
             && log.restore_index.is_none()
-            && !has_write(earlier);
+            && !has_write(entries_before_replay);
         if starts_on_empty_db || self.shared_entries(log).is_some_and(|shared| shared.is_own_log) {
             return Ok(Fit::Yes);
         }
@@ -187,12 +191,13 @@ impl<'a> Proof<'_, 'a> {
             let fits_backup = backup.is_none_or(|db| {
                 is_usual_bump(db.revision) || is_usual_bump(db.space.last_record())
             });
-            let is_shown =
+            let is_proven =
                 is_vouched || (fits_backup && self.clients_saw_revisions(log, applied)?);
-            return Ok(if is_shown { Fit::Yes } else { Fit::Unknown });
+            return Ok(if is_proven { Fit::Yes } else { Fit::Unknown });
         }
+        // If the WAL reaches back to the db's consistent index, its writes up to there must match the db's last revisions.
         if log.has_entry(applied.index_before) {
-            let fit = fit(self.state, applied.revision_before, earlier)?;
+            let fit = fit(self.state, applied.revision_before, entries_before_replay)?;
             if fit != Fit::Unknown {
                 return Ok(fit);
             }
@@ -210,25 +215,25 @@ impl<'a> Proof<'_, 'a> {
         log: &LogEntries<'_>,
         applied: AppliedLog,
     ) -> Result<bool, mvcc::Error> {
-        let mut named = BTreeSet::new();
+        let mut compared_by_clients = BTreeSet::new();
         for request in log.after(applied.index_before).iter().filter_map(request) {
             let later = compared_revisions(&request)
                 .filter(|(revision, _)| *revision > applied.revision_before);
-            named.extend(later.map(|(revision, key)| (revision, key.to_vec())));
+            compared_by_clients.extend(later.map(|(revision, key)| (revision, key.to_vec())));
         }
-        if named.is_empty() {
+        if compared_by_clients.is_empty() {
             return Ok(false);
         }
-        let mut found = 0;
+        let mut matching_records = 0;
         for item in self.state.items() {
             let kv = KeyValueRef::decode(item?.value).unwrap_or_default();
             if kv.mod_revision > applied.revision_before
-                && named.contains(&(kv.mod_revision, kv.key.to_vec()))
+                && compared_by_clients.contains(&(kv.mod_revision, kv.key.to_vec()))
             {
-                found += 1;
+                matching_records += 1;
             }
         }
-        Ok(2 * found > named.len())
+        Ok(2 * matching_records > compared_by_clients.len())
     }
 
     /// Whether the damaged db of `input` still has records that equal those which its WAL made when it was `applied` to `backup`. That

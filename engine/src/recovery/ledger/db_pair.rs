@@ -101,7 +101,7 @@ impl DbPair<'_> {
         let fit = if self.new_has_all_entries_of_old() {
             Fit::Yes
         } else {
-            proof.own_log_made(old, old_end)?
+            proof.match_db_with_state_log(old, old_end)?
         };
         let may_share_log = records.restored_revision.is_none()
             && last_write == old_end.revision
@@ -169,6 +169,8 @@ impl DbPair<'_> {
     }
 
     /// Whether the old db has applied a WAL entry at whose raft index the new db's own log has a different entry.
+    ///
+    /// The two then have diverged. It is `false` if no WAL was replayed onto the old db, because its entries are then unknown.
     fn has_conflicting_entry(&self) -> bool {
         let (Some(log), true) = (&self.input.log, self.input.is_replayed) else { return false };
         let shared_to = self.contained_log.map_or(0, |log| log.index);
@@ -179,14 +181,14 @@ impl DbPair<'_> {
 
     /// Reports the writes of the old db, up to the revision `last_write`, that the new db is shown to lack by the compared `records`.
     /// That is so if records differ, if the old db is ahead, or if the new db was restored from an earlier revision. Returns `None`
-    /// otherwise. `may_continue` says whether both may come from one raft log.
+    /// otherwise. `may_share_log` says whether both may come from one raft log.
     fn line_if_records_contradict(
         &self,
         records: &Compared<'_>,
         last_write: i64,
-        may_continue: bool,
+        may_share_log: bool,
     ) -> Result<Option<LedgerLine>, Error> {
-        if let Some(line) = self.line_if_records_differ(records, may_continue)? {
+        if let Some(line) = self.line_if_records_differ(records, may_share_log)? {
             return Ok(Some(line));
         }
         if last_write > self.new.revision {
@@ -201,20 +203,20 @@ impl DbPair<'_> {
         Ok(None)
     }
 
-    /// If the compared `records` show that the old and the new db differ at a common revision, reports that as damage or as a fork.
-    /// Returns `None` if they do not differ, or if the old db is shown to be the damaged one. `may_continue` says whether both may
-    /// come from one raft log.
+    /// If the compared `records` show that the old and the new db differ at a common revision, reports that as damage or as a
+    /// fork. Returns `None` if they do not differ, or if the old db is shown to be the damaged one. `may_share_log` says whether
+    /// both may come from one raft log.
     fn line_if_records_differ(
         &self,
         records: &Compared<'_>,
-        may_continue: bool,
+        may_share_log: bool,
     ) -> Result<Option<LedgerLine>, Error> {
         let Some(revision) = records.first_difference else { return Ok(None) };
         // After a fork everything differs. One other value, with equal records after it, is damage.
         let differs_in_one_value = !records.is_forked && records.differing_keys.len() == 1;
-        let agrees_later = revision < records.newest_shared;
+        let agrees_later = revision < records.newest_shared_revision;
         let has_one_log = self.new_has_all_entries_of_old()
-            || (may_continue
+            || (may_share_log
                 && differs_in_one_value
                 && (agrees_later || self.old.index == self.new.index));
         if has_one_log && self.are_new_records_right(&records.disputed)? {
@@ -224,28 +226,34 @@ impl DbPair<'_> {
             return self.line_of_damaged_record(records, revision, has_one_log).map(Some);
         }
         // The histories have forked after the last equal record before the difference. At least the old db's last write is its own.
-        let last_common = if records.newest_shared < revision {
-            records.newest_shared.max(1)
+        let last_common_revision = if records.newest_shared_revision < revision {
+            records.newest_shared_revision.max(1)
         } else {
             revision - 1
         };
-        let line = self
-            .line_of_writes_after(last_common.min(self.old.revision - 1), Reason::OtherHistory)?;
+        let line = self.line_of_writes_after(
+            last_common_revision.min(self.old.revision - 1),
+            Reason::OtherHistory,
+        )?;
         Ok(Some(LedgerLine { history: History::Forked, ..line }))
     }
 
     /// Whether the compared `records` alone show that the new db has the old one's `last_write`: it has that record, was restored
     /// from that revision, or ends there too.
     fn records_show_last_write(&self, records: &Compared<'_>, last_write: i64) -> bool {
-        records.newest_shared >= last_write
+        records.newest_shared_revision >= last_write
             || records.restored_revision == Some(last_write)
             || (last_write == self.new.revision && records.equal_records > 0)
     }
 
     /// Whether the compared `records` include an equal one that the old db's own cluster wrote, after any restore that began it. Older
     /// records prove nothing, because two separate restores of one backup share them too.
+    ///
+    /// That cluster began at the revision to which the restore bumped it. Without a bump, its revision minus its raft index is
+    /// the estimate.
     fn shares_own_record(&self, records: &Compared<'_>) -> bool {
-        records.newest_shared > records.own_bump.unwrap_or(1).max(self.old.lowest_start_revision())
+        records.newest_shared_revision
+            > records.old_bumped_revision.unwrap_or(1).max(self.old.lowest_start_revision())
     }
 
     /// The compared `records` neither show nor contradict that the new db has the old db's `last_write`. Returns the reason to report
@@ -272,7 +280,7 @@ impl DbPair<'_> {
             Some(Reason::BeforeRestoredBackup)
         } else if last_write <= 1 {
             None
-        } else if shares_log_entries || records.newest_shared == 0 {
+        } else if shares_log_entries || records.newest_shared_revision == 0 {
             // Nothing suggests a restore. The compaction has just left too little to compare.
             Some(Reason::CompactedWithoutTrace)
         } else {
@@ -285,9 +293,9 @@ impl DbPair<'_> {
     /// is above the old db's `last_write`.
     ///
     /// That only counts if the old db's own cluster made this write. So either that cluster never came from a restore, or the write is
-    /// above `own_bump`, the revision at which it began after one.
+    /// above `old_bumped_revision`, the revision at which it began after one.
     fn is_before_restored_backup(&self, records: &Compared<'_>, last_write: i64) -> bool {
-        let has_own_writes = records.own_bump.is_some_and(|bump| bump < last_write)
+        let has_own_writes = records.old_bumped_revision.is_some_and(|bump| bump < last_write)
             || self.old.lowest_start_revision() == 1;
         has_own_writes
             && records.restored_revision.unwrap_or(self.new.lowest_start_revision()) > last_write
@@ -298,6 +306,9 @@ impl DbPair<'_> {
     ///
     /// Two starting points are tried: the beginning of a restored log, in case the old db is the restored backup, and the old db's own
     /// raft index. `fit` is `Yes` if the entries before that index are proven to have made the old db, and `No` if they cannot have.
+    ///
+    /// The result is `Restored` or `Continued` for the starting point that leads to the new db, `Contradiction` if the new db's
+    /// keys or revision cannot be right, and `Nothing` if the entries prove neither.
     fn follow_entries(
         &self,
         records: &Compared<'_>,
@@ -312,14 +323,14 @@ impl DbPair<'_> {
             && records
                 .restored_revision
                 .map_or(last_write >= new.lowest_start_revision(), |source| source == last_write);
-        let mut starts = Vec::new();
+        let mut starting_points = Vec::new();
         if may_be_restored_backup && let Some(index) = proof.restore_index() {
-            starts.push((index, EntriesShow::Restored));
+            starting_points.push((index, EntriesShow::Restored));
         }
         if fit != Fit::No {
-            starts.push((old_end.index, EntriesShow::Continued));
+            starting_points.push((old_end.index, EntriesShow::Continued));
         }
-        for (index, if_equal) in starts {
+        for (index, result_if_keys_match) in starting_points {
             let later = proof.entries_after(index);
             if !later.is_complete {
                 continue;
@@ -332,9 +343,10 @@ impl DbPair<'_> {
                 Followed::of(old, last_write, first_revision, &later.entries, new, proof.progress)?;
             let only_lacks_keys = revision == new.revision && differing.is_empty();
             if only_lacks_keys && missing.is_empty() {
-                return Ok(if_equal);
+                return Ok(result_if_keys_match);
             }
-            // No write connects the db that a restore made with its log, but its index lies before the first write.
+            // The old db may be the one that the restore itself created. No write can prove that, so `fit` is unknown, but its
+            // raft index lies before the first write in the restored cluster's WAL.
             let is_first_db =
                 index == old_end.index && fit == Fit::Unknown && proof.is_before_first_write(index);
             // A mismatch only contradicts the new db if the result of the entries is certain, and the starting point was the right

@@ -26,13 +26,13 @@ impl Proof<'_, '_> {
         if line.may_lack_writes()
             && let Some(committed) = input.committed
         {
-            let mut without_them = self.line_of_db_at(input, db, committed, *contained_log)?;
-            if !without_them.may_lack_writes() {
+            let mut committed_line = self.line_of_db_at(input, db, committed, *contained_log)?;
+            if !committed_line.may_lack_writes() {
                 // The check of the WAL needs to know that these last entries made other revisions than the state has.
                 if line.is_forked() {
-                    without_them.mark_as_forked();
+                    committed_line.mark_as_forked();
                 }
-                (point, line) = (committed, without_them);
+                (point, line) = (committed, committed_line);
             }
         }
         // Evidence from the WAL itself is stronger than that from its db. So it stays if the db adds only entries that change nothing.
@@ -103,21 +103,29 @@ impl Proof<'_, '_> {
     }
 }
 
-/// Combines two results for one old db: `line` from comparing it with the recovered state, and `second` from comparing it with
-/// `later_db`, a newer db that the state contains.
+/// Combines two results for one old db: `against_state` from comparing it with the recovered state, and `against_later_db` from
+/// comparing it with `later_db`, a newer db that the state contains.
 ///
 /// If that newer db has the old one's writes, the state has them too. If it shows a fork that the state's compaction has hidden, that
 /// raises a doubt. A result that only `deserves_note` is plausible but unproven, so a proven one replaces it.
-fn with_second_opinion(line: LedgerLine, second: LedgerLine, later_db: String) -> LedgerLine {
-    if second.may_lack_writes() {
-        let shows_new_fork = !line.may_lack_writes() && second.is_forked();
-        return if shows_new_fork { LedgerLine::new(Reason::ForksFrom { later_db }) } else { line };
+fn with_second_opinion(
+    against_state: LedgerLine,
+    against_later_db: LedgerLine,
+    later_db: String,
+) -> LedgerLine {
+    if against_later_db.may_lack_writes() {
+        let shows_new_fork = !against_state.may_lack_writes() && against_later_db.is_forked();
+        return if shows_new_fork {
+            LedgerLine::new(Reason::ForksFrom { later_db })
+        } else {
+            against_state
+        };
     }
-    if second.cause.deserves_note() {
-        if line.may_lack_writes() { second } else { line }
-    } else if line.may_lack_writes() || line.cause.deserves_note() {
+    if against_later_db.cause.deserves_note() {
+        if against_state.may_lack_writes() { against_later_db } else { against_state }
+    } else if against_state.may_lack_writes() || against_state.cause.deserves_note() {
         LedgerLine::new(Reason::ContainedThrough { later_db })
     } else {
-        line
+        against_state
     }
 }

@@ -23,9 +23,10 @@ use crate::{
 };
 
 impl Ledger {
-    /// Reports on everything that an input holds outside the data that was read from it: stray files in its data dir, the other backups
-    /// of its folder, and deltas that were not applied. A continuous archive has one run for each history of the cluster, and the runs
-    /// that were not read are reported too. `nearby` names the input. What another given input accounts for is left out.
+    /// Reports on everything that an input holds outside the data that was read from it: stray files in its data dir, the other
+    /// backups of its folder, and deltas that were not applied. A continuous archive has one run for each start of its writer,
+    /// and the runs that were not read are reported too. `nearby` names the input. What another given input accounts for is left
+    /// out.
     pub(super) fn add_other_parts(&mut self, nearby: &NearbyFiles<'_>) -> Result<(), Error> {
         let NearbyFiles { proof, main_input, given, .. } = *nearby;
         nearby.add_lines(self)?;
@@ -133,6 +134,8 @@ impl Ledger {
         opened: &Opened,
         options: &Options,
     ) -> Result<(), Error> {
+        // A damaged db, or one without a WAL replay, is scanned elsewhere if it needs it. A db rebuilt from the WAL has lost no
+        // commit.
         if input.damaged_db.is_some() || opened.report().is_none() || input.is_rebuilt_from_wal {
             return Ok(());
         }
@@ -147,7 +150,8 @@ impl Ledger {
             remains.highest_revision > Some(db.revision) || remains.last_index() > Some(db.index)
         };
         if is_ahead_of(proof.state) && input.db.as_ref().is_some_and(is_ahead_of) {
-            let line = remains.line(proof, false)?;
+            let is_covered_by_wal = false;
+            let line = remains.line(proof, is_covered_by_wal)?;
             self.note_revision(remains.highest_revision.unwrap_or_default());
             self.add_line(&input.path, Part::Db, line);
         }
@@ -181,15 +185,15 @@ impl Ledger {
         // be read: with the same members and a higher index, it shows that the index has fallen back.
         let file = opened.db_file(options.access)?;
         let db = Db::from_bytes(file.bytes(), Limits::default()).ok();
-        let previous = db.and_then(|db| Stored::read(db.before_last_commit()?).ok());
-        let may_have_been_further = previous.is_none_or(|db| {
+        let previous_commit = db.and_then(|db| Stored::read(db.before_last_commit()?).ok());
+        let may_index_have_fallen = previous_commit.is_none_or(|db| {
             db.index > index
                 && db.index <= log.last_known_index
                 && db.members == proof.state.members
         });
         file.check().map_err(|source| opened.moved(source))?;
         // A raft snapshot that is ahead of the db, on which etcd would refuse to start, shows that too.
-        if may_have_been_further || report.refused_at.is_some() {
+        if may_index_have_fallen || report.refused_at.is_some() {
             self.add_reason(&input.path, Part::Log, Reason::MayBeAppliedTwice);
         }
         Ok(())

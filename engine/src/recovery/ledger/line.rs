@@ -183,7 +183,8 @@ impl LedgerLine {
         self.history = History::new(self.shares_log_entries(), true);
     }
 
-    /// Names the divergence of the members as the reason for this line. Its status stays.
+    /// Replaces the explanation in this result, which is about one db or WAL, by saying that the members have diverged. Its
+    /// status, which says whether the recovered state has those writes, stays, because it follows from the wrapped cause.
     pub(crate) fn blame_divergence(&mut self) {
         self.set_cause(Reason::Diverged(Box::new(self.cause.clone())));
     }

@@ -48,7 +48,9 @@ impl<'a> LogEntries<'a> {
             if entries.last().is_some_and(|last| last.index >= entry.index) {
                 let replaced =
                     entries.split_off(entries.partition_point(|it| it.index < entry.index));
-                // The forced start of a single voter removes nobody.
+                // A forced start shows in the removals of members that it writes. A single voter has nobody to remove, but
+                // neither has it another leader that could replace its entries. So any replacement since it became the only voter
+                // is a forced start.
                 let is_forced =
                     is_forced(&entry) || (is_only_voter && Some(position) > last_conf_change);
                 if is_forced && replaced.first() != Some(&entry) {
@@ -121,10 +123,12 @@ impl<'a> LogEntries<'a> {
         split(&self.entries, index).0
     }
 
+    /// The entries whose raft index is above `index`.
     pub fn after(&self, index: u64) -> &[EntryRef<'a>] {
         split(&self.entries, index).1
     }
 
+    /// Whether this log has a readable entry with the raft `index`.
     pub fn has_entry(&self, index: u64) -> bool {
         at(&self.entries, index).is_some()
     }
@@ -166,10 +170,13 @@ pub fn at<'e, 'a>(entries: &'e [EntryRef<'a>], index: u64) -> Option<&'e EntryRe
     split(entries, index).0.last().filter(|entry| entry.index == index)
 }
 
+/// Whether two raft entries with the same index are copies of one entry. Equal terms are not enough, because the entries may come
+/// from different clusters.
 fn are_equal(one: &EntryRef<'_>, other: &EntryRef<'_>) -> bool {
     (one.term, one.data) == (other.term, other.data)
 }
 
+/// Whether `entry` has raft's type `EntryNormal`, which is the default, and so is no change of the membership.
 fn is_normal(entry: &EntryRef<'_>) -> bool {
     entry.r#type.unwrap_or_default() == EntryType::Normal as i32
 }

@@ -149,6 +149,7 @@ impl Proof<'_, '_> {
         db_line: Option<&LedgerLine>,
         contained: &mut Option<ContainedLog>,
     ) -> Result<LedgerLine, Error> {
+        // A db that is forked without a loss differs from the state only by the uncommitted entries that were replayed onto it.
         let has_other_revisions =
             db_line.is_some_and(|line| line.is_forked() && !line.may_lack_writes());
         let line = self.line_of_log(log, *contained, has_other_revisions)?;
@@ -310,37 +311,41 @@ impl Proof<'_, '_> {
         if self.are_entries_idle(overridden) {
             return Ok(None);
         }
-        let before = first.index.saturating_sub(1);
+        let last_kept_index = first.index.saturating_sub(1);
+        // Rebuild the WAL as it was before the forced start, and find out how far the state has applied it.
         let old_log = LogEntries {
-            entries: [log.up_to(before), overridden].concat(),
+            entries: [log.up_to(last_kept_index), overridden].concat(),
             ..LogEntries::default()
         };
-        let shared_to = self.shared_entries(&old_log).map(|shared| shared.index);
-        let located = locate(self.state, &old_log.entries)?;
-        let applied_to =
-            located.map(|(index, _)| index).max(shared_to).unwrap_or_default().max(before);
-        let mut lacking = old_log.after(applied_to).to_vec();
+        let last_shared_index = self.shared_entries(&old_log).map(|shared| shared.index);
+        let last_write_in_state = locate(self.state, &old_log.entries)?;
+        let last_applied_index = last_write_in_state
+            .map(|(index, _)| index)
+            .max(last_shared_index)
+            .unwrap_or_default()
+            .max(last_kept_index);
+        let mut lacking_entries = old_log.after(last_applied_index).to_vec();
         // The state's leases and users show directly whether it has a change of them.
-        lacking.retain(|entry| {
+        lacking_entries.retain(|entry| {
             request(entry).is_none_or(|request| {
-                !self.state.subjects.has_effect_of(&request, log.after(before))
+                !self.state.subjects.has_effect_of(&request, log.after(last_kept_index))
             })
         });
-        if self.are_entries_idle(&lacking) {
+        if self.are_entries_idle(&lacking_entries) {
             return Ok(Some(LedgerLine::new(Reason::OverriddenButContained)));
         }
         // That the state lacks them is only proven if it would show them otherwise: it was rebuilt from a WAL alone, it has not
         // compacted their revisions, or it was never compacted, which is stored as -1.
         let would_show_them = self.is_rebuilt_from_wal
-            || located.is_some_and(|(_, revision)| revision >= self.state.compacted)
+            || last_write_in_state.is_some_and(|(_, revision)| revision >= self.state.compacted)
             || self.state.compacted < 0;
         let reason = if would_show_them {
             Reason::OverriddenByForcedStart
         } else {
             Reason::OverriddenAndCompacted
         };
-        let entries = Some((applied_to.saturating_add(1), last.index));
-        Ok(Some(LedgerLine { entries, ..self.line_with_writes(reason, &lacking)? }))
+        let entries = Some((last_applied_index.saturating_add(1), last.index));
+        Ok(Some(LedgerLine { entries, ..self.line_with_writes(reason, &lacking_entries)? }))
     }
 
     /// A line of the ledger with this `reason`, for WAL `entries` that the recovered state lacks. It counts their writes, and names the

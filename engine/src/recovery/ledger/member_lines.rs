@@ -14,7 +14,7 @@ use crate::input::member::{Options, RunLog};
 
 /// What is known about a db and its log before their lines are written.
 #[derive(Default)]
-pub(super) struct KnownSoFar {
+pub(super) struct EarlierResults {
     /// The line of the db, if that is intact.
     pub db_line: Option<LedgerLine>,
     /// The doubt whether the log continues the db that it was applied to.
@@ -23,20 +23,20 @@ pub(super) struct KnownSoFar {
 }
 
 impl Ledger {
-    /// Reports whether the recovered state has the writes in the db and in the WAL of `input`, the db first. `known` has the results of
-    /// the earlier passes about this input. Returns whether the state has all that this member ever applied.
+    /// Reports whether the recovered state has the writes in the db and in the WAL of `input`, the db first. `earlier_results`
+    /// has the results of the earlier passes about this input. Returns whether the state has all that this member ever applied.
     pub(super) fn add_db_and_log(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &DbAndLog<'_>,
-        mut known: KnownSoFar,
+        mut earlier_results: EarlierResults,
     ) -> Result<bool, Error> {
-        let mut log_lines = Vec::from_iter(known.replay_doubt.take());
+        let mut log_lines = Vec::from_iter(earlier_results.replay_doubt.take());
         let has_all_writes = match &input.log {
-            Some(log) => self.judge_log(proof, input, log, &mut known, &mut log_lines)?,
+            Some(log) => self.judge_log(proof, input, log, &mut earlier_results, &mut log_lines)?,
             None => false,
         };
-        self.add_db_lines(proof, input, known, has_all_writes)?;
+        self.add_db_lines(proof, input, earlier_results, has_all_writes)?;
         for line in log_lines {
             self.add_line(&input.path, Part::Log, line);
         }
@@ -46,23 +46,28 @@ impl Ledger {
     /// Checks whether the recovered state has the writes in `log`, the WAL of `input`, and appends the results to `log_lines`. Returns
     /// whether the state is proven to have the whole WAL.
     ///
-    /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It then goes into the db's line in `known`.
+    /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It then goes into the db's line in
+    /// `earlier_results`.
     fn judge_log(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &DbAndLog<'_>,
         log: &LogEntries<'_>,
-        known: &mut KnownSoFar,
+        earlier_results: &mut EarlierResults,
         log_lines: &mut Vec<LedgerLine>,
     ) -> Result<bool, Error> {
-        let line =
-            proof.best_line_of_log(input, log, known.db_line.as_ref(), &mut known.contained_log)?;
-        let has_common_entries = known.contained_log.is_some();
+        let line = proof.best_line_of_log(
+            input,
+            log,
+            earlier_results.db_line.as_ref(),
+            &mut earlier_results.contained_log,
+        )?;
+        let has_common_entries = earlier_results.contained_log.is_some();
         let has_whole_log = has_common_entries && !line.may_lack_writes();
         self.note_revisions_of_log(proof, input, log, &line, has_common_entries);
         let has_db_applied_all =
             input.replayed_db().is_some_and(|db| log.last_known_index <= db.index);
-        match &mut known.db_line {
+        match &mut earlier_results.db_line {
             Some(db_line)
                 if has_db_applied_all && db_line.may_lack_writes() && line.may_lack_writes() =>
             {
@@ -78,19 +83,20 @@ impl Ledger {
         Ok(has_whole_log)
     }
 
-    /// Reports whether the recovered state has the writes in the db of `input`. The line of an intact db is already `known`. A damaged
-    /// db file is scanned here; `has_whole_log` says whether the state has the whole WAL of the same member.
+    /// Reports whether the recovered state has the writes in the db of `input`. The line of an intact db is in `earlier_results`.
+    /// A damaged db file is scanned here; `has_whole_log` says whether the state has the whole WAL of the same member.
     fn add_db_lines(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &DbAndLog<'_>,
-        known: KnownSoFar,
+        earlier_results: EarlierResults,
         has_whole_log: bool,
     ) -> Result<(), Error> {
         self.note_revision(input.db.as_ref().map_or(0, |db| db.revision));
-        let mut db_line = known.db_line;
+        let mut db_line = earlier_results.db_line;
         if let Some(bytes) = input.damaged_db {
-            let line = self.judge_damaged_db(proof, bytes, known.contained_log, has_whole_log)?;
+            let line =
+                self.judge_damaged_db(proof, bytes, earlier_results.contained_log, has_whole_log)?;
             // The input may also have data that was rebuilt from its WAL. A possible loss in that must stay in the ledger.
             if !db_line.as_ref().is_some_and(LedgerLine::may_lack_writes) {
                 db_line = Some(line);
@@ -119,7 +125,7 @@ impl Ledger {
     ) -> Result<bool, Error> {
         let has_all_writes = DbAndLog::of(0, input, archived_log).and_then(|parts| {
             let contained_log = parts.log.as_ref().and_then(|log| proof.shared_entries(log));
-            let mut results = KnownSoFar { contained_log, ..KnownSoFar::default() };
+            let mut results = EarlierResults { contained_log, ..EarlierResults::default() };
             if let Some(db) = &parts.db {
                 results.db_line = Some(proof.line_of_db(&parts, db, &mut results.contained_log)?);
             }
@@ -135,16 +141,16 @@ impl Ledger {
         has_all_writes
     }
 
-    /// Estimates the highest revision that the member of `input` may have served, so that a new cluster can begin above it. `line` is
-    /// the result of comparing its WAL `log` with the recovered state, and `is_located` says whether the state has some of those
-    /// entries.
+    /// Estimates the highest revision that the member of `input` may have served, so that a new cluster can begin above it.
+    /// `line` is the result of comparing its WAL `log` with the recovered state, and `has_common_entries` says whether the state
+    /// has some of those entries.
     fn note_revisions_of_log(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &DbAndLog<'_>,
         log: &LogEntries<'_>,
         line: &LedgerLine,
-        is_located: bool,
+        has_common_entries: bool,
     ) {
         if line.may_lack_writes() {
             // Each lacking entry has made at most one revision.
@@ -157,7 +163,7 @@ impl Ledger {
             self.note_revision(highest_revision_seen_by_clients(log));
         }
         // Without a db or a place in the state's history, nothing shows at which revision the log began.
-        if input.replayed_db().is_none() && !is_located {
+        if input.replayed_db().is_none() && !has_common_entries {
             self.is_top_revision_unknown |= line.may_lack_writes() || log.restore_index.is_some();
         }
     }
@@ -193,15 +199,15 @@ impl Ledger {
 /// line of them, in `db_line`.
 ///
 /// `log_line` can count the lost writes, so it wins if it proves the loss and its entries are comparable with the state's: they are in
-/// the same raft log, or the WAL `is_located` in the state's history while the db's line proves nothing.
-fn merge_into_db_line(db_line: &mut LedgerLine, log_line: LedgerLine, is_located: bool) {
+/// the same raft log, or the WAL `has_common_entries` with the state while the db's line proves nothing.
+fn merge_into_db_line(db_line: &mut LedgerLine, log_line: LedgerLine, has_common_entries: bool) {
     if log_line.is_forked() {
         db_line.mark_as_forked();
     }
-    let says_more = log_line.status == LedgerStatus::LeftOut
+    let is_log_line_more_precise = log_line.status == LedgerStatus::LeftOut
         && (log_line.shares_log_entries()
-            || (db_line.status == LedgerStatus::Unknown && is_located));
-    if says_more {
+            || (db_line.status == LedgerStatus::Unknown && has_common_entries));
+    if is_log_line_more_precise {
         let history = History::new(log_line.shares_log_entries(), db_line.is_forked());
         *db_line = LedgerLine { revisions: db_line.revisions, history, ..log_line };
     }

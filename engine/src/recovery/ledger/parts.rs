@@ -186,7 +186,8 @@ impl<'a> DbAndLog<'a> {
         Some(log)
     }
 
-    /// The intact db, if the log has been applied to it.
+    /// This input's db with its WAL applied. Returns `None` if it has no intact db, or if the WAL was not replayed onto it, so
+    /// that the db says nothing about those entries.
     pub fn replayed_db(&self) -> Option<&Stored<'a>> {
         if self.is_replayed { self.db.as_ref() } else { None }
     }

@@ -36,7 +36,8 @@ pub struct ContainedLog {
 }
 
 impl ContainedLog {
-    /// The state has the entries up to `index`, and they are a part of its own raft log.
+    /// Says that the recovered state has applied a WAL up to the raft `index`, as `evidence` shows, and that this WAL is a copy
+    /// of the state's own raft log: no restore or forced start lies between them.
     pub fn own(index: u64, evidence: LogEvidence) -> Self {
         Self { index, is_own_log: true, evidence }
     }
@@ -91,11 +92,11 @@ impl<'p, 'a> Proof<'p, 'a> {
     pub fn learn_contained_log(&mut self, place: usize, contained: ContainedLog) {
         let mut pending = vec![(place, contained)];
         while let Some((place, contained)) = pending.pop() {
-            let Some(known) = self.contained_logs.get_mut(place) else { continue };
-            if known.is_some_and(|known| known.index >= contained.index) {
+            let Some(contained_so_far) = self.contained_logs.get_mut(place) else { continue };
+            if contained_so_far.is_some_and(|so_far| so_far.index >= contained.index) {
                 continue;
             }
-            *known = Some(contained);
+            *contained_so_far = Some(contained);
             for input in self.inputs {
                 if let Some(shared) = input.log.as_ref().and_then(|log| self.shared_entries(log)) {
                     pending.push((input.place, shared));
@@ -116,7 +117,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.logs_in_state().filter(|(_, contained)| contained.is_own_log)
     }
 
-    /// The parts of the state's own raft log that the inputs have. They may overlap.
+    /// The entries of the recovered state's raft log, as one slice for each input whose WAL is a copy of that log. Each slice
+    /// ends with the last entry that the state is known to have applied. The slices may overlap or leave gaps.
     pub fn own_log(&self) -> impl Iterator<Item = &'p [EntryRef<'a>]> {
         self.copies_of_own_log().map(|(log, contained)| log.up_to(contained.index))
     }
@@ -172,7 +174,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.logs_in_state().filter_map(shared_with).max()
     }
 
-    /// The first entry of the state's own log after `index` in whose place `log` has another entry.
+    /// Finds where the WAL `log` diverges from the recovered state's raft log after the raft `index`. Returns the state's first
+    /// entry for whose index `log` has another term or other data, or `None` if they agree wherever both have entries.
     pub fn first_conflict(&self, log: &LogEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
         self.own_log().filter_map(|part| log.rival(part, index)).min_by_key(|entry| entry.index)
     }
@@ -185,7 +188,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         self.own_log().filter_map(last_forced).max()
     }
 
-    /// The number of the state's voters whose logs are among the inputs up to their very end.
+    /// Counts the recovered state's voters whose WAL is among the inputs, is a copy of the state's raft log, and has not lost its
+    /// last entry. Callers use it to tell whether a quorum could have acknowledged a write that none of these WALs has.
     fn voters_with_whole_log(&self) -> usize {
         let whole = self.copies_of_own_log().filter(|(log, _)| log.has_entry(log.last_known_index));
         let owners = set_of(whole.filter_map(|(log, _)| log.owner));
@@ -225,7 +229,7 @@ impl<'p, 'a> Proof<'p, 'a> {
 
     /// Whether the recovered state's own raft log made the revisions that `db` has at `point`. It compares the writes before that point
     /// with the db's last revisions, and is unknown if no input has those entries.
-    pub fn own_log_made(&self, db: &Stored<'_>, point: Point) -> Result<Fit, Error> {
+    pub fn match_db_with_state_log(&self, db: &Stored<'_>, point: Point) -> Result<Fit, Error> {
         let covering = self.own_log().filter(|part| log_entries::at(part, point.index).is_some());
         let up_to_point = covering.map(|part| log_entries::split(part, point.index).0);
         match up_to_point.max_by_key(|entries| entries.len()) {
@@ -273,8 +277,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         subject: &Subject,
         other: Option<&[u8]>,
     ) -> Result<bool, Error> {
-        let own = self.state.value(subject)?;
-        let (mut with_own, mut with_other) = (BTreeSet::new(), BTreeSet::new());
+        let state_value = self.state.value(subject)?;
+        let (mut votes_for_state, mut votes_for_other) = (BTreeSet::new(), BTreeSet::new());
         for input in self.inputs {
             let Some(member) = input.member() else { continue };
             let mut values = Vec::new();
@@ -288,34 +292,38 @@ impl<'p, 'a> Proof<'p, 'a> {
             if let (Some(file), (bucket::KEY, key)) = (input.damaged_db, subject) {
                 values.extend(copies(file, key, self.progress)?.into_iter().map(Some));
             }
-            if values.contains(&own) {
-                with_own.insert(member);
+            if values.contains(&state_value) {
+                votes_for_state.insert(member);
             }
             if values.contains(&other) {
-                with_other.insert(member);
+                votes_for_other.insert(member);
             }
         }
-        Ok(with_own.len() > with_other.len().max(1))
+        Ok(votes_for_state.len() > votes_for_other.len().max(1))
     }
 
     /// Whether more intact dbs have the state's copy of the record `subject` than the `other` copy. That proves little, because they
     /// may all have inherited it from one member.
+    ///
+    /// `subject` is a bucket and a key in it. The result is `false` if the recovered state lacks the record, or if `other` is
+    /// `None`.
     pub fn most_files_have_record(
         &self,
         subject: &Subject,
         other: Option<&[u8]>,
     ) -> Result<bool, Error> {
-        let own = self.state.value(subject)?;
-        let mut lead = 0;
+        let state_value = self.state.value(subject)?;
+        let mut lead_of_state = 0;
         for db in self.inputs.iter().filter_map(|input| input.db.as_ref()) {
             let value = db.value(subject)?;
-            lead += i64::from(value == own) - i64::from(value == other);
+            lead_of_state += i64::from(value == state_value) - i64::from(value == other);
         }
-        Ok(lead > 0 && own.is_some() && other.is_some())
+        Ok(lead_of_state > 0 && state_value.is_some() && other.is_some())
     }
 }
 
-/// Removes from `differing` the leases, users and roles that `entry` can change.
+/// `differing` has the leases, users and roles in which two dbs differ, each as a bucket and a key. Removes those that the WAL
+/// `entry` can change. Only one of the dbs has applied it, so it explains their difference.
 pub fn remove_changed_by(differing: &mut BTreeSet<Subject>, entry: &EntryRef<'_>) {
     let Some(request) = request(entry) else { return };
     if let Some(subject) = subjects::of(&request) {

@@ -285,8 +285,9 @@ impl Reason {
             )
     }
 
-    /// Whether the entries after an older db do not lead to the state. A later db cannot vouch for the state then, because it may
-    /// have lost the same writes.
+    /// Whether this reason says that applying the later WAL entries to an older db does not give the keys or the revision of the
+    /// recovered state. The state itself may then have lost writes. Agreement with a newer db does not clear that doubt, because
+    /// that db may have lost the same writes.
     pub fn is_contradicted_by_entries(&self) -> bool {
         matches!(
             self,

@@ -25,9 +25,9 @@ pub struct Compared<'a> {
     /// Number of other keys with the same `create_revision`.
     pub creations: u64,
     /// The newest revision among both.
-    pub newest_shared: i64,
+    pub newest_shared_revision: i64,
     /// The last revision that a bump gave the earlier db.
-    pub own_bump: Option<i64>,
+    pub old_bumped_revision: Option<i64>,
     /// If a bump lies between them, the revision of the restored backup, as far as a round bump shows it.
     pub restored_revision: Option<i64>,
     /// The revision that this bump gave.
@@ -112,7 +112,8 @@ impl<'a> Compared<'a> {
                 }
                 _ if revision > old_revision => {}
                 _ if is_equal => {
-                    (self.equal_records, self.newest_shared) = (self.equal_records + 1, revision);
+                    (self.equal_records, self.newest_shared_revision) =
+                        (self.equal_records + 1, revision);
                 }
                 (Some(old_item), Some(new_item)) => self.add_difference(
                     &Record::decode(&old_item)?,
@@ -123,7 +124,7 @@ impl<'a> Compared<'a> {
                 _ => self.add_difference(&Record::decode(&either_item)?, None),
             }
             if in_old.is_some() && is_bump && revision <= old_revision {
-                self.own_bump = Some(revision);
+                self.old_bumped_revision = Some(revision);
             }
             if in_new.is_some() {
                 previous_in_new = revision;
@@ -165,8 +166,8 @@ impl<'a> Compared<'a> {
                     && it.version < kv.version
             };
             if earlier.is_some_and(is_earlier_version) {
-                (self.creations, self.newest_shared) =
-                    (self.creations + 1, self.newest_shared.max(kv.create_revision));
+                (self.creations, self.newest_shared_revision) =
+                    (self.creations + 1, self.newest_shared_revision.max(kv.create_revision));
             } else if earlier.map(|it| old.space.form().comparable(it))
                 != Some(new.space.form().comparable(kv))
             {

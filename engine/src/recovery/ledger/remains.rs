@@ -35,9 +35,9 @@ pub struct Remains<'a> {
     /// The keys of those revisions.
     later_keys: BTreeSet<&'a [u8]>,
     /// The newest revision at which the state has an equal record.
-    newest_shared: i64,
+    newest_shared_revision: i64,
     /// The revisions at which the state has another key.
-    with_other_key: BTreeSet<i64>,
+    revisions_with_other_key: BTreeSet<i64>,
     /// The first records that the state has with other content, by their keys in the bucket.
     disputed: BTreeMap<&'a [u8], DisputedRecord<'a>>,
     /// What the tree says, if its ends and its small buckets can be read.
@@ -90,7 +90,11 @@ impl<'a> Remains<'a> {
         Ok(remains)
     }
 
-    /// Reads what the meta pages and the tree of the db file `bytes` still say.
+    /// Begins the examination of the damaged db file `bytes` with what an ordinary bbolt read still gives: the consistent index,
+    /// the term, and the compacted revision, which the db must have reached. What cannot be read stays unset.
+    ///
+    /// The revision, members and leases go into `tree` only if both meta pages are intact, because a lost one may hide a later
+    /// commit.
     fn of_tree(bytes: &'a [u8]) -> Self {
         let mut remains = Self::default();
         let Ok(db) = Image::split(bytes).db(Limits::default()) else { return remains };
@@ -131,12 +135,12 @@ impl<'a> Remains<'a> {
         }
         let in_state = Record::decode(&in_state)?.kv;
         if in_state.key != kv.key {
-            self.with_other_key.insert(revision);
+            self.revisions_with_other_key.insert(revision);
         }
         if (in_state.key, in_state.lease) == (kv.key, kv.lease)
             && state.space.form().value(in_state.value).is(kv.value)
         {
-            self.newest_shared = self.newest_shared.max(revision);
+            self.newest_shared_revision = self.newest_shared_revision.max(revision);
         } else if self.disputed.len() < MAX_LISTED && !record.key.tombstone {
             self.disputed.insert(item.key, DisputedRecord { in_file: item.value, in_state });
         }
@@ -144,20 +148,26 @@ impl<'a> Remains<'a> {
     }
 
     /// Decides whether the recovered state has all writes of this damaged db, and returns the result as a line of the ledger.
-    /// `is_covered` says whether the state has all WAL entries that its server can have written to it.
-    pub fn line(&self, proof: &Proof<'_, '_>, is_covered: bool) -> Result<LedgerLine, Error> {
+    /// `is_covered_by_wal` says whether the state has all WAL entries that its server can have written to it.
+    pub fn line(
+        &self,
+        proof: &Proof<'_, '_>,
+        is_covered_by_wal: bool,
+    ) -> Result<LedgerLine, Error> {
         if self.later_revisions.is_some() {
             let line = LedgerLine::new(Reason::DamagedAndNewer).with_keys(&self.later_keys);
             return Ok(LedgerLine { revisions: self.later_revisions, ..line });
         }
-        if self.with_other_key.len() > FEW {
+        // Damage can change the keys of a few records. If more revisions have another key than in the state, the histories
+        // differ.
+        if self.revisions_with_other_key.len() > FEW {
             return Ok(LedgerLine::new(Reason::DamagedWithOtherKeys));
         }
         let unsettled = self.unsettled_keys(proof)?;
         if !unsettled.is_empty() {
             return Ok(LedgerLine::new(Reason::DamagedWithOtherValues).with_keys(&unsettled));
         }
-        Ok(LedgerLine::new(if is_covered {
+        Ok(LedgerLine::new(if is_covered_by_wal {
             Reason::DamagedButCoveredByLog
         } else if self.ends_with_same_entry(proof.state) {
             Reason::DamagedButEndsWithState
@@ -168,7 +178,8 @@ impl<'a> Remains<'a> {
         }))
     }
 
-    /// The keys of the records in which this file differs from the state, if neither a log nor other members confirm the state's copy.
+    /// The keys for which this damaged db and the recovered state have different records at one revision, and the state's record
+    /// may be the wrong one. A record is cleared of that doubt if the members' dbs vote for it, or if a WAL has its put.
     fn unsettled_keys(&self, proof: &Proof<'_, '_>) -> Result<BTreeSet<&'a [u8]>, Error> {
         let mut keys = BTreeSet::new();
         // The checksums of the log then cover every value of the state.
@@ -203,16 +214,21 @@ impl<'a> Remains<'a> {
         self.has_both_metas
             && !has_stale_root
             && has_same_leases_and_users
-            && self.newest_shared > 0
-            && self.with_other_key.is_empty()
+            && self.newest_shared_revision > 0
+            && self.revisions_with_other_key.is_empty()
             && (self.index, self.term) == (Some(state.index), state.term)
     }
 
-    /// Whether the last record of this file is intact, `state` has it too, and one raft log may have led from there to `state`.
+    /// Whether this damaged db is just an earlier version of the recovered `state`, so that its unreadable pages hide no lost
+    /// write.
+    ///
+    /// Its bbolt `tree` must still show its last revision, no scanned page may have a higher one, and the state must have an
+    /// equal record at that revision. One raft log must also be able to lead from there to the state, without
+    /// `--force-new-cluster`.
     fn is_earlier_than(&self, state: &Stored<'_>) -> bool {
         let Some(tree) = &self.tree else { return false };
         self.highest_revision == Some(tree.revision)
-            && self.newest_shared == tree.revision
+            && self.newest_shared_revision == tree.revision
             && tree.revision < state.revision
             && tree.may_lead_unforced_to(tree.end(), state)
     }
@@ -220,8 +236,8 @@ impl<'a> Remains<'a> {
     /// Whether this damaged file has records that equal those of the recovered state after `revision`, and no other keys or later
     /// revisions. Then its member numbered its writes as the state does. A few records with other values are put down to the damage.
     pub fn confirms_records_after(&self, revision: i64) -> bool {
-        self.newest_shared > revision
-            && self.with_other_key.is_empty()
+        self.newest_shared_revision > revision
+            && self.revisions_with_other_key.is_empty()
             && self.disputed.len() <= FEW
             && self.later_revisions.is_none()
     }

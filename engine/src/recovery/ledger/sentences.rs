@@ -7,7 +7,8 @@ use super::{
 };
 use crate::base::finding::{counted, first_of};
 
-/// The clause that explains `reason` to a user. In it, "it" or "they" stands for the part of the input.
+/// The text that tells a user why the recovered data has, lacks or may lack the writes of one db, WAL or other file. It is
+/// printed after the path of that file, to which "it" and "this db" refer.
 pub(super) fn explanation_of(reason: &Reason) -> String {
     use Reason::*;
     const SET_BACK: &str =
@@ -44,7 +45,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         BeforeRestoredBackup => {
             "the recovered data was restored from a later backup, and no conflicting keys were found"
         }
-        NewerThanState => "this input is newer than the recovered data",
+        NewerThanState => "this db is newer than the recovered data",
         AfterRestoredRevision { revision } => {
             &format!("the recovered data originates from a restore at revision {revision}")
         }
@@ -55,7 +56,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "cannot confirm that this db is on the same timeline as the recovered data, because the relevant revisions were compacted"
         }
         CompactedAcrossRestore => {
-            "the cluster may later have been restored or started with force-new-cluster, and this db's last writes were not verified because the recovered data has been compacted"
+            "the cluster may later have been restored or started with force-new-cluster, and this db's last writes cannot be verified because the relevant revisions were compacted in the recovered data"
         }
         EntriesGiveOtherKeys => {
             "these keys differ from the recovered data after the later WAL entries are applied to this db"
@@ -141,7 +142,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "starting etcd with force-new-cluster discarded these entries, which may have been acknowledged"
         }
         OverriddenAndCompacted => {
-            "starting etcd with force-new-cluster discarded these entries. The recovered data has been compacted, so etcdsnap cannot determine whether the db contained them"
+            "starting etcd with force-new-cluster discarded these entries. The relevant revisions were compacted in the recovered data, so etcdsnap cannot determine whether the db contained them"
         }
         SegmentContradictsDb => {
             "the db contradicts this WAL segment and may have lost writes. Do not move the segment away. Copy the data dir, then \

@@ -90,17 +90,17 @@ impl NearbyFiles<'_> {
         own: &BackupFacts,
         next: &BackupFacts,
     ) -> Result<Option<LedgerLine>, Error> {
-        let agrees = self.has_sample_of_state(own)?;
-        if agrees == Some(false) && self.has_sample_of_state(next)? != Some(false) {
+        let sample_matches = self.has_sampled_puts_of_state(own)?;
+        if sample_matches == Some(false) && self.has_sampled_puts_of_state(next)? != Some(false) {
             let nearby = self.beside_fall(FallCause::Unknown);
             return nearby.line_of_lower_backup(entry, Reason::LaterBackupsHaveOtherHistory);
         }
-        Ok(Some(LedgerLine::new(Reason::EarlierBackup { is_sampled: agrees.is_some() })))
+        Ok(Some(LedgerLine::new(Reason::EarlierBackup { is_sampled: sample_matches.is_some() })))
     }
 
     /// Whether `backup` has the last few puts that the recovered state has up to that backup's revision, as a backup of the same
     /// history must. Returns `None` if the state has compacted them all, or the backup would have to be unpacked.
-    fn has_sample_of_state(&self, backup: &BackupFacts) -> Result<Option<bool>, Error> {
+    fn has_sampled_puts_of_state(&self, backup: &BackupFacts) -> Result<Option<bool>, Error> {
         let puts = self.proof.state.last_puts(backup.revision.unwrap_or_default())?;
         if puts.is_empty() {
             return Ok(None);
@@ -179,10 +179,13 @@ impl NearbyFiles<'_> {
     fn has_state_passed(&self, backup: &BackupFacts) -> bool {
         let state = self.proof.state;
         let Some(revision) = backup.revision else { return false };
-        let taken = self.main_input.known_revisions().map(|(revision, _)| revision);
-        let is_behind =
+        let chosen_backup_revision =
+            self.main_input.known_revisions().map(|(revision, _)| revision);
+        // Leases and users change without a new revision. So at the state's own revision, only a raft index shows that nothing is
+        // newer.
+        let is_within_state =
             backup.index.map_or(revision < state.revision, |index| index <= state.index);
-        taken <= Some(revision) && revision <= state.revision && is_behind
+        chosen_backup_revision <= Some(revision) && revision <= state.revision && is_within_state
     }
 
     /// Whether `sibling`, an unreadable file in a folder of backups, cannot hold writes that the recovered state lacks, because the
@@ -215,8 +218,10 @@ impl NearbyFiles<'_> {
         let members =
             self.given.iter().flat_map(|input| input.opened).filter(|it| it.files().is_some());
         let last_write = members.filter_map(|member| last_written(member, self.options)).max();
-        let taken = self.options.unpacking.stored(&self.main_input.located().path).ok().flatten();
-        let is_copied = is_clearly_later(taken.map(|file| file.modified), last_write);
-        !is_copied && is_clearly_later(backup.time, last_write)
+        let chosen_backup_file =
+            self.options.unpacking.stored(&self.main_input.located().path).ok().flatten();
+        let are_times_from_copying =
+            is_clearly_later(chosen_backup_file.map(|file| file.modified), last_write);
+        !are_times_from_copying && is_clearly_later(backup.time, last_write)
     }
 }

@@ -100,7 +100,9 @@ impl<'a> Stored<'a> {
             && self.members.iter().any(is_known)
     }
 
-    /// Whether one raft log may have led from this db, at `point`, to `later` without a forced start, which removes all other members at once.
+    /// Whether one raft log may have led from this db, at `point`, to the db `later` without a start with `--force-new-cluster`,
+    /// which can drop entries. Such a start removes all voters but one, so at least two of this db's voters must not have been
+    /// removed. A single voter passes, because its membership would not show such a start.
     pub fn may_lead_unforced_to(&self, point: Point, later: &Self) -> bool {
         self.may_lead_to(point, later)
             && (self.voters.len() <= 1 || self.voters.difference(&later.removed).count() > 1)
@@ -116,7 +118,8 @@ impl<'a> Stored<'a> {
         self.space.bucket().map_or(Ok(None), |bucket| bucket.item(key))
     }
 
-    /// The first record of a revision.
+    /// The first record, a put or a tombstone, that the transaction with the revision `main` wrote. Returns `None` if this db
+    /// lacks it, for example after a compaction.
     pub fn record(&self, main: i64) -> Result<Option<Record<'a>>, Error> {
         for tombstone in [false, true] {
             let key = RecordKey { revision: Revision { main, sub: 0 }, tombstone };

@@ -7,7 +7,7 @@ use super::{
     folder::{FallCause, Sibling},
     line::{Origin, Part},
     log_entries::LogEntries,
-    member_lines::KnownSoFar,
+    member_lines::EarlierResults,
     parts::{DbAndLog, Error, Input},
     proof::{ContainedLog, Proof},
     reason::{LogEvidence, Reason},
@@ -110,7 +110,8 @@ impl<'s> NearbyFiles<'s> {
         self.given.iter().filter(move |input| !own.starts_with(real_path(input.path)))
     }
 
-    /// Whether `path` lies in another input, which accounts for it.
+    /// Whether `path` is, or lies below, another path that the user gave. The caller then skips it, so that it is not reported
+    /// twice.
     fn is_in_other_input(&self, path: &Path) -> bool {
         let path = real_path(path);
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
@@ -256,7 +257,7 @@ impl<'s> NearbyFiles<'s> {
         }
         let input = DbAndLog { path: path.to_owned(), log: Some(entries), ..DbAndLog::default() };
         let first_line = ledger.lines.len();
-        let results = KnownSoFar { contained_log, ..KnownSoFar::default() };
+        let results = EarlierResults { contained_log, ..EarlierResults::default() };
         let seems_contained = ledger.add_db_and_log(self.proof, &input, results)?;
         // Without a common entry, only the segment's last writes were compared so far. So also check that the db has its earlier ones:
         // first as `verify` compares a db with its WAL, and then for a db that has gone on since the segment ended.
