@@ -116,7 +116,8 @@ pub struct QuorumAnswer {
 }
 
 impl QuorumAnswer {
-    /// Describes how many voters are intact and how many are a majority, or `None` if there are no voters.
+    /// Returns a sentence that compares the number of `intact` voters, which have all their data, with the number `needed`
+    /// for quorum. `damaged` counts those of them that have damaged files nevertheless.
     pub fn in_words(&self) -> Option<String> {
         (self.voters > 0).then(|| in_words(self.voters, (self.intact, self.damaged), self.needed))
     }

@@ -163,7 +163,7 @@ pub(crate) fn judge_checked(
             .survey
             .quorum
             .as_ref()
-            .map(|it| quorum_answer(it, gathered.damaged(&it.intact))),
+            .map(|it| quorum_answer(it, gathered.damaged_member_count(&it.intact))),
         findings,
         next_short: with_replacements(&next.steps, |step| step.short.as_deref()),
         next_for_copy: next_steps::for_copy(&Gathered { command, ..*gathered }, &next.steps),
@@ -407,8 +407,12 @@ fn add_quorum_findings(
     if displaced > 0 && quorum.here.len() + displaced == voters {
         return;
     }
-    let here = in_words(voters, (intact, gathered.damaged(&quorum.intact)), quorum.conf.majority());
-    if gathered.runs() {
+    let here = in_words(
+        voters,
+        (intact, gathered.damaged_member_count(&quorum.intact)),
+        quorum.conf.majority(),
+    );
+    if gathered.has_running_member() {
         let message =
             format!("{here}. The other members are not among the inputs and may also be running");
         findings.push(Finding::note(Code::NoMajority, Place::File, message));

@@ -33,21 +33,28 @@ pub struct Gathered<'g> {
 }
 
 impl Gathered<'_> {
-    /// The path with index `place`, as the caller gave it.
-    pub(super) fn path(&self, place: usize) -> String {
-        self.facts.get(place).map(|one| one.path.display().to_string()).unwrap_or_default()
+    /// Returns the path of the input at `input_index` for a message, or an empty text if there is no such input.
+    pub(super) fn path(&self, input_index: usize) -> String {
+        self.facts
+            .get(input_index)
+            .map(|input| input.path.display().to_string())
+            .unwrap_or_default()
     }
 
-    pub(super) fn paths(&self, places: &[usize]) -> String {
-        let paths: Vec<String> = places.iter().map(|place| self.path(*place)).collect();
+    /// Returns the paths of these inputs as a list for a sentence.
+    pub(super) fn paths(&self, input_indexes: &[usize]) -> String {
+        let paths: Vec<String> = input_indexes.iter().map(|index| self.path(*index)).collect();
         listed(&paths)
     }
 
+    /// Returns the facts about the data chosen for recovery, or `None` if none was chosen. If that data was built from the
+    /// inputs, such as one input's WAL on another's db, the facts describe the result (`paired`).
     pub(crate) fn chosen(&self) -> Option<&Facts> {
         self.paired.or(self.facts.get(self.survey.chosen?))
     }
 
-    /// The members by the logs. Where these are lost or empty, those that a db or a backup lists.
+    /// Returns the cluster's voters and learners from the first source that has any voter: the most up-to-date WAL, any
+    /// other data dir, or the member list in the chosen db or backup. Both lists are empty if nothing shows them.
     pub(super) fn conf(&self) -> Conf {
         let by_logs = self.survey.quorum.iter().map(|quorum| &quorum.conf);
         let by_db = self.facts.iter().filter_map(|one| Some(&one.log.as_ref()?.conf));
@@ -61,19 +68,21 @@ impl Gathered<'_> {
         })
     }
 
-    /// The data dirs that count for these members, each with its index among the paths.
+    /// Returns the data dirs of `members`, each with its input index. A dir is left out if there is a reason (`discount`)
+    /// to distrust its WAL, such as damage or being an outdated copy.
     pub(super) fn dirs_of(&self, members: &[MemberId]) -> Vec<(usize, &Facts)> {
-        let is_counted =
-            |place: usize| self.survey.standings.get(place).is_some_and(|it| it.discount.is_none());
+        let is_trusted = |input_index: usize| {
+            self.survey.standings.get(input_index).is_some_and(|it| it.discount.is_none())
+        };
         let mut dirs = Vec::from_iter(self.facts.iter().enumerate());
-        dirs.retain(|(place, dir)| {
-            is_counted(*place) && dir.member.is_some_and(|id| members.contains(&id))
+        dirs.retain(|(input_index, dir)| {
+            is_trusted(*input_index) && dir.member.is_some_and(|id| members.contains(&id))
         });
         dirs
     }
 
-    /// How many of these members have damaged files.
-    pub(super) fn damaged(&self, members: &[MemberId]) -> usize {
+    /// Counts the `members` whose data dir has a trusted WAL but also a finding of damage, for example in its db.
+    pub(super) fn damaged_member_count(&self, members: &[MemberId]) -> usize {
         let is_damaged =
             |dir: &Facts| dir.findings().iter().any(|it| it.severity == Severity::Damage);
         self.dirs_of(members).into_iter().filter(|(_, dir)| is_damaged(dir)).count()
@@ -86,19 +95,23 @@ impl Gathered<'_> {
     }
 
     /// Whether a server is using the files of any path.
-    pub(super) fn runs(&self) -> bool {
+    pub(super) fn has_running_member(&self) -> bool {
         self.facts.iter().any(|one| one.running)
     }
 
-    /// Whether the chosen state reaches the end of a log that has every acknowledged write.
+    /// Returns whether the data chosen for recovery includes every acknowledged raft entry. That requires complete WALs
+    /// from enough voters to overlap every majority, and the data must reach the end of the newest WAL that is not
+    /// distrusted (`discount`).
     pub(super) fn is_complete(&self) -> bool {
-        let complete = self.survey.quorum.as_ref().is_some_and(|quorum| quorum.complete);
-        let reach = self.chosen().and_then(Facts::reach);
-        let counted = self.facts.iter().zip(&self.survey.standings);
-        let newest = counted
+        let has_enough_wals = self.survey.quorum.as_ref().is_some_and(|quorum| quorum.complete);
+        let last_recovered_entry = self.chosen().and_then(Facts::reach);
+        let inputs = self.facts.iter().zip(&self.survey.standings);
+        let last_logged_entry = inputs
             .filter(|(_, standing)| standing.discount.is_none())
             .filter_map(|(one, _)| one.log.as_ref().map(LogFacts::last))
             .max();
-        complete && reach.is_some() && reach >= newest
+        has_enough_wals
+            && last_recovered_entry.is_some()
+            && last_recovered_entry >= last_logged_entry
     }
 }

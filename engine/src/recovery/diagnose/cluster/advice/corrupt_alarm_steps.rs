@@ -3,20 +3,21 @@
 
 use super::{
     context::Gathered,
-    etcdctl::{Etcdctl, again},
+    etcdctl::{Etcdctl, with_retries},
     step::Step,
     task::Task,
-    words::{limit, step},
+    words::{set_condition, step},
 };
 use crate::base::{finding::Code, ids::MemberId};
 
-/// Whether the newest state has the alarm. A member that is behind may have missed its end.
+/// Returns whether the CORRUPT alarm is active in the data chosen for recovery. Other inputs are ignored, because a lagging
+/// member may not have seen the alarm being disarmed.
 pub(super) fn is_raised(gathered: &Gathered<'_>) -> bool {
     gathered.chosen().is_some_and(|one| one.has(Code::Corrupt))
 }
 
-/// The voters without a dir here.
-fn absent(gathered: &Gathered<'_>) -> Vec<MemberId> {
+/// Returns the voters whose data dir is not among the inputs.
+fn absent_voters(gathered: &Gathered<'_>) -> Vec<MemberId> {
     let voters = gathered.survey.quorum.iter().flat_map(|quorum| &quorum.conf.voters);
     voters
         .map(|id| MemberId(*id))
@@ -24,32 +25,40 @@ fn absent(gathered: &Gathered<'_>) -> Vec<MemberId> {
         .collect()
 }
 
-/// The step that brings in the absent voters.
+/// Returns the step that repeats the diagnosis with the data dirs of all voters, to find the member that caused a CORRUPT
+/// alarm. The command has placeholders for the missing dirs. Returns `None` if there is no such alarm or no voter is
+/// missing.
 pub(super) fn compare_all(gathered: &Gathered<'_>) -> Option<Step> {
-    let absent = Some(absent(gathered)).filter(|it| is_raised(gathered) && !it.is_empty())?;
-    let others = |what: &'static str| {
+    let absent =
+        Some(absent_voters(gathered)).filter(|it| is_raised(gathered) && !it.is_empty())?;
+    let placeholders = |what: &'static str| {
         (1..=absent.len()).map(move |number| format!("/path/to/other-{what}-{number}").into())
     };
-    let paths = gathered.facts.iter().map(|one| one.path.clone()).chain(others("member")).collect();
+    let paths =
+        gathered.facts.iter().map(|one| one.path.clone()).chain(placeholders("member")).collect();
     let mut wal_dirs =
         Vec::from_iter(gathered.facts.iter().filter_map(|one| one.given_wal_dir.clone()));
     if !wal_dirs.is_empty() {
-        wal_dirs.extend(others("wal"));
+        wal_dirs.extend(placeholders("wal"));
     }
     let why = "compare the data dirs of all voters, using copies from the other nodes. The CORRUPT alarm does not prove which member \
         is wrong";
     Some(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })))
 }
 
-/// The step that follows the replacement of the wrong members.
+/// Returns the step that disarms the CORRUPT alarm after the corrupt members are replaced. A voter whose data dir was not
+/// examined may be corrupt too, so the step then requires that it was replaced as well.
 pub(super) fn disarm(gathered: &Gathered<'_>, etcdctl: &Etcdctl) -> [Step; 1] {
     let why = format!(
         "disarm the CORRUPT alarm once all members are running. Until it is disarmed, the cluster refuses reads and writes{}",
-        etcdctl.to_fill_in()
+        etcdctl.password_hint()
     );
-    let mut steps = [step(why, again(&etcdctl.line(&["alarm", "disarm"])))];
-    if !absent(gathered).is_empty() {
-        limit(&mut steps, "only if you have replaced each voter not among the inputs");
+    let mut steps = [step(why, with_retries(&etcdctl.line(&["alarm", "disarm"])))];
+    if !absent_voters(gathered).is_empty() {
+        set_condition(
+            &mut steps,
+            "only if you have replaced each voter whose data dir is not among the inputs",
+        );
     }
     steps
 }

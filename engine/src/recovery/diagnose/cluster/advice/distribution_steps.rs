@@ -29,33 +29,37 @@ const EITHER: (&str, &str) =
 const DB: &str = "/server/db";
 
 impl Distribution {
-    /// The distribution that an input shows: by the configuration that it keeps beside `member`, by the path, or by the names
-    /// of the members.
+    /// Detects whether the inputs come from the embedded etcd of k3s or RKE2, which need their own recovery commands. The
+    /// evidence, best first, is the `config` file in a data dir, an input's path, and the pattern of the member names. The
+    /// names do not show which of the two it is. `None` means plain etcd.
     pub(crate) fn of(facts: &[Facts]) -> Option<Self> {
-        let by_config = |one: &Facts| {
-            let file = os::open_input(&one.path.join("config")).ok();
+        let by_config = |input: &Facts| {
+            let file = os::open_input(&input.path.join("config")).ok();
             let mut text = String::new();
-            let file = file.filter(|_| one.path.join("name").is_file())?;
+            let file = file.filter(|_| input.path.join("name").is_file())?;
             file.take(1 << 16).read_to_string(&mut text).ok()?;
             Self::named_in(&text)
         };
         // The path may be that of a copy.
-        let by_path = |one: &Facts| {
-            let found = Self::at(one.path.canonicalize().ok()?.to_str()?)?;
+        let by_path = |input: &Facts| {
+            let found = Self::at(input.path.canonicalize().ok()?.to_str()?)?;
             (found.program != EITHER.0).then_some(Self { data_dir: None, ..found })
         };
         let either = Self { program: EITHER.0, unit: EITHER.1, data_dir: None };
         let found = facts.iter().find_map(by_config).or_else(|| facts.iter().find_map(by_path));
-        found.or_else(|| facts.iter().any(has_their_names).then_some(either))
+        found.or_else(|| facts.iter().any(has_k3s_member_names).then_some(either))
     }
 
-    /// The distribution that wrote `text`, a configuration of etcd.
+    /// Recognizes k3s or RKE2 by the `data-dir` in `text`, an etcd configuration file. Returns `None` unless that is an
+    /// absolute path in their layout.
     pub(crate) fn named_in(text: &str) -> Option<Self> {
         let path = text.lines().find_map(|line| line.strip_prefix("data-dir:"))?;
         let path = path.trim().trim_matches(['"', '\'']);
         Self::at(path).filter(|_| path.starts_with('/') && path.ends_with("/server/db/etcd"))
     }
 
+    /// Recognizes k3s or RKE2 by a path of the form `DATA_DIR/server/db...`, and returns `None` for any other path. If
+    /// `DATA_DIR` is named after neither, the program and the unit are shell variables that the user must set.
     pub(crate) fn at(path: &str) -> Option<Self> {
         let (data_dir, _) = path.rsplit_once(DB)?;
         let named = ALL.into_iter().find(|(name, _)| Path::new(data_dir).ends_with(name));
@@ -63,14 +67,16 @@ impl Distribution {
         Some(Self { program, unit, data_dir: Some(data_dir.to_owned()) })
     }
 
-    fn usual_dir(&self) -> String {
+    /// Returns the data dir that k3s or RKE2 uses unless another is configured.
+    fn default_data_dir(&self) -> String {
         format!("/var/lib/rancher/{}", self.program)
     }
 
-    /// The step that makes the servers at `place` forget their members, so that they join the cluster again.
+    /// Returns the step that makes a k3s or RKE2 server join the cluster as a new etcd member, by moving its db away and
+    /// restarting it. `place` is a phrase that says where to do so, such as "on this server".
     pub(crate) fn rejoin(&self, place: &str) -> Step {
         let Self { program, unit, data_dir } = self;
-        let db = data_dir.as_ref().map_or_else(|| self.usual_dir(), shell::quote) + DB;
+        let db = data_dir.as_ref().map_or_else(|| self.default_data_dir(), shell::quote) + DB;
         let elsewhere = if data_dir.is_none() {
             ". If the configuration sets `data-dir:`, correct the path in the command"
         } else {
@@ -93,7 +99,8 @@ impl Distribution {
         rejoin.after([configure])
     }
 
-    /// The steps that create a new cluster from `snapshot`.
+    /// Returns the steps that restore a k3s or RKE2 cluster from the file `snapshot`: stop all servers, reset and start
+    /// one, and let the others rejoin it.
     pub(crate) fn restore(&self, snapshot: &Path) -> Vec<Step> {
         let Self { program, unit, data_dir } = self;
         let snapshot = std::path::absolute(snapshot).unwrap_or_else(|_| snapshot.to_owned());
@@ -102,8 +109,8 @@ impl Distribution {
             format!("--cluster-reset-restore-path={}", snapshot.display()),
             "--etcd-s3=false".to_owned(),
         ];
-        let moved = data_dir.iter().filter(|dir| **dir != self.usual_dir());
-        flags.extend(moved.map(|dir| format!("--data-dir={dir}")));
+        let custom_data_dir = data_dir.iter().filter(|dir| **dir != self.default_data_dir());
+        flags.extend(custom_data_dir.map(|dir| format!("--data-dir={dir}")));
         let stop = match *program == EITHER.0 {
             true => "stop every server. The files appear to be from either k3s or RKE2, so set PROGRAM and UNIT in \
                 each shell. If this is plain etcd, restore the snapshot in the usual way instead"
@@ -121,13 +128,18 @@ impl Distribution {
     }
 }
 
-/// Whether each member is named after its node and eight random hex digits. Decimal digits alone may be a date.
-fn has_their_names(one: &Facts) -> bool {
-    let members = one.state.iter().flat_map(|state| &state.members);
+/// Returns whether the members in `input` are named as k3s and RKE2 name them: the node name, a dash and eight hex digits.
+/// Suffixes of decimal digits may be dates, so one must contain a letter, unless the file is also named like a k3s
+/// snapshot.
+fn has_k3s_member_names(input: &Facts) -> bool {
+    let members = input.state.iter().flat_map(|state| &state.members);
     let names = members.map(|member| &member.name).filter(|name| !name.is_empty());
-    let ends: Vec<&str> = names.map(|name| name.rsplit_once('-').unwrap_or_default().1).collect();
-    let is_hex = |end: &&str| end.len() == 8 && end.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let file = one.path.file_name().unwrap_or_default().to_string_lossy();
+    let suffixes: Vec<&str> =
+        names.map(|name| name.rsplit_once('-').unwrap_or_default().1).collect();
+    let is_hex =
+        |suffix: &&str| suffix.len() == 8 && suffix.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let file = input.path.file_name().unwrap_or_default().to_string_lossy();
     let is_snapshot = file.starts_with("etcd-snapshot-") || file.starts_with("on-demand-");
-    ends.iter().all(is_hex) && ends.iter().any(|end| is_snapshot || end.parse::<u32>().is_err())
+    suffixes.iter().all(is_hex)
+        && suffixes.iter().any(|suffix| is_snapshot || suffix.parse::<u32>().is_err())
 }

@@ -9,7 +9,9 @@ use crate::{
     },
 };
 
-/// The sentence after the verdict. `usual` is the one that does not mention the divergence.
+/// Returns the summary of a diagnosis in which members hold different data. It names the wrong inputs if a quorum agrees
+/// against them. `usual` is the summary without the divergence, which is appended if the WAL settles the matter or an input
+/// was chosen anyway.
 pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &str) -> String {
     let wrong = divergence.wrong();
     let have = if wrong.len() == 1 { "has" } else { "have" };
@@ -27,16 +29,18 @@ pub(super) fn summary(gathered: &Gathered<'_>, divergence: &Divergence, usual: &
             format!("the members contain different data, and {usual}")
         }
         Evidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
-            "the members have diverged, or one input is damaged. There is no quorum to determine which data is correct"
+            "the members have diverged, or one input is damaged. No quorum agrees on which data is correct"
                 .to_owned()
         }
         Evidence::Missing => {
-            "the members have diverged, and there is no quorum to determine which member is correct".to_owned()
+            "the members have diverged, and no quorum agrees on which data is correct".to_owned()
         }
     }
 }
 
-/// A finding for each wrong input, or for each pair that differs if none is known to be wrong.
+/// Returns the findings about members that hold different data: one for each wrong input, or for each differing pair if
+/// none is known to be right. Further findings say if the backups may be from different times, or if too few voters agree
+/// to decide.
 pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<Finding> {
     let mut messages = Vec::new();
     if let Some(right) = divergence.right().first() {
@@ -71,16 +75,18 @@ pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<
     found
 }
 
-/// Why the input at `place` was chosen, if others were ruled out.
-pub(super) fn reason(divergence: &Divergence, place: usize) -> Option<String> {
+/// Returns the explanation for choosing the input at `chosen_index` among diverged members, if it belongs to a quorum that
+/// agrees. With `None`, the caller gives its ordinary explanation.
+pub(super) fn reason(divergence: &Divergence, chosen_index: usize) -> Option<String> {
     let has_quorum = matches!(divergence.evidence(), Evidence::Quorum(_));
-    (has_quorum && divergence.right().contains(&place))
+    (has_quorum && divergence.right().contains(&chosen_index))
         .then(|| "it is the newest of the matching inputs".to_owned())
 }
 
-/// Says that the input at `place` is wrong, and what shows that.
-fn blame(gathered: &Gathered<'_>, divergence: &Divergence, place: usize) -> String {
-    let (wrong, right) = (gathered.path(place), gathered.paths(divergence.right()));
+/// Returns the sentence that calls the input at `input_index` wrong, because it differs from a quorum or from the WAL. A
+/// backup file does not record which member it came from, so a quorum that involves backups is stated conditionally.
+fn blame(gathered: &Gathered<'_>, divergence: &Divergence, input_index: usize) -> String {
+    let (wrong, right) = (gathered.path(input_index), gathered.paths(divergence.right()));
     match divergence.evidence() {
         Evidence::Quorum(_) if divergence.has_snapshots() => format!(
             "{wrong} differs from {right}. If the matching inputs come from different voters, they form a quorum, and {wrong} is wrong"

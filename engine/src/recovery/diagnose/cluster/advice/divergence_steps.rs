@@ -9,7 +9,7 @@ use super::{
     roster::Roster,
     step::Step,
     task::Task,
-    words::{limit, listed, step},
+    words::{listed, set_condition, step},
 };
 use crate::{
     base::ids::MemberId,
@@ -17,16 +17,18 @@ use crate::{
     recovery::diagnose::cluster::comparison::{divergence::Divergence, facts::Facts},
 };
 
-/// The members to replace, or `None` if the inputs do not name each of them.
+/// Returns the current members whose data has diverged and which must be replaced. `None` means that they cannot be
+/// identified: no input is known to be wrong, a wrong input's member is unknown, or one member has both a right and a wrong
+/// input.
 pub(super) fn wrong_members(
     gathered: &Gathered<'_>,
     divergence: &Divergence,
 ) -> Option<Vec<MemberId>> {
-    let members = divergence.wrong().into_iter().map(|place| divergence.member(place));
+    let members = divergence.wrong().into_iter().map(|input_index| divergence.member(input_index));
     let mut members = Roster::new(gathered).sorted(members.collect::<Option<Vec<_>>>()?);
     members.dedup();
     let is_right = |id: &MemberId| {
-        divergence.right().iter().any(|place| divergence.member(*place) == Some(*id))
+        divergence.right().iter().any(|input_index| divergence.member(*input_index) == Some(*id))
     };
     if members.is_empty() || members.iter().any(is_right) {
         return None;
@@ -43,18 +45,19 @@ pub(super) fn names(gathered: &Gathered<'_>, members: &[MemberId]) -> String {
     listed(&Vec::from_iter(members.iter().map(|id| roster.display_name(*id))))
 }
 
-/// The data dir of a member.
+/// Returns the data dir of the member `id` among the inputs, if any. A dir that a running etcd uses is preferred to a copy.
 fn dir_of<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
-    let dirs = gathered.facts.iter().filter(|one| !one.is_file && one.member == Some(id));
-    dirs.max_by_key(|one| one.running)
+    let dirs = gathered.facts.iter().filter(|input| !input.is_file && input.member == Some(id));
+    dirs.max_by_key(|input| input.running)
 }
 
-/// Whether the inputs leave it possible that the member runs.
+/// Returns whether the member `id` may be running: its data dir is in use, or is not among the inputs.
 pub(super) fn may_run(gathered: &Gathered<'_>, id: MemberId) -> bool {
     dir_of(gathered, id).is_none_or(|one| one.running)
 }
 
-/// A name for the snapshot of a member. `doctor` recognises the member by it, and it replaces no input.
+/// Returns a file name for a backup of the member `id`, made of its name and the highest raft index of any input. A later
+/// `doctor` run recognizes the member by this name. It differs from the names of all inputs, so none is overwritten.
 fn snapshot_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
     let name = Roster::new(gathered).name(id);
     let states = gathered.facts.iter().filter_map(|one| one.state.as_ref());
@@ -66,25 +69,28 @@ fn snapshot_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
     path
 }
 
-/// The step that takes a snapshot of a running member. `why` begins its explanation.
+/// Returns the step that saves a snapshot of the running member `id` to `output`. `why` begins its explanation. The step
+/// uses etcdsnap if the node's settings (`launch`) are known. Otherwise it uses etcdctl, and etcdsnap only in the short
+/// procedure.
 fn save_running(nodes: &Nodes<'_>, id: MemberId, why: &str, output: &Path) -> Step {
     let gathered = nodes.gathered;
     let urls = Roster::new(gathered).client_urls(&[id]).concat();
     let etcdctl = Etcdctl::new(nodes, urls.get(..1).unwrap_or_default());
     let save = (gathered.command)(&Task::SaveRunning { output: output.to_owned() });
-    let ours = step(
-        format!("{why}{}{}", etcdctl.to_export(), etcdctl.to_fill_in()),
-        etcdctl.directed(&save),
+    let etcdsnap_step = step(
+        format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
+        etcdctl.with_environment(&save),
     );
     // A node may have no etcdctl.
     if nodes.launch.is_some() {
-        return ours;
+        return etcdsnap_step;
     }
     let manual = etcdctl.line(&["snapshot", "save", &output.to_string_lossy()]);
-    step(format!("{why}{}", etcdctl.to_fill_in()), manual).shortened([ours])
+    step(format!("{why}{}", etcdctl.password_hint()), manual).with_short_form([etcdsnap_step])
 }
 
-/// Saves the data of each wrong member that may run. That of a stopped member stays in its data dir, which a later step renames.
+/// Returns a backup step for each of the diverged members `wrong` that may be running. A stopped member needs none, because
+/// a later step only renames its data dir.
 pub(super) fn save_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let save = |id: &MemberId| {
@@ -97,7 +103,8 @@ pub(super) fn save_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     wrong.iter().filter(|id| may_run(gathered, **id)).map(save).collect()
 }
 
-/// Stops each wrong member that runs. This must come before another member starts.
+/// Returns a step to stop each of the diverged members `wrong` that is known to be running. These steps must precede the
+/// start of any other member, which could otherwise receive the wrong data.
 pub(super) fn stop_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let stop = |id: &MemberId| {
@@ -111,27 +118,30 @@ pub(super) fn stop_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     wrong.iter().filter(runs).map(stop).collect()
 }
 
-/// Makes `steps` depend on the members that the snapshots are assumed to come from.
+/// Adds a condition to those `steps` that have none: each wrong input must really come from the member that it is
+/// attributed to. A backup file does not record its member, and a wrong guess would have the user replace a healthy one.
 pub(super) fn limit_to_sources(
     gathered: &Gathered<'_>,
     divergence: &Divergence,
     steps: &mut [Step],
 ) {
-    let source = |place: usize| {
-        let member = names(gathered, &[divergence.member(place)?]);
-        Some(format!("{} was taken from {member}", gathered.path(place)))
+    let source = |input_index: usize| {
+        let member = names(gathered, &[divergence.member(input_index)?]);
+        Some(format!("{} was taken from {member}", gathered.path(input_index)))
     };
     let mut conditions = Vec::from_iter(divergence.wrong().into_iter().filter_map(source));
     conditions.push("the other inputs come from different members".to_owned());
     let only_if = format!("only if the cluster still runs, {}", listed(&conditions));
     for run in steps.chunk_by_mut(|one, other| one.only_if == other.only_if) {
         if run.first().is_some_and(|first| first.only_if.is_none()) {
-            limit(run, &only_if);
+            set_condition(run, &only_if);
         }
     }
 }
 
-/// Takes a snapshot of each voter, and compares them. No step changes a member.
+/// Returns the steps that back up each voter of a diverged cluster, without changing any member. A stopped voter with an
+/// unusable db is skipped. If some voters have no data dir among the inputs, a last step repeats the diagnosis with their
+/// new snapshots.
 pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step> {
     let gathered = nodes.gathered;
     let voters = Roster::new(gathered).sorted(divergence.voters.iter().copied());
@@ -142,21 +152,21 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
         match dir_of(gathered, id) {
             None => {
                 let why = format!(
-                    "take a snapshot of {shown}. If the member is down, run `doctor` on a copy of its data dir instead"
+                    "take a snapshot of {shown}. If the member is down, pass a copy of its data dir to `doctor` instead"
                 );
                 steps.push(save_running(nodes, id, &why, &output));
                 paths.push(output);
                 has_new_input = true;
             }
-            Some(one) => {
+            Some(data_dir) => {
                 let why = format!("take a snapshot of {shown} as a backup");
-                if one.running {
+                if data_dir.running {
                     steps.push(save_running(nodes, id, &why, &output));
-                } else if one.usable().is_some() {
-                    steps.push(step(why, (gathered.command)(&save_stopped(one, output))));
+                } else if data_dir.usable().is_some() {
+                    steps.push(step(why, (gathered.command)(&save_stopped(data_dir, output))));
                 }
-                paths.push(one.path.clone());
-                wal_dirs.extend(one.given_wal_dir.clone());
+                paths.push(data_dir.path.clone());
+                wal_dirs.extend(data_dir.given_wal_dir.clone());
             }
         }
     }
@@ -167,17 +177,20 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
     steps
 }
 
-fn save_stopped(one: &Facts, output: PathBuf) -> Task {
+/// Returns the task that saves a stopped member's `data_dir` as the snapshot `output`, by the best recovery method that its
+/// diagnosis found. If there is none, or the db contradicts the WAL, the db is saved alone.
+fn save_stopped(data_dir: &Facts, output: PathBuf) -> Task {
     // A save with the WAL refuses a db that differs from it.
-    let way = match one.ways().first() {
-        Some(way) if !one.differs_from_log() => way.clone(),
+    let way = match data_dir.ways().first() {
+        Some(way) if !data_dir.differs_from_log() => way.clone(),
         _ => Way::NoWal,
     };
-    let (input, wal_dir) = (one.path.clone(), one.given_wal_dir.clone());
+    let (input, wal_dir) = (data_dir.path.clone(), data_dir.given_wal_dir.clone());
     Task::Save { input, is_file: false, wal_dir, way, output }
 }
 
-/// Shows the keys that differ between the first two groups.
+/// Returns the step that lists the keys on which diverged members differ. Inputs with equal data form a group, and the step
+/// compares one input from each of the first two groups. Returns `None` if there are fewer than two.
 pub(super) fn diff(gathered: &Gathered<'_>, divergence: &Divergence) -> Option<Step> {
     let mut paths = divergence
         .contents
@@ -188,7 +201,7 @@ pub(super) fn diff(gathered: &Gathered<'_>, divergence: &Divergence) -> Option<S
     Some(step("list the keys that differ", (gathered.command)(&task)))
 }
 
-/// Shows whether all voters agree after the replacement.
+/// Returns the step with which the user checks that all voters agree after the diverged members were replaced.
 pub(super) fn confirm(nodes: &Nodes<'_>, divergence: &Divergence) -> Step {
     let roster = Roster::new(nodes.gathered);
     let urls = roster.client_urls(&roster.sorted(divergence.voters.iter().copied()));
@@ -196,7 +209,7 @@ pub(super) fn confirm(nodes: &Nodes<'_>, divergence: &Divergence) -> Step {
     let etcdctl = Etcdctl::new(nodes, &urls);
     let why = format!(
         "check that members with the same raftAppliedIndex have the same revision. A diverged member passes a health check{}",
-        etcdctl.to_fill_in()
+        etcdctl.password_hint()
     );
     step(why, etcdctl.status())
 }

@@ -22,7 +22,9 @@ use crate::{
 /// Maximum number of files of one kind that get a step, or are named in one.
 const NAMED: usize = 3;
 
-/// A step for each kind of doubt about the chosen state. `is_doubt` is whether the verdict is one.
+/// Returns independent commands with which the user can resolve doubts about whether the recovered data has every write:
+/// inspect or leave out a file, or confirm the backup of an earlier restore. `is_doubt` means that the verdict reports a
+/// possible but unproven loss. At least one step is then returned, provided that there is data to recover.
 pub(super) fn settle(
     gathered: &Gathered<'_>,
     checked: &Checked,
@@ -31,26 +33,28 @@ pub(super) fn settle(
 ) -> Vec<Step> {
     let Some(recovery) = &checked.recovery else { return Vec::new() };
     let doubts = Doubts { gathered, recovery, given, request: given.paths(gathered.facts) };
-    let mut steps = Vec::from_iter(doubts.unread());
+    let mut steps = Vec::from_iter(doubts.unreadable_files_step());
     match &checked.divergence {
         // Leaving out a member that has diverged would only hide it.
         Some(divergence) if is_doubt => steps.extend(divergence_steps::diff(gathered, divergence)),
-        _ => steps.extend(doubts.unused_inputs()),
+        _ => steps.extend(doubts.omit_unused_inputs_step()),
     }
-    steps.extend(doubts.old_segments());
-    steps.extend(doubts.beside());
+    steps.extend(doubts.move_old_segments_step());
+    steps.extend(doubts.neighbouring_file_steps());
     let is_unproven =
         checked.origin.is_some() && given.restored_with_bump.is_none() && !given.is_source_proven();
-    if is_unproven && doubts.lines(Origin::Input).any(|line| recovery.logs.contains(&line.path)) {
+    if is_unproven
+        && doubts.doubtful_reports(Origin::Input).any(|line| recovery.logs.contains(&line.path))
+    {
         let why = format!(
             "confirm that the cluster was restored from {}, but only if you are sure. Replace N with the restore's revision \
              bump, or 0. If the cluster started from different data, that data will be missing from the result",
             recovery.base
         );
-        steps.push(step(why, doubts.recover(&doubts.request, Some(None))));
+        steps.push(step(why, doubts.recover_command(&doubts.request, Some(None))));
     } else if is_doubt && steps.is_empty() {
         let why = "check again with more data. Replace COPY with another member's data dir and its WAL, or with a later backup";
-        let mut task = doctor(&doubts.request);
+        let mut task = doctor_task(&doubts.request);
         if let Task::Doctor { paths, .. } = &mut task {
             paths.push("COPY".into());
         }
@@ -67,30 +71,38 @@ struct Doubts<'d> {
 }
 
 impl Doubts<'_> {
-    fn lines(&self, origin: Origin) -> impl Iterator<Item = &LedgerLine> {
+    /// Returns the reports on files of this `origin` for which it is unknown whether the recovered data has all their
+    /// writes.
+    fn doubtful_reports(&self, origin: Origin) -> impl Iterator<Item = &LedgerLine> {
         let lines = self.recovery.ledger.iter();
         lines.filter(move |line| line.status == LedgerStatus::Unknown && line.origin == origin)
     }
 
-    fn paths(&self, origin: Origin) -> Vec<&str> {
-        let mut paths = Vec::from_iter(self.lines(origin).map(|line| line.path.as_str()));
+    /// Returns the paths of the files of this `origin` that may have writes missing from the recovered data.
+    fn doubtful_paths(&self, origin: Origin) -> Vec<&str> {
+        let mut paths =
+            Vec::from_iter(self.doubtful_reports(origin).map(|line| line.path.as_str()));
         paths.dedup();
         paths
     }
 
-    fn unread(&self) -> Option<Step> {
-        let paths = Some(self.paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
+    /// Returns the step that shows the owners and permissions of unreadable files in the data dirs, or `None` if there are
+    /// none.
+    fn unreadable_files_step(&self) -> Option<Step> {
+        let paths = Some(self.doubtful_paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
         let why = "check who owns these files. etcdsnap requires the owner's permissions to read them. Encrypted files also require \
             the age identity";
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 
-    /// Leaves out the inputs in doubt of which the state has nothing.
-    fn unused_inputs(&self) -> Option<Step> {
+    /// Returns the step that repeats the command without the inputs that raise a doubt but contribute nothing to the
+    /// recovered data, or `None` if no argument can be dropped. An input stays if it proves a loss or suggests damage,
+    /// because omitting it would hide that.
+    fn omit_unused_inputs_step(&self) -> Option<Step> {
         let Recovery { base, logs, taken, .. } = self.recovery;
         let used = || logs.iter().chain([base]).chain(taken.iter().map(|it| &it.path));
         let has_loss = |path: &str| self.recovery.left_out.iter().any(|it| it.held_by == path);
-        let mut unused = self.paths(Origin::Input);
+        let mut unused = self.doubtful_paths(Origin::Input);
         let is_given = |path: &str| self.request.iter().any(|it| it.taken == [Path::new(path)]);
         // The folder would bring such a file back.
         let is_in_folder = |path: &Path| {
@@ -100,38 +112,43 @@ impl Doubts<'_> {
         unused.retain(|path| {
             used().all(|it| it != path)
                 && !has_loss(path)
-                && !self.is_evidence(path)
+                && !self.suggests_damaged_recovery(path)
                 && is_given(path)
                 && !is_in_folder(path.as_ref())
         });
-        let (gone, rest): (Vec<_>, Vec<_>) = self
+        let (omitted_paths, kept_paths): (Vec<_>, Vec<_>) = self
             .request
             .iter()
             .cloned()
             .partition(|it| unused.iter().any(|path| it.taken == [Path::new(path)]));
         let why = format!(
             "leave out {} if you know that the other inputs are newer",
-            listed(gone.iter().map(|it| it.path.display()), NAMED)
+            listed(omitted_paths.iter().map(|it| it.path.display()), NAMED)
         );
-        (!gone.is_empty()).then(|| step(why, self.again(&rest)))
+        (!omitted_paths.is_empty()).then(|| step(why, self.repeated_command(&kept_paths)))
     }
 
-    /// Whether `path` shows that the state itself may be damaged. No step hides that.
-    fn is_evidence(&self, path: &str) -> bool {
+    /// Returns whether the comparison with the file at `path` suggests that the recovered data itself is damaged. The user
+    /// must not be advised to leave out such a file.
+    fn suggests_damaged_recovery(&self, path: &str) -> bool {
         self.recovery
             .ledger
             .iter()
             .any(|line| line.path == path && line.is_open() && line.cause.suggests_damaged_state())
     }
 
-    /// A segment that shares nothing with the state would alarm for ever, and no path leaves it out of a WAL dir.
-    fn old_segments(&self) -> Option<Step> {
+    /// Returns the step that moves away leftover WAL segments which etcd does not read and which share no entry with the
+    /// recovered log, or `None` if there are none. They would raise the same doubt on every run, and no argument can
+    /// exclude them. A segment that suggests damage to the recovered data stays.
+    fn move_old_segments_step(&self) -> Option<Step> {
         let logs = self
-            .lines(Origin::Stray)
+            .doubtful_reports(Origin::Stray)
             .filter(|line| line.kind == Part::Log && !line.shares_log_entries());
         // An entry of an archive cannot be moved.
         let paths = Vec::from_iter(logs.map(|line| line.path.as_str()).filter(|path| {
-            Path::new(path).is_file() && path.contains(".wal") && !self.is_evidence(path)
+            Path::new(path).is_file()
+                && path.contains(".wal")
+                && !self.suggests_damaged_recovery(path)
         }));
         let why = format!(
             "move {} away if you know that the recovered data is newer. The next attempt will then skip these entries",
@@ -142,12 +159,17 @@ impl Doubts<'_> {
         })
     }
 
-    /// The steps for what lies beside the inputs, in their data dirs and folders.
-    fn beside(&self) -> Vec<Step> {
-        let paths = [Origin::Stray, Origin::Sibling].map(|origin| self.paths(origin)).concat();
-        let is_input = |path: &&&str| !path.rsplit('/').next().is_some_and(|it| it.contains("wal"));
-        let mut steps =
-            Vec::from_iter(paths.iter().rev().filter(is_input).take(NAMED).map(|it| self.look(it)));
+    /// Returns the steps for files that may have missing writes and were only found next to an input, in its data dir or
+    /// backup folder. The first steps examine a few of them alone, except WALs. The last repeats the command with narrower
+    /// paths that exclude them, unless that would hide a sign of damage to the recovered data.
+    fn neighbouring_file_steps(&self) -> Vec<Step> {
+        let paths =
+            [Origin::Stray, Origin::Sibling].map(|origin| self.doubtful_paths(origin)).concat();
+        let is_not_wal =
+            |path: &&&str| !path.rsplit('/').next().is_some_and(|it| it.contains("wal"));
+        let mut steps = Vec::from_iter(
+            paths.iter().rev().filter(is_not_wal).take(NAMED).map(|it| self.examine_alone_step(it)),
+        );
         let has_doubt = |dir: &Path| paths.iter().any(|path| Path::new(path).starts_with(dir));
         let narrowed = |given: &GivenPath| {
             let part = |path: &PathBuf| GivenPath {
@@ -163,30 +185,31 @@ impl Doubts<'_> {
                 vec![given.clone()]
             }
         };
-        let rest = Vec::from_iter(self.request.iter().flat_map(narrowed));
-        let open = self
+        let narrowed_paths = Vec::from_iter(self.request.iter().flat_map(narrowed));
+        let unresolved_paths = self
             .recovery
             .ledger
             .iter()
             .filter(|line| line.is_open())
             .map(|line| line.path.as_str());
-        let mut gone = Vec::from_iter(open.filter(|path| {
-            rest.iter().all(|it| !Path::new(path).join("member").starts_with(&it.path))
+        let mut omitted_paths = Vec::from_iter(unresolved_paths.filter(|path| {
+            narrowed_paths.iter().all(|it| !Path::new(path).join("member").starts_with(&it.path))
         }));
-        gone.dedup();
-        if paths.iter().any(|path| gone.contains(path))
-            && !gone.iter().any(|path| self.is_evidence(path))
+        omitted_paths.dedup();
+        if paths.iter().any(|path| omitted_paths.contains(path))
+            && !omitted_paths.iter().any(|path| self.suggests_damaged_recovery(path))
         {
             let why = format!(
                 "leave out {} if you know that the recovered data is correct",
-                listed(gone, NAMED)
+                listed(omitted_paths, NAMED)
             );
-            steps.push(step(why, self.again(&rest)));
+            steps.push(step(why, self.repeated_command(&narrowed_paths)));
         }
         steps
     }
 
-    fn look(&self, path: &str) -> Step {
+    /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
+    fn examine_alone_step(&self, path: &str) -> Step {
         let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
         step(
             format!("check what {path} contains. All other inputs are ignored"),
@@ -194,34 +217,37 @@ impl Doubts<'_> {
         )
     }
 
-    /// The caller's job on these paths.
-    fn again(&self, request: &[GivenPath]) -> String {
+    /// Returns the command line that repeats the user's command, `recover` or `doctor`, on the paths in `request`.
+    fn repeated_command(&self, request: &[GivenPath]) -> String {
         match self.given.is_recovery {
-            true => self.recover(request, self.given.restored_with_bump.map(Some)),
-            false => (self.gathered.command)(&doctor(request)),
+            true => self.recover_command(request, self.given.restored_with_bump.map(Some)),
+            false => (self.gathered.command)(&doctor_task(request)),
         }
     }
 
-    fn recover(&self, request: &[GivenPath], bump: Option<Option<u64>>) -> String {
+    /// Returns the command line that runs `recover` on the paths in `request`, with a new output name. `bump` is the
+    /// revision bump of an earlier restore: `None` omits it, and `Some(None)` prints a placeholder for the user to fill in.
+    fn recover_command(&self, request: &[GivenPath], bump: Option<Option<u64>>) -> String {
         // The caller may have written to the usual name just now.
         let name = self.gathered.chosen().map(|it| base(self.gathered, it)).unwrap_or_default()
             + "-settled";
         let mut task = task(self.gathered, self.given, bump, &name, self.recovery.bump_revision);
         if let Task::Recover { paths, wal_dirs, is_repeated, .. } = &mut task {
             *is_repeated = true;
-            (*paths, *wal_dirs) = operands(request);
+            (*paths, *wal_dirs) = paths_and_wal_dirs(request);
         }
         (self.gathered.command)(&task)
     }
 }
 
-fn doctor(request: &[GivenPath]) -> Task {
-    let (paths, wal_dirs) = operands(request);
+/// Returns the task that diagnoses the paths in `request` together.
+fn doctor_task(request: &[GivenPath]) -> Task {
+    let (paths, wal_dirs) = paths_and_wal_dirs(request);
     Task::Doctor { paths, wal_dirs }
 }
 
-/// The paths, and the directories of their logs.
-fn operands(request: &[GivenPath]) -> (Vec<PathBuf>, Vec<PathBuf>) {
+/// Splits the user's arguments into the input paths and the separate WAL directories given for them.
+fn paths_and_wal_dirs(request: &[GivenPath]) -> (Vec<PathBuf>, Vec<PathBuf>) {
     (
         request.iter().map(|it| it.path.clone()).collect(),
         request.iter().filter_map(|it| it.wal_dir.clone()).collect(),

@@ -18,7 +18,9 @@ pub(super) struct Etcdctl {
 }
 
 impl Etcdctl {
-    /// Calls any of `endpoints`. Each request contains a user if the data says that the server asks for one.
+    /// Prepares etcdctl command lines for `endpoints`, or for the local member if there are none. TLS files come from the
+    /// node's settings (`launch`) if these are known, and are placeholders otherwise. If the db has authentication enabled,
+    /// the root user is added with a placeholder password.
     pub(super) fn new(nodes: &Nodes<'_>, endpoints: &[String]) -> Self {
         let Nodes { gathered, launch, .. } = nodes;
         let endpoints = match endpoints {
@@ -51,7 +53,7 @@ impl Etcdctl {
         Self { program, variables, lacks_certificates: has_tls && launch.is_none(), auth }
     }
 
-    /// The command line with these arguments.
+    /// Returns the etcdctl command line with the connection settings and these `arguments`, quoted for a shell.
     pub(super) fn line(&self, arguments: &[&str]) -> String {
         format!("{} {}", self.program, shell::line(arguments))
     }
@@ -61,13 +63,15 @@ impl Etcdctl {
         self.line(&["endpoint", "status", "--write-out=json"])
     }
 
-    /// Directs `command` at the members. It must read etcdctl's variables.
-    pub(super) fn directed(&self, command: &str) -> String {
+    /// Prefixes `command` with the `ETCDCTL_*` assignments for the endpoints and credentials. The command must read these
+    /// variables.
+    pub(super) fn with_environment(&self, command: &str) -> String {
         format!("{} {command}", self.variables)
     }
 
-    /// A sentence about the variables that [`Etcdctl::directed`] cannot set, or an empty text.
-    pub(super) fn to_export(&self) -> &'static str {
+    /// Returns a sentence to append to a step if the endpoints use TLS and the certificates are unknown, or else an empty
+    /// text.
+    pub(super) fn certificate_hint(&self) -> &'static str {
         if self.lacks_certificates {
             ". The command requires ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to be exported"
         } else {
@@ -75,8 +79,8 @@ impl Etcdctl {
         }
     }
 
-    /// A sentence about what the user must fill in, to be added to another one, or an empty text.
-    pub(super) fn to_fill_in(&self) -> &'static str {
+    /// Returns a sentence to append to a step if its command has a password placeholder, or else an empty text.
+    pub(super) fn password_hint(&self) -> &'static str {
         if self.auth {
             ". Authentication is enabled, so replace PASSWORD with the root user's password"
         } else {
@@ -85,8 +89,8 @@ impl Etcdctl {
     }
 }
 
-/// Retries a command for about a minute. If no try succeeds, the whole command fails.
-pub(super) fn again(command: &str) -> String {
+/// Wraps `command` in a shell loop that retries it for about a minute. The loop fails if no attempt succeeds.
+pub(super) fn with_retries(command: &str) -> String {
     format!(
         "for try in 1 2 3 4 5 6 7 8 9 10 11 12; do {command} && break; [ $try -lt 12 ] && sleep 5; done"
     )

@@ -16,52 +16,58 @@ use crate::{
 /// Maximum number of paths in one sentence.
 const NAMED: usize = 5;
 
+/// Returns the findings about writes that are or may be missing from the recovered data, from the newer salvageable data,
+/// and from each state that the user could choose instead. Also notes unused files, and warns against starting data dirs
+/// from another timeline.
 pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
     let warning = |code: Code, message: String| Finding::warning(code, Place::File, message);
-    let mut found = Vec::new();
-    for (status, words) in checked.recovery.iter().flat_map(|recovery| told(&recovery.ledger)) {
-        found.push(match status {
+    let mut findings = Vec::new();
+    for (status, words) in
+        checked.recovery.iter().flat_map(|recovery| describe_losses(&recovery.ledger))
+    {
+        findings.push(match status {
             LedgerStatus::LeftOut => warning(Code::HeldAlone, format!("left out: {words}")),
             _ => warning(Code::Unaccounted, format!("possible data loss: {words}")),
         });
     }
     if let Some(recovery) = &checked.recovery {
         let noted = recovery.ledger.iter().filter(|line| line.cause.deserves_note());
-        found.extend(noted.map(|line| {
+        findings.extend(noted.map(|line| {
             Finding::note(Code::Unaccounted, Place::File, format!("not used: {}", line.in_words()))
         }));
         let unsettled = recovery.unsettled.iter().filter(|it| it.code == Code::NotSettled);
-        found.extend(recovery.holes.iter().chain(unsettled).cloned());
+        findings.extend(recovery.holes.iter().chain(unsettled).cloned());
     }
     if let Some(salvage) = &checked.salvage {
-        let told = |hole: &Finding| {
+        let describe_hole = |hole: &Finding| {
             format!(
                 "the newest data (revision {}) is incomplete: {}",
                 salvage.revision, hole.message
             )
         };
-        found.extend(salvage.holes.iter().map(|hole| warning(hole.code, told(hole))));
+        findings.extend(salvage.holes.iter().map(|hole| warning(hole.code, describe_hole(hole))));
     }
     for choice in &checked.choices {
-        for (status, words) in told(&choice.ledger) {
+        for (status, words) in describe_losses(&choice.ledger) {
             let loses = if status == LedgerStatus::LeftOut { "loses" } else { "may lose" };
-            found.push(warning(
+            findings.push(warning(
                 Code::HeldAlone,
                 format!("choosing {} {loses} {words}", named(gathered, choice)),
             ));
         }
     }
-    for place in &checked.apart {
+    for input_index in &checked.apart {
         let message = format!(
             "{} is on a diverged timeline, so do not start it. The recovered data contains all of its writes",
-            gathered.path(*place)
+            gathered.path(*input_index)
         );
-        found.push(warning(Code::TwoHistories, message));
+        findings.push(warning(Code::TwoHistories, message));
     }
-    found
+    findings
 }
 
-/// The inputs of a choice, with its revision and its keys.
+/// Describes a state that the user can choose to recover, by its inputs, revision and number of keys. If its db (input
+/// `choice.base`) and its WAL (input `choice.place`) come from different inputs, the text says so.
 pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
     let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
     let inputs = match choice.base == choice.place {
@@ -75,27 +81,29 @@ pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
     format!("{inputs} (revision {}{})", choice.revision, keys.unwrap_or_default())
 }
 
-/// Words the open lines. Inputs that hold the same writes share one sentence.
-fn told(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
+/// Describes each certain or possible loss in `ledger`, which reports for every file whether the recovered data has its
+/// writes. Files with the same loss share one sentence. The status returned with each sentence tells whether the loss is
+/// certain.
+fn describe_losses(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
     let mut groups: Vec<(LedgerLine, Vec<String>)> = Vec::new();
     for line in ledger.iter().filter(|line| line.is_open()) {
         let loss =
             LedgerLine { input: String::new(), path: String::new(), place: 0, ..line.clone() };
         // A row of deltas is one loss.
-        let is_same = |known: &LedgerLine| {
-            *known
+        let is_same = |grouped_loss: &LedgerLine| {
+            *grouped_loss
                 == LedgerLine {
                     revisions: if loss.kind == Part::Delta {
-                        known.revisions
+                        grouped_loss.revisions
                     } else {
                         loss.revisions
                     },
                     ..loss.clone()
                 }
         };
-        match groups.iter_mut().find(|(known, _)| is_same(known)) {
-            Some((known, paths)) => {
-                known.revisions = known.revisions.max(loss.revisions);
+        match groups.iter_mut().find(|(grouped_loss, _)| is_same(grouped_loss)) {
+            Some((grouped_loss, paths)) => {
+                grouped_loss.revisions = grouped_loss.revisions.max(loss.revisions);
                 paths.push(line.path.clone());
             }
             None => groups.push((loss, vec![line.path.clone()])),
@@ -108,7 +116,8 @@ fn told(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
 }
 
 impl LeftOut {
-    /// Counts and names the writes.
+    /// Describes writes that the recovery leaves out: their raft entries or revisions, the input that has them and, if they
+    /// could be counted, their number and keys.
     pub fn in_words(&self) -> String {
         let place = match (self.entries, self.revisions) {
             (Some((from, to)), _) => range("entry", "entries", from, to),

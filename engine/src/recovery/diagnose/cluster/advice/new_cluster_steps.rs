@@ -16,7 +16,9 @@ use super::{
     step::Step,
     task::{NodeAction, Task},
     wal_dir_steps::{unset_wal_dir, without_log},
-    words::{NEWEST, QUORUM_IS_LOST, fall_back, limit, listed, shorten, shorten_for_copy, step},
+    words::{
+        NEWEST, QUORUM_IS_LOST, fall_back, listed, set_condition, shorten, shorten_for_copy, step,
+    },
 };
 use crate::{
     base::finding::{Code, counted},
@@ -46,7 +48,9 @@ pub(super) enum OldCluster {
     Unavailable,
 }
 
-/// Adds the steps for a new cluster, and returns what the first of them does.
+/// Adds the steps that create a new cluster from `chosen`. If its db and WAL disagree, they save both versions instead, and
+/// if it has no v3 keys, they only export any v2 keys. The steps get a condition where the old cluster or better data may
+/// still exist. Returns a short summary, or `None` if nothing can be recovered.
 pub(super) fn recover(
     nodes: &Nodes<'_>,
     (checked, given): (&Checked, &Given),
@@ -54,30 +58,37 @@ pub(super) fn recover(
     old_cluster: OldCluster,
     steps: &mut Vec<Step>,
 ) -> Option<String> {
-    let (gathered, first) = (nodes.gathered, steps.len());
-    let majority = old_cluster == OldCluster::CanStart;
+    let (gathered, first_step) = (nodes.gathered, steps.len());
+    let old_quorum_can_start = old_cluster == OldCluster::CanStart;
     let what = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::TwoStates), _) => {
-            both_states(gathered, chosen, steps);
+            add_save_db_and_wal_steps(gathered, chosen, steps);
             "save the db data and the WAL data, then compare them"
         }
         (_, Some(recovery)) => {
-            export_v2(gathered, chosen, steps);
-            new_cluster(nodes, (checked, recovery, given), chosen, majority, steps);
+            add_v2_export_step(gathered, chosen, steps);
+            add_new_cluster_steps(
+                nodes,
+                (checked, recovery, given),
+                chosen,
+                old_quorum_can_start,
+                steps,
+            );
             "recover a new cluster"
         }
         (Some(Obstacle::Empty), _) => {
-            export_v2(gathered, chosen, steps);
+            add_v2_export_step(gathered, chosen, steps);
             "export the keys of the v2 API"
         }
         _ => return None,
     };
-    let other_backup = other_backup(gathered);
-    let logs_lost = format!("only if the missing WALs are lost for good{}", no_majority(gathered));
+    let other_backup = same_backup_condition(gathered);
+    let logs_lost =
+        format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
     let may_rejoin = old_cluster == OldCluster::MayBeRunning;
-    let new = steps.get_mut(first..).unwrap_or_default();
-    let (short, only_if) = if majority {
-        fall_back(new, "the nodes are gone");
+    let added_steps = steps.get_mut(first_step..).unwrap_or_default();
+    let (short, only_if) = if old_quorum_can_start {
+        fall_back(added_steps, "the nodes are gone");
         ("the nodes are gone", "only if the nodes are gone and these copies are all that is left")
     } else if chosen.is_file
         && gathered.survey.quorum.as_ref().is_some_and(|it| it.majority)
@@ -91,12 +102,12 @@ pub(super) fn recover(
         ("both come from one backup", only_if.as_str())
     } else if without_log(gathered).next().is_some() {
         if may_rejoin {
-            fall_back(new, QUORUM_IS_LOST);
+            fall_back(added_steps, QUORUM_IS_LOST);
         }
         ("the WALs are lost", logs_lost.as_str())
-    } else if missing(gathered) > 0 {
+    } else if missing_voter_count(gathered) > 0 {
         if may_rejoin {
-            fall_back(new, QUORUM_IS_LOST);
+            fall_back(added_steps, QUORUM_IS_LOST);
         }
         (
             "the other members are lost",
@@ -105,11 +116,12 @@ pub(super) fn recover(
     } else {
         return Some(what.to_owned());
     };
-    limit(new, only_if);
+    set_condition(added_steps, only_if);
     Some(format!("if {short}, {what}"))
 }
 
-/// The step that writes the newest state with its holes.
+/// Returns the last-resort step that recovers the newest data although parts of it are missing, or `None` if there is
+/// nothing to salvage. Its condition tells the user when to prefer it to a consistent recovery or another copy.
 pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Option<Step> {
     let Some(salvage) = &checked.salvage else { return salvage_lone_db(gathered, given) };
     let unverified = match salvage.doubtful_keys.len() {
@@ -122,7 +134,7 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
         "salvage the data at revision {}{}{unverified}. The data is incomplete (see the warnings) and may not match any past \
          state of the cluster",
         salvage.revision,
-        with_keys(salvage),
+        key_count_clause(salvage),
     );
     let (name, given) =
         (format!("salvaged-{}", salvage.revision), Given { salvage: true, ..given.clone() });
@@ -131,109 +143,124 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
         Some(_) => "only if you prefer newer data to the consistent data from the recovery above",
         None => NOTHING_ELSE,
     };
-    limit(std::slice::from_mut(&mut step), &format!("{only_if}{}", no_majority(gathered)));
+    set_condition(
+        std::slice::from_mut(&mut step),
+        &format!("{only_if}{}", quorum_lost_clause(gathered)),
+    );
     Some(step)
 }
 
 const NOTHING_ELSE: &str = "only if no other member or backup is available as an additional input";
 
-/// The step for a data dir with a damaged db and no log. Such a db is only joined on request, so its state is not known here.
+/// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to it, and which has no
+/// WAL to identify its member. Otherwise returns `None`. Such a db is only pieced together on request, so the step cannot
+/// name a revision.
 fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
-    let [one] = gathered.facts else { return None };
-    if one.is_file || one.member.is_some() || !one.has(Code::HotCopy) {
+    let [input] = gathered.facts else { return None };
+    if input.is_file || input.member.is_some() || !input.has(Code::HotCopy) {
         return None;
     }
     let why = "salvage what is left for a new cluster. Unlike a plain salvage, this keeps the members and bumps the revision";
     let given = Given { salvage: true, ..given.clone() };
     let mut step = step(why, command(gathered, &given, None, "salvaged", BUMP));
-    limit(std::slice::from_mut(&mut step), NOTHING_ELSE);
+    set_condition(std::slice::from_mut(&mut step), NOTHING_ELSE);
     Some(step)
 }
 
-/// What every condition for a new cluster must add if voters are missing, or an empty text.
-fn no_majority(gathered: &Gathered<'_>) -> String {
+/// Returns a clause that adds "quorum is lost" to the condition for creating a new cluster, because voters that are not
+/// among the inputs may still be running. The text is empty if no voter is missing or there is only one.
+fn quorum_lost_clause(gathered: &Gathered<'_>) -> String {
     match gathered.conf().voters.len() {
-        voters if voters > 1 && missing(gathered) > 0 => {
+        voters if voters > 1 && missing_voter_count(gathered) > 0 => {
             format!(", and too few of the {voters} voters are left for quorum")
         }
         _ => String::new(),
     }
 }
 
-fn with_keys(state: &Recovery) -> String {
+/// Returns " with N keys" for a sentence about `state`, or an empty text if the number is unknown.
+fn key_count_clause(state: &Recovery) -> String {
     state.keys.map(|keys| format!(" with {}", counted(keys, "key", "keys"))).unwrap_or_default()
 }
 
-/// The command that recovers all paths. `bump` is that of an earlier restore, or `Some(None)` if the user must fill it in.
+/// Returns the `recover` command line for all inputs, with the output `name`. `earlier_bump` is the revision bump of the
+/// restore that created the WALs, or `Some(None)` for a placeholder. `new_bump` is the bump to apply if the output is a
+/// snapshot.
 pub(super) fn command(
     gathered: &Gathered<'_>,
     given: &Given,
-    bump: Option<Option<u64>>,
+    earlier_bump: Option<Option<u64>>,
     name: &str,
-    raise: u64,
+    new_bump: u64,
 ) -> String {
-    (gathered.command)(&task(gathered, given, bump, name, raise))
+    (gathered.command)(&task(gathered, given, earlier_bump, name, new_bump))
 }
 
+/// Returns the `recover` task for all inputs. It writes data dirs below `name`, owned like the old one, or for k3s and RKE2
+/// a snapshot whose revision is raised by `new_bump`. `earlier_bump` is the revision bump of the restore that created the
+/// WALs, or `Some(None)` if the user must fill it in.
 pub(super) fn task(
     gathered: &Gathered<'_>,
     given: &Given,
-    bump: Option<Option<u64>>,
+    earlier_bump: Option<Option<u64>>,
     name: &str,
-    raise: u64,
+    new_bump: u64,
 ) -> Task {
-    let dirs = gathered.chosen().into_iter().chain(gathered.facts).filter(|one| !one.is_file);
+    let dirs = gathered.chosen().into_iter().chain(gathered.facts).filter(|input| !input.is_file);
     let owner = dirs
-        .filter_map(|one| one.path.metadata().ok().filter(|it| it.is_dir()))
+        .filter_map(|input| input.path.metadata().ok().filter(|it| it.is_dir()))
         .map(|it| (it.uid(), it.gid()))
         .next();
-    let is_managed = Distribution::of(gathered.facts).is_some();
+    let is_k3s_or_rke2 = Distribution::of(gathered.facts).is_some();
     Task::Recover {
-        paths: gathered.facts.iter().map(|one| one.path.clone()).collect(),
+        paths: gathered.facts.iter().map(|input| input.path.clone()).collect(),
         wal_dirs: gathered.facts.iter().filter_map(wal_dir).collect(),
-        restored_with_bump: bump,
+        restored_with_bump: earlier_bump,
         quota_bytes: given.quota_bytes,
         salvage: given.salvage,
         // Only root can give files away.
-        owner: owner.filter(|(uid, _)| *uid != 0 && os::own_ids().0 == 0 && !is_managed),
-        output: if is_managed { format!("{name}.db").into() } else { name.into() },
-        snapshot: is_managed.then_some(raise),
-        manifest: given.launch.as_ref().filter(|_| !is_managed).map(|it| it.manifest.clone()),
-        may_be_refused: gathered.chosen().is_some_and(|one| one.is_file)
-            || gathered.facts.iter().any(|one| one.has(Code::RefusingRelease)),
+        owner: owner.filter(|(uid, _)| *uid != 0 && os::own_ids().0 == 0 && !is_k3s_or_rke2),
+        output: if is_k3s_or_rke2 { format!("{name}.db").into() } else { name.into() },
+        snapshot: is_k3s_or_rke2.then_some(new_bump),
+        manifest: given.launch.as_ref().filter(|_| !is_k3s_or_rke2).map(|it| it.manifest.clone()),
+        may_be_refused: gathered.chosen().is_some_and(|input| input.is_file)
+            || gathered.facts.iter().any(|input| input.has(Code::RefusingRelease)),
         apply: false,
         others_stopped: false,
         is_repeated: false,
     }
 }
 
-/// The directory of the log, if the caller gave one. A file has none of its own.
-fn wal_dir(one: &Facts) -> Option<PathBuf> {
-    let lent = one.ways().iter().find_map(|way| match way {
+/// Returns the WAL directory that a command must name for `input`: the separate one given for a data dir, or the one that
+/// was replayed on a db file. `None` means that no such argument is needed.
+fn wal_dir(input: &Facts) -> Option<PathBuf> {
+    let replayed_wal_dir = input.ways().iter().find_map(|way| match way {
         Way::LogOf { wal_dir, .. } => Some(wal_dir.clone()),
         _ => None,
     });
-    one.given_wal_dir.clone().or(lent)
+    input.given_wal_dir.clone().or(replayed_wal_dir)
 }
 
-/// The condition for a log that continues a db from before its first entry, if a restore created that log: it fits every
-/// db that was restored, but is right only for the same backup.
-fn other_backup(gathered: &Gathered<'_>) -> Option<String> {
+/// Returns the condition to show when one restored member's WAL is replayed on the db of another data dir that has no entry
+/// after the restore. Such a WAL fits any freshly restored db, but gives correct data only if both came from the same
+/// backup. Returns `None` in all other cases.
+fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
     let pair = gathered.survey.pair?;
     let (log, db) = (gathered.facts.get(pair.log)?, gathered.facts.get(pair.db)?);
-    let restored = log.log.as_ref()?.restored?;
-    let contained = if pair.after_own { db.reach()?.index } else { db.state.as_ref()?.contained };
-    (!db.is_file && contained <= restored).then(|| {
+    let restore_index = log.log.as_ref()?.restored?;
+    let db_index = if pair.after_own { db.reach()?.index } else { db.state.as_ref()?.contained };
+    (!db.is_file && db_index <= restore_index).then(|| {
         let (log, db) = (log.path.display(), db.path.display());
         format!(
             "only if {db} was restored from the same backup as {log}{} (otherwise, specify that backup together with {log})",
-            no_majority(gathered)
+            quorum_lost_clause(gathered)
         )
     })
 }
 
-/// Number of voters without a dir here. Backups alone say nothing about the nodes.
-fn missing(gathered: &Gathered<'_>) -> usize {
+/// Counts the voters whose node has no data dir among the inputs. Without a membership from a raft log, each data dir is
+/// assumed to be one voter, and backups alone give 0, because they say nothing about the nodes.
+fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
     let voters = gathered.conf().voters.len();
     match gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty()) {
         Some(quorum) => voters.saturating_sub(quorum.here.len() + displaced(gathered).len()),
@@ -242,31 +269,35 @@ fn missing(gathered: &Gathered<'_>) -> usize {
     }
 }
 
-fn new_cluster(
+/// Adds the step that writes the recovered data and says what it may lack, and then the steps that start a new cluster on
+/// it. k3s and RKE2 use their own restore. If the node's settings (`launch`) are known, the command prints the later steps
+/// itself. Where possible, a shorter procedure is attached as an alternative.
+fn add_new_cluster_steps(
     nodes: &Nodes<'_>,
     (checked, recovery, given): (&Checked, &Recovery, &Given),
     chosen: &Facts,
-    majority: bool,
+    old_quorum_can_start: bool,
     steps: &mut Vec<Step>,
 ) {
-    let (gathered, first) = (nodes.gathered, steps.len());
-    let several = gathered.survey.quorum.as_ref().is_some_and(|it| it.conf.voters.len() > 1);
-    let is_noted = recovery.ledger.iter().any(|line| line.cause.deserves_note());
+    let (gathered, first_step) = (nodes.gathered, steps.len());
+    let has_several_voters =
+        gathered.survey.quorum.as_ref().is_some_and(|it| it.conf.voters.len() > 1);
+    let has_unused_files = recovery.ledger.iter().any(|line| line.cause.deserves_note());
     let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
-    let has = match (recovery.is_whole(), is_complete, missing(gathered)) {
+    let has = match (recovery.is_whole(), is_complete, missing_voter_count(gathered)) {
         (false, ..) if recovery.left_out.is_empty() => {
             "The result may be missing the data listed in the warnings".to_owned()
         }
         (false, ..) => "The result is missing the data listed in the warnings".to_owned(),
-        (true, ..) if is_noted => {
+        (true, ..) if has_unused_files => {
             "The result contains every write in these files, except those listed in the notes"
                 .to_owned()
         }
-        (true, true, _) if several => {
+        (true, true, _) if has_several_voters => {
             format!("No acknowledged write is lost, provided that {NEWEST}")
         }
         (true, true, _) => "No acknowledged write is lost".to_owned(),
-        (true, false, missing) if missing > 0 && !majority => format!(
+        (true, false, missing) if missing > 0 && !old_quorum_can_start => format!(
             "The result contains every write in these files, but {} missing and may have had more writes. Include any other data \
              dirs",
             counted(missing as u64, "voter is", "voters are")
@@ -278,7 +309,7 @@ fn new_cluster(
         _ => "",
     };
     let base = base(gathered, chosen);
-    let keys = checked.salvage.as_ref().map(|_| with_keys(recovery)).unwrap_or_default();
+    let keys = checked.salvage.as_ref().map(|_| key_count_clause(recovery)).unwrap_or_default();
     let bump = recovery.bump_revision.max(BUMP);
     let state = format!("the data at revision {}{keys}", recovery.revision);
     let task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
@@ -303,7 +334,7 @@ fn new_cluster(
         return;
     }
     if nodes.launch.is_none() {
-        start_by_hand(gathered, (checked, recovery, given), &base, steps);
+        add_manual_start_steps(gathered, (checked, recovery, given), &base, steps);
         let start = format!(
             "start each member on its node, as shown in the recovery output{}",
             membership_changes(gathered, checked)
@@ -312,22 +343,23 @@ fn new_cluster(
             step(format!("recover {state} for a new cluster. {has}"), &command),
             step(start, "").after(before_first_start(gathered)),
         ];
-        shorten_for_copy(steps.get_mut(first..).unwrap_or_default(), for_copy);
+        shorten_for_copy(steps.get_mut(first_step..).unwrap_or_default(), for_copy);
     }
-    let short = if majority || (nodes.launch.is_some() && voters.len() <= 1) {
+    let short = if old_quorum_can_start || (nodes.launch.is_some() && voters.len() <= 1) {
         // This command says itself how to go on.
         vec![step(format!("recover {state} for a new cluster. {has}{then}"), command)]
-    } else if nodes.are_ours() {
+    } else if nodes.can_etcdsnap_control() {
         let accept = if recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
-        applied(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
+        in_place_recovery_steps(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
     } else {
         return;
     };
-    shorten(steps.get_mut(first..).unwrap_or_default(), short);
+    shorten(steps.get_mut(first_step..).unwrap_or_default(), short);
 }
 
-/// The short way: one node becomes a cluster with the `state` that `task` recovers, and the others join it.
-fn applied(
+/// Returns the short procedure in which etcdsnap acts on the nodes itself: stop all members, run the recovery `task` on one
+/// node to start a new cluster there, and let the others join it. `state` describes the recovered data for the explanation.
+fn in_place_recovery_steps(
     nodes: &Nodes<'_>,
     (roster, voters): (&Roster, &[MemberId]),
     mut task: Task,
@@ -371,29 +403,31 @@ fn applied(
         steps.push(nodes.step(&why, rejoin, &names(&voters)));
     }
     if gathered.facts.iter().all(|one| one.is_file) {
-        limit(&mut steps, "only if the cluster has lost quorum or its data");
+        set_condition(&mut steps, "only if the cluster has lost quorum or its data");
     }
     steps
 }
 
-/// Adds a step for each member whose data dir is in the directory `base`.
-fn start_by_hand(
+/// Adds a step with the etcd command line for each voter of the new cluster, whose recovered data dirs are in `output_dir`.
+/// Only the first step lists the preparations and the membership changes.
+fn add_manual_start_steps(
     gathered: &Gathered<'_>,
     (checked, recovery, given): (&Checked, &Recovery, &Given),
-    base: &str,
+    output_dir: &str,
     steps: &mut Vec<Step>,
 ) {
     let (roster, voters) = Roster::of_new_cluster(gathered, checked);
-    let initial = roster.initial_cluster(&voters);
+    let initial_cluster = roster.initial_cluster(&voters);
     let nodes: Vec<Node> =
         voters.iter().filter_map(|id| roster.member(*id)).map(|one| roster.node(one)).collect();
-    let known: Vec<Member> = roster.known().collect();
-    let mut start = Start::new(&nodes, &known, &initial);
+    let all_members: Vec<Member> = roster.known().collect();
+    let mut start = Start::new(&nodes, &all_members, &initial_cluster);
     start.db_bytes = recovery.db_bytes;
     let mut preparations = before_first_start(gathered);
     let mut changes = membership_changes(gathered, checked);
     for node in &nodes {
-        let (data_dir, shown) = (Path::new(base).join(&node.name), roster.display_name(node.id));
+        let (data_dir, shown) =
+            (Path::new(output_dir).join(&node.name), roster.display_name(node.id));
         let why = format!(
             "start {shown} on its node, with a copy of {} as its data dir. Use the node's own unit or manifest, or this command{changes}",
             data_dir.display()
@@ -417,7 +451,8 @@ fn before_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
     actions
 }
 
-/// A sentence for each change to the members in the new cluster, to be added to another sentence.
+/// Returns sentences to append to a step, one for each way in which the new cluster's members differ from the old ones. The
+/// text is empty if they are the same.
 fn membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let mut sentences = String::new();
     for change in Roster::new(gathered).stored(gathered, checked).decided().changes() {
@@ -426,7 +461,8 @@ fn membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
     sentences
 }
 
-fn export_v2(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
+/// Adds the step that exports the v2 API keys of the `chosen` input to a JSON file, if it has any.
+fn add_v2_export_step(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
     if chosen.has(Code::V2Data) {
         let output = format!("{}-v2.json", base(gathered, chosen)).into();
         let export = Task::ExportV2 {
@@ -439,8 +475,9 @@ fn export_v2(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
     }
 }
 
-/// Adds the steps for a member whose db and log give different states.
-fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
+/// Adds the steps for a member whose db and WAL contain different data: save a snapshot by each recovery method, and then
+/// diagnose each snapshot. The user must decide which is correct.
+fn add_save_db_and_wal_steps(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
     let base = base(gathered, chosen);
     let mut outputs = Vec::new();
     for (number, way) in (1..).zip(chosen.ways()) {
@@ -452,7 +489,7 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
                 "save the post-restore writes, which exist only in the WAL{}",
                 log.lacks_dependent()
             ),
-            (way, _) => format!("save {}", what(way)),
+            (way, _) => format!("save {}", describe_saved_data(way)),
         };
         let (input, wal_dir) = (chosen.path.clone(), chosen.given_wal_dir.clone());
         let save =
@@ -470,8 +507,8 @@ fn both_states(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
     }
 }
 
-/// Describes the result of a way of reading.
-fn what(way: &Way) -> &'static str {
+/// Describes the data that the recovery method `way` yields, as the object of "save" in a step.
+fn describe_saved_data(way: &Way) -> &'static str {
     match way {
         Way::Plain | Way::Received(_) => "the data of the db",
         Way::NoWal => "the data in the db alone",
@@ -481,7 +518,9 @@ fn what(way: &Way) -> &'static str {
     }
 }
 
-/// The name of the outputs. It is derived from the old cluster id and the state, so it differs from earlier ones.
+/// Returns the base name for the outputs of a recovery from `chosen`, as `recovered-REVISION-HASH`. The hash covers the
+/// cluster id, the last WAL entry and the revision, so the name is stable for the same data and differs from that of other
+/// recoveries.
 pub(super) fn base(gathered: &Gathered<'_>, chosen: &Facts) -> String {
     let mut hasher = SipHasher13::new();
     let cluster = chosen.cluster.or(gathered.facts.iter().find_map(|one| one.cluster));

@@ -10,12 +10,12 @@ use super::{
     new_cluster_steps::{OldCluster, base, recover, salvage, task},
     node_commands::Nodes,
     nospace_steps::free_space,
-    rejoin_steps::Rest,
-    replace_steps::{Good, replace, start},
+    rejoin_steps::RemainingCluster,
+    replace_steps::{IntactMembers, replace, start},
     step::Step,
     task::Task,
     wal_dir_steps::find_logs,
-    words::{QUORUM_IS_LOST, fall_back, limit, listed, step, with_replacements},
+    words::{QUORUM_IS_LOST, fall_back, listed, set_condition, step, with_replacements},
 };
 use crate::{
     base::{finding::Code, ids::MemberId, shell},
@@ -26,7 +26,7 @@ use crate::{
         choice::final_checks::{BUMP, Checked, Obstacle},
         comparison::{
             divergence::{Divergence, Evidence},
-            examined::holder,
+            examined::data_dir_of_db,
             facts::{Facts, LogFacts},
             given::Given,
             survey::{Kinship, Quorum, Standing},
@@ -68,9 +68,9 @@ impl Next {
     }
 
     /// Adds the steps that bring members back into a cluster that may still run. Returns whether there are any.
-    fn add_rejoin(&mut self, rest: &Rest<'_>) -> bool {
+    fn add_rejoin(&mut self, rest: &RemainingCluster<'_>) -> bool {
         let count = self.steps.len();
-        self.add(|steps| rest.minority(steps).unwrap_or_default());
+        self.add(|steps| rest.add_minority_rejoin_steps(steps).unwrap_or_default());
         self.steps.len() > count
     }
 }
@@ -85,7 +85,7 @@ pub(super) fn next(
     logged: &[Member],
 ) -> Next {
     let nodes = Nodes::new(gathered, given.launch.as_ref());
-    let rest = Rest::new(&nodes, logged);
+    let rest = RemainingCluster::new(&nodes, logged);
     let mut next = Next::default();
     let input_indexes: Vec<usize> = (0..gathered.facts.len()).collect();
     next.extend("check the data dir inside that path", nested_data_dir_step(gathered, given));
@@ -118,10 +118,10 @@ pub(super) fn next(
         "check the other timeline of the continuous archive",
         earlier_timeline_steps(gathered, checked),
     );
-    if gathered.facts.iter().any(|one| one.is_file && holder(&one.path).is_some()) {
+    if gathered.facts.iter().any(|one| one.is_file && data_dir_of_db(&one.path).is_some()) {
         let why = "check the whole data dir instead, because its WAL may contain later writes than its db";
         let doctor = doctor_task_with_replacements(gathered, given, |one| {
-            holder(&one.path).filter(|_| one.is_file)
+            data_dir_of_db(&one.path).filter(|_| one.is_file)
         });
         next.extend("check the whole data dir", [step(why, (gathered.command)(&doctor))]);
     }
@@ -179,7 +179,7 @@ pub(super) fn next(
 fn add_single_timeline_steps(
     nodes: &Nodes<'_>,
     (checked, given): (&Checked, &Given),
-    rest: &Rest<'_>,
+    rest: &RemainingCluster<'_>,
     next: &mut Next,
 ) {
     let gathered = nodes.gathered;
@@ -189,8 +189,9 @@ fn add_single_timeline_steps(
         divergence.and_then(|found| divergence_steps::wrong_members(gathered, found));
     let quorum = working_quorum(gathered, divergence, diverged_members.as_deref());
     let diverged_members = diverged_members.unwrap_or_default();
-    let majority =
-        quorum.as_ref().map(|quorum| (quorum, Good::new(gathered, quorum, &diverged_members)));
+    let majority = quorum
+        .as_ref()
+        .map(|quorum| (quorum, IntactMembers::new(gathered, quorum, &diverged_members)));
     let majority = majority.filter(|(quorum, good)| good.is_majority(quorum));
     let first_step = next.steps.len();
     let mut may_rejoin = false;
@@ -249,11 +250,11 @@ fn add_single_timeline_steps(
     match chosen {
         None if divergence.is_some_and(|found| needs_snapshots(gathered, found)) => {
             let mut steps = candidate_state_steps(gathered, checked);
-            limit(&mut steps, "only if no quorum agrees and you know which data to keep");
+            set_condition(&mut steps, "only if no quorum agrees and you know which data to keep");
             next.steps.extend(steps);
         }
         None => next.add(|steps| Some(add_steps_without_chosen_input(gathered, checked, steps))),
-        Some(_) if gathered.runs() => {
+        Some(_) if gathered.has_running_member() => {
             let all: Vec<usize> = (0..gathered.facts.len()).collect();
             let check = step("check the files again", doctor_command(gathered, &all));
             let mut again = [check.after(["stop etcd on every node"])];
@@ -261,7 +262,7 @@ fn add_single_timeline_steps(
                 (Some(_), None) => "only if no quorum agrees and you need a new cluster",
                 _ => "only if the running members have no leader",
             };
-            limit(&mut again, only_if);
+            set_condition(&mut again, only_if);
             next.steps.extend(again);
         }
         Some(chosen) => {
@@ -291,7 +292,11 @@ pub(super) fn for_copy(gathered: &Gathered<'_>, manual: &[Step]) -> Vec<Step> {
     });
     let has_wal_dir = gathered.facts.iter().any(|one| one.given_wal_dir.is_some());
     let has_only_conditional_steps = steps.iter().all(|step| step.only_if.is_some());
-    if needs_other_voter && !gathered.runs() && !has_wal_dir && has_only_conditional_steps {
+    if needs_other_voter
+        && !gathered.has_running_member()
+        && !has_wal_dir
+        && has_only_conditional_steps
+    {
         fall_back(&mut steps, "the other voter is lost for good");
         let why = "check both voters together, because the cluster needs both for quorum. Replace OTHER with a copy of the other \
             voter's data dir";
@@ -315,7 +320,9 @@ fn working_quorum(
     let Some(divergence) = divergence else { return quorum_of_data_dirs() };
     match (divergence.evidence(), diverged_members) {
         // Nothing suggests that a voter without a data dir here is lost.
-        (Evidence::Quorum(_), Some(_)) if gathered.runs() || divergence.has_snapshots() => {
+        (Evidence::Quorum(_), Some(_))
+            if gathered.has_running_member() || divergence.has_snapshots() =>
+        {
             let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
             quorum.conf = gathered.conf();
             let absent_voters = divergence.voters.iter().filter(|id| !quorum.here.contains(id));
@@ -323,7 +330,11 @@ fn working_quorum(
             Some(quorum)
         }
         (Evidence::Missing, _) => None,
-        _ if divergence.has_snapshots() || (gathered.runs() && diverged_members.is_none()) => None,
+        _ if divergence.has_snapshots()
+            || (gathered.has_running_member() && diverged_members.is_none()) =>
+        {
+            None
+        }
         _ => quorum_of_data_dirs(),
     }
 }
@@ -333,7 +344,7 @@ fn working_quorum(
 /// repairs such damage.
 fn needs_snapshots(gathered: &Gathered<'_>, divergence: &Divergence) -> bool {
     let is_repaired = gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
-    gathered.runs() || divergence.has_snapshots() || !is_repaired
+    gathered.has_running_member() || divergence.has_snapshots() || !is_repaired
 }
 
 /// Adds the steps that take a snapshot of each member and compare the data. They apply when members have diverged and
@@ -395,7 +406,7 @@ fn should_clear_nospace_first(gathered: &Gathered<'_>, checked: &Checked) -> boo
     let has_majority = gathered.survey.quorum.as_ref().is_some_and(|quorum| quorum.majority);
     let is_stopped_and_startable = |input: &Facts| input.starts.is_some() && !input.running;
     let will_start_members = has_majority && gathered.facts.iter().any(is_stopped_and_startable);
-    gathered.runs()
+    gathered.has_running_member()
         && checked.divergence.is_none()
         && !corrupt_alarm_steps::is_raised(gathered)
         && !will_start_members
@@ -613,10 +624,10 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
         };
         let why = format!(
             "check whether the running members are healthy. Enough are running to form a quorum. {then}{}",
-            etcdctl.to_fill_in()
+            etcdctl.password_hint()
         );
         let health = step(why, etcdctl.line(&["endpoint", "health"]));
-        steps.push(nodes.asking(
+        steps.push(nodes.with_short_leader_check(
             health,
             "check whether the running members have a leader. Enough are running to form a quorum",
         ));
@@ -633,17 +644,17 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
              a snapshot would not contain all acknowledged writes"
         );
         let etcdsnap_step = step(
-            format!("{why}{}{}", etcdctl.to_export(), etcdctl.to_fill_in()),
-            etcdctl
-                .directed(&(gathered.command)(&Task::SaveRunning { output: name.clone().into() })),
+            format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
+            etcdctl.with_environment(&(gathered.command)(&Task::SaveRunning {
+                output: name.clone().into(),
+            })),
         );
-        let why = why + etcdctl.to_fill_in();
+        let why = why + etcdctl.password_hint();
         steps.push(match nodes.launch {
             // A node may have no etcdctl.
             Some(_) => etcdsnap_step,
-            None => {
-                step(why, etcdctl.line(&["snapshot", "save", &name])).shortened([etcdsnap_step])
-            }
+            None => step(why, etcdctl.line(&["snapshot", "save", &name]))
+                .with_short_form([etcdsnap_step]),
         });
     }
     match has_running_quorum && running.len() > 1 {

@@ -34,27 +34,32 @@ pub(super) struct Nodes<'n> {
 }
 
 impl<'n> Nodes<'n> {
+    /// Detects from the inputs how etcd is run: by k3s or RKE2, in Bitnami containers, or directly. `launch` has the
+    /// settings from one node's unit file or manifest, if these are known.
     pub fn new(gathered: &'n Gathered<'n>, launch: Option<&'n Launch>) -> Self {
         let (distribution, are_containers) =
             (Distribution::of(gathered.facts), is_bitnami(gathered.facts));
         Self { gathered, launch, distribution, are_containers }
     }
 
-    /// Whether the front end can stop and start their etcd.
-    pub fn are_ours(&self) -> bool {
+    /// Returns whether etcdsnap's own commands can stop and start etcd on these nodes. They cannot under k3s or RKE2, or in
+    /// Bitnami containers.
+    pub fn can_etcdsnap_control(&self) -> bool {
         self.distribution.is_none() && !self.are_containers
     }
 
-    /// The settings of the members `names`. A copy belongs to one member, but an installed file has its path on every node.
+    /// Returns the path of the known unit file or manifest if it is valid for the members `names`. A path in a system
+    /// directory is assumed to exist on every node, while any other file only describes its own member. With `None`, the
+    /// suggested command must find the settings itself.
     pub fn manifest(&self, names: &[String]) -> Option<PathBuf> {
-        let Launch { manifest, name: own, .. } = self.launch?;
+        let Launch { manifest, name: manifest_member, .. } = self.launch?;
         let is_installed = ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
         let is_own = self.gathered.conf().voters.len() <= 1
-            || names.iter().all(|name| Some(name) == own.as_ref());
+            || names.iter().all(|name| Some(name) == manifest_member.as_ref());
         (is_installed || is_own).then(|| manifest.clone())
     }
 
-    /// A step with the front end's command for the nodes of the members `names`.
+    /// Returns a step whose etcdsnap command performs `action`, to be run on the nodes of the members `names`.
     pub fn step(&self, why: &str, action: NodeAction, names: &[String]) -> Step {
         let task = Task::Node { action, manifest: self.manifest(names) };
         step(why, (self.gathered.command)(&task)).on_node()
@@ -77,7 +82,8 @@ impl<'n> Nodes<'n> {
         ]
     }
 
-    /// The step that starts the members `names`, with the tools of their nodes if these have one.
+    /// Returns the step that starts the members `names`: with kubectl for containers, with etcdsnap for a static pod, and
+    /// otherwise with systemctl. An unknown unit is assumed to be called `etcd`.
     pub fn start(&self, why: &str, names: &[String]) -> Step {
         let command = match (&self.distribution, self.launch) {
             (Some(distribution), _) => format!("systemctl start {}", distribution.unit),
@@ -103,23 +109,30 @@ impl<'n> Nodes<'n> {
         start
     }
 
-    /// The step that stops the member `name`.
+    /// Returns the step that stops the member `name`: through the unit of k3s or RKE2, or with etcdsnap if the node's
+    /// settings (`launch`) are known. Otherwise it assumes a unit called `etcd`, and the short procedure uses etcdsnap
+    /// where that works.
     pub fn stop(&self, why: &str, name: String) -> Step {
-        let ours = self.step(why, NodeAction::Stop, &[name]);
+        let etcdsnap_step = self.step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.launch) {
             (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
-            (None, Some(_)) => ours,
+            (None, Some(_)) => etcdsnap_step,
             (None, None) => {
                 let why = format!(
                     "{why}. If etcd runs in a static pod or a container, stop that instead"
                 );
                 let manual = step(why, "systemctl stop etcd");
-                if self.are_ours() { manual.shortened([ours]) } else { manual }
+                if self.can_etcdsnap_control() {
+                    manual.with_short_form([etcdsnap_step])
+                } else {
+                    manual
+                }
             }
         }
     }
 
-    /// What [`Nodes::start`] leaves to the user, as a sentence to add, or an empty text.
+    /// Returns a sentence to append to a start step whose `systemctl` command is only a guess. The text is empty if etcd
+    /// runs in containers or the node's settings (`launch`) are known.
     pub fn start_caveat(&self) -> &'static str {
         if self.are_containers || self.launch.is_some() {
             ""
@@ -128,24 +141,28 @@ impl<'n> Nodes<'n> {
         }
     }
 
-    /// The short step that starts the members `names`. It does not guess at a unit.
+    /// Returns the step that starts the members `names` in the short procedure. If no systemd unit is known and etcdsnap
+    /// can control the nodes, it uses etcdsnap's command instead of guessing a unit name.
     pub fn short_start(&self, why: &str, names: &[String]) -> Step {
-        if self.are_ours() && self.launch.is_none_or(|launch| launch.unit.is_none()) {
+        if self.can_etcdsnap_control() && self.launch.is_none_or(|launch| launch.unit.is_none()) {
             self.step(why, NodeAction::Start, names)
         } else {
             self.start(why, names)
         }
     }
 
-    /// Lets the front end ask the members in place of `manual`.
-    pub fn asking(&self, manual: Step, why: &str) -> Step {
-        match self.are_ours() {
-            true => manual.shortened([self.step(why, NodeAction::Examine, &[])]),
+    /// Returns the etcdctl status check `manual`. If etcdsnap can control the nodes, its own check for a leader, explained
+    /// by `why`, is attached as the replacement in the short procedure.
+    pub fn with_short_leader_check(&self, manual: Step, why: &str) -> Step {
+        match self.can_etcdsnap_control() {
+            true => manual.with_short_form([self.step(why, NodeAction::Examine, &[])]),
             false => manual,
         }
     }
 
-    /// The short step that replaces the member `old`. `endpoint` is the URL of a member that certainly runs by then.
+    /// Returns the step in which one etcdsnap command replaces a member. `shown` is its name for the explanation, `old` its
+    /// id if known, and `names` selects its manifest. `endpoint` is the client URL of a running member; without it, the
+    /// command uses the cluster that the node's files name.
     pub fn rejoin(
         &self,
         shown: &str,

@@ -1,7 +1,7 @@
 //! The steps that make a started cluster accept writes again after it ran out of space.
 
 use super::{
-    etcdctl::{Etcdctl, again},
+    etcdctl::{Etcdctl, with_retries},
     node_commands::Nodes,
     step::Step,
     words::step,
@@ -10,7 +10,8 @@ use super::{
 /// A compaction and a defragmentation of a full db take longer than etcdctl usually waits.
 const PATIENT: &str = "--command-timeout=10m";
 
-/// Adds the steps. `urls` are the client URLs of each started voter.
+/// Adds the steps that compact, defragment and disarm the NOSPACE alarm, if that is active in the data chosen for recovery.
+/// `urls` has the client URLs of each voter that is running by then.
 pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Vec<Step>) {
     let gathered = nodes.gathered;
     let state = gathered.chosen().and_then(|chosen| chosen.state.as_ref());
@@ -25,7 +26,7 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
     };
     let mut reason = format!(
         "{once}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm the alarm{}",
-        all.to_fill_in()
+        all.password_hint()
     );
     // A server refuses to compact the same revision twice.
     if state.compact_revision < state.revision {
@@ -35,16 +36,16 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
         let compact = one.line(&[PATIENT, "compact", "--physical"]);
         steps.push(step(
             format!("compact the history up to the current revision{reason}"),
-            again(&format!("{compact} $({revision})")),
+            with_retries(&format!("{compact} $({revision})")),
         ));
         reason.clear();
     }
     steps.push(step(
         format!("defragment each member to free the space{reason}. A member does not answer requests during defragmentation"),
-        again(&all.line(&[PATIENT, "defrag"])),
+        with_retries(&all.line(&[PATIENT, "defrag"])),
     ));
     steps.push(step(
         "disarm the alarm. If the alarm recurs, the data itself is too large and members need a larger --quota-backend-bytes",
-        again(&all.line(&["alarm", "disarm"])),
+        with_retries(&all.line(&["alarm", "disarm"])),
     ));
 }

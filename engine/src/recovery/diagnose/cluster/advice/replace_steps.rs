@@ -6,11 +6,11 @@ use super::{
     context::Gathered,
     displaced::in_place_of,
     distribution_steps::Distribution,
-    etcdctl::{Etcdctl, again},
+    etcdctl::{Etcdctl, with_retries},
     node_commands::Nodes,
     roster::Roster,
     step::Step,
-    words::{NEWEST, limit, listed, shorten, step},
+    words::{NEWEST, listed, set_condition, shorten, step},
 };
 use crate::{
     base::finding::{Code, Severity},
@@ -29,29 +29,33 @@ use crate::{
 };
 
 /// The voters and learners whose dirs can be started and have the right contents.
-pub(super) struct Good {
+pub(super) struct IntactMembers {
     voters: Vec<MemberId>,
     learners: Vec<MemberId>,
     /// The members that have diverged from them.
     wrong: Vec<MemberId>,
 }
 
-impl Good {
+impl IntactMembers {
+    /// Selects the members that keep their data dirs: the intact voters and the learners that can start, except for the
+    /// members in `wrong`, whose data has diverged.
     pub(super) fn new(gathered: &Gathered<'_>, quorum: &Quorum, wrong: &[MemberId]) -> Self {
         let roster = Roster::new(gathered);
-        let right = |id: &MemberId| !wrong.contains(id);
+        let has_correct_data = |id: &MemberId| !wrong.contains(id);
         let learners = quorum.conf.learners.iter().map(|id| MemberId(*id));
-        let learners = learners.filter(|id| startable(gathered, *id).is_some());
+        let learners = learners.filter(|id| startable_data_dir(gathered, *id).is_some());
         Self {
-            voters: roster.sorted(quorum.intact.iter().copied().filter(right)),
-            learners: roster.sorted(learners.filter(right)),
+            voters: roster.sorted(quorum.intact.iter().copied().filter(has_correct_data)),
+            learners: roster.sorted(learners.filter(has_correct_data)),
             wrong: wrong.to_vec(),
         }
     }
 
-    /// The members that a step must start.
+    /// Returns those of these intact members that have a data dir among the inputs and are not running, so a step must
+    /// start them.
     fn stopped(&self, gathered: &Gathered<'_>) -> Vec<MemberId> {
-        let is_stopped = |id: &MemberId| startable(gathered, *id).is_some_and(|one| !one.running);
+        let is_stopped =
+            |id: &MemberId| startable_data_dir(gathered, *id).is_some_and(|one| !one.running);
         self.voters.iter().chain(&self.learners).copied().filter(is_stopped).collect()
     }
 
@@ -71,44 +75,49 @@ impl Good {
     }
 }
 
-/// The dir on which a member can be started.
-fn startable<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
-    let counting = |(one, standing): &(&Facts, &Standing)| {
-        one.member == Some(id) && one.starts.is_some() && standing.discount.is_none()
+/// Returns the data dir on which the member `id` can be started, perhaps after damaged files are moved away. Returns `None`
+/// if no input can start, or there is a reason (`discount`) to distrust its WAL, such as being an outdated copy.
+fn startable_data_dir<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
+    let is_startable = |(input, standing): &(&Facts, &Standing)| {
+        input.member == Some(id) && input.starts.is_some() && standing.discount.is_none()
     };
-    gathered.facts.iter().zip(&gathered.survey.standings).find(counting).map(|(one, _)| one)
+    gathered.facts.iter().zip(&gathered.survey.standings).find(is_startable).map(|(input, _)| input)
 }
 
-/// What may be lost if the intact members are started, or `None` if their files give no cause for a reservation.
+/// Returns the sentence that qualifies "No data is lost" in the advice to start the intact members. Only the first
+/// reservation that applies is given. `None` means that the files give no cause for one.
 pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let standings = || gathered.facts.iter().zip(&gathered.survey.standings);
-    let is_old = |standing: &Standing| {
+    let is_outdated = |standing: &Standing| {
         matches!(standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
     };
-    let old = standings().filter(|(_, standing)| is_old(standing));
-    let old: Vec<String> = old.map(|(one, _)| one.path.display().to_string()).collect();
-    let has = |code: Code, severity: Severity| {
-        let judged = gathered.facts.iter().filter_map(|one| one.judged.as_ref().ok());
+    let outdated_copies = standings().filter(|(_, standing)| is_outdated(standing));
+    let outdated_copies: Vec<String> =
+        outdated_copies.map(|(input, _)| input.path.display().to_string()).collect();
+    let has_finding = |code: Code, severity: Severity| {
+        let judged = gathered.facts.iter().filter_map(|input| input.judged.as_ref().ok());
         let mut findings = judged.flat_map(|judged| &judged.findings);
         findings.any(|finding| finding.code == code && finding.severity == severity)
     };
-    let forced =
-        gathered.facts.iter().any(|one| one.log.as_ref().is_some_and(|log| log.forced.is_some()));
+    let was_forced_new_cluster = gathered
+        .facts
+        .iter()
+        .any(|input| input.log.as_ref().is_some_and(|log| log.forced.is_some()));
     Some(if !checked.is_whole() {
         "The writes listed in the warnings may be missing".to_owned()
-    } else if !old.is_empty() {
+    } else if !outdated_copies.is_empty() {
         // Dirs are usually copied together.
         format!(
             "No data is lost, but only if no other data dir is an older copy like {}",
-            listed(&old)
+            listed(&outdated_copies)
         )
-    } else if has(Code::UnsyncedWal, Severity::Warning) {
+    } else if has_finding(Code::UnsyncedWal, Severity::Warning) {
         "No data is lost if the zeros in the WAL were caused by a power cut".to_owned()
-    } else if has(Code::TornWal, Severity::Warning) {
+    } else if has_finding(Code::TornWal, Severity::Warning) {
         "No data is lost if the WAL was copied completely, but its last file is shorter than expected".to_owned()
-    } else if has(Code::RefusedTxn, Severity::Warning) {
+    } else if has_finding(Code::RefusedTxn, Severity::Warning) {
         "No data is lost, but see the warning about a refused transaction".to_owned()
-    } else if forced {
+    } else if was_forced_new_cluster {
         "No data written since --force-new-cluster is lost".to_owned()
     } else {
         return None;
@@ -118,11 +127,13 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
 /// How many entries a follower can be behind without a reason to suspect an older copy.
 const LAG: u64 = 100;
 
-/// Adds the steps that start the intact members, and returns their outline.
+/// Adds the steps that start the stopped members among `good`, the intact members that form a quorum. Where needed, steps
+/// to free disk space or move damaged files away come first. The first step also says whether data may be lost. Returns a
+/// short summary, or `None` if no member needs starting.
 pub(super) fn start(
     nodes: &Nodes<'_>,
     checked: &Checked,
-    (quorum, good): (&Quorum, &Good),
+    (quorum, good): (&Quorum, &IntactMembers),
     steps: &mut Vec<Step>,
 ) -> Option<Vec<String>> {
     let gathered = nodes.gathered;
@@ -132,8 +143,8 @@ pub(super) fn start(
     let ids = || stopped.iter().copied();
     ids().next()?;
     let names: Vec<String> = ids().map(|id| roster.display_name(id)).collect();
-    let is_damaged =
-        gathered.damaged(&good.voters) > 0 || gathered.has_files_in_the_way(&good.voters);
+    let is_damaged = gathered.damaged_member_count(&good.voters) > 0
+        || gathered.has_files_in_the_way(&good.voters);
     let all = match voters {
         1 => String::new(),
         _ if is_damaged => {
@@ -170,17 +181,19 @@ pub(super) fn start(
     // Only the first step says this.
     let mut outlook = format!("{all}. {lost}{unless}");
     let place = if names.len() == 1 { "its node" } else { "their nodes" };
-    let is_full =
-        |id: &MemberId| startable(gathered, *id).is_some_and(|one| one.has(Code::DiskFull));
-    let has_aside =
-        |id: MemberId| startable(gathered, id).is_some_and(|one| one.starts != Some(Vec::new()));
+    let has_full_disk = |id: &MemberId| {
+        startable_data_dir(gathered, *id).is_some_and(|one| one.has(Code::DiskFull))
+    };
+    let has_files_to_move = |id: MemberId| {
+        startable_data_dir(gathered, id).is_some_and(|one| one.starts != Some(Vec::new()))
+    };
     let has_short_wal = |id: MemberId| {
-        let mut findings = startable(gathered, id).into_iter().flat_map(Facts::findings);
+        let mut findings = startable_data_dir(gathered, id).into_iter().flat_map(Facts::findings);
         findings.any(|it| it.code == Code::TornWal && it.severity == Severity::Warning)
     };
-    let before = match (
-        ids().find(is_full).and_then(|id| startable(gathered, id)),
-        ids().any(has_aside),
+    let preparation = match (
+        ids().find(has_full_disk).and_then(|id| startable_data_dir(gathered, id)),
+        ids().any(has_files_to_move),
     ) {
         (Some(full), _) => {
             let wal_dir = full.wal_dir.as_ref().unwrap_or(&full.path);
@@ -215,10 +228,10 @@ pub(super) fn start(
     };
     for id in ids() {
         let shown = roster.display_name(id);
-        let dir = startable(gathered, id);
-        let aside = dir.and_then(|one| one.starts.as_deref()).unwrap_or_default();
-        if !aside.is_empty() {
-            let (files, rebuilt) = match aside {
+        let dir = startable_data_dir(gathered, id);
+        let files_to_move = dir.and_then(|one| one.starts.as_deref()).unwrap_or_default();
+        if !files_to_move.is_empty() {
+            let (files, rebuilt) = match files_to_move {
                 [file] if file.ends_with("db") => ("the db", "the db"),
                 [_] => ("this file", "what it needs"),
                 _ => ("these files", "what it needs"),
@@ -226,7 +239,7 @@ pub(super) fn start(
             steps.push(step(
                 format!("move {files} away on the node of {shown}. {ORIGINAL}. etcd rebuilds {rebuilt} from the WAL when it \
                     starts{outlook}"),
-                moved_aside(aside),
+                moved_aside(files_to_move),
             ));
             outlook.clear();
         }
@@ -234,7 +247,7 @@ pub(super) fn start(
             "start etcd on the node of {shown} with its real data dir{}{waits}{outlook}",
             nodes.start_caveat()
         );
-        steps.push(nodes.start(&why, &[roster.name(id)]).shortened([]));
+        steps.push(nodes.start(&why, &[roster.name(id)]).with_short_form([]));
         outlook.clear();
         waits = "";
     }
@@ -242,7 +255,7 @@ pub(super) fn start(
     let why = format!("start {} on {place}{together}. {lost}{unless}", listed(&names));
     let short = nodes.short_start(&why, &Vec::from_iter(ids().map(|id| roster.name(id))));
     steps.last_mut()?.short = Some(vec![short]);
-    let mut outline = Vec::from_iter(before.map(str::to_owned));
+    let mut outline = Vec::from_iter(preparation.map(str::to_owned));
     outline.push(format!("start {} on {place}", listed(&names)));
     Some(outline)
 }
@@ -250,71 +263,80 @@ pub(super) fn start(
 /// People usually name copies of the data dirs, but these commands must run on the originals.
 const ORIGINAL: &str = "Use the path of the real data dir, not a copy";
 
-/// Adds the steps that replace lost members after a majority is running.
-pub(super) fn replace(nodes: &Nodes<'_>, quorum: &Quorum, good: &Good, steps: &mut Vec<Step>) {
+/// Adds the steps that replace members once the intact quorum `good` is running. Every other voter, and each damaged or
+/// diverged learner, is removed and then added back without its data. A learner that is merely not among the inputs is
+/// kept. Under k3s and RKE2, only voters are replaced, through their Kubernetes nodes.
+pub(super) fn replace(
+    nodes: &Nodes<'_>,
+    quorum: &Quorum,
+    good: &IntactMembers,
+    steps: &mut Vec<Step>,
+) {
     let gathered = nodes.gathered;
     let roster = Roster::new(gathered);
-    let here = |id: MemberId| {
+    let data_dir_of = |id: MemberId| {
         let own = gathered.facts.iter().find(|one| one.member == Some(id) && !one.is_file);
         own.or_else(|| in_place_of(gathered, id))
     };
     let voters = quorum.conf.voters.iter().map(|id| MemberId(*id));
-    let lost = roster.sorted(voters.filter(|id| !good.voters.contains(id)));
+    let lost_voters = roster.sorted(voters.filter(|id| !good.voters.contains(id)));
     if let Some(distribution) = Distribution::of(gathered.facts) {
-        for id in lost {
+        for id in lost_voters {
             let shown = roster.display_name(id);
             let remove = format!(
                 "delete the Kubernetes node of {shown} once the other members are running. This removes its etcd member"
             );
             let rejoin = distribution.rejoin(&format!("on the node of {shown}"));
-            When::new(good, &roster, id, here(id))
+            ReplacementNeed::new(good, &roster, id, data_dir_of(id))
                 .add(vec![step(remove, "kubectl delete node NAME"), rejoin], steps);
         }
         return;
     }
-    let (kept, damaged): (Vec<_>, Vec<_>) =
+    let (kept_learners, damaged_learners): (Vec<_>, Vec<_>) =
         quorum.conf.learners.iter().map(|id| MemberId(*id)).partition(|id| {
-            good.learners.contains(id) || (here(*id).is_none() && !good.wrong.contains(id))
+            good.learners.contains(id) || (data_dir_of(*id).is_none() && !good.wrong.contains(id))
         });
     let urls = good.client_urls(gathered).concat();
     let etcdctl = Etcdctl::new(nodes, &urls);
     // etcd allows only one learner by default.
-    let role = if kept.is_empty() { Role::Promoted } else { Role::Voter };
+    let role = if kept_learners.is_empty() { Role::Promoted } else { Role::Voter };
     let rejoin_removes = role.can_rejoin(nodes)
-        && damaged.is_empty()
-        && matches!(lost[..], [only] if roster.member(only).is_some());
+        && damaged_learners.is_empty()
+        && matches!(lost_voters[..], [only] if roster.member(only).is_some());
     // etcd adds a member only if it reaches all voters, so all lost ones must be removed before.
-    for id in lost.iter().chain(&damaged) {
-        let when = When::new(good, &roster, *id, here(*id));
+    for id in lost_voters.iter().chain(&damaged_learners) {
+        let when = ReplacementNeed::new(good, &roster, *id, data_dir_of(*id));
         let fault = match &when {
-            When::OnlyIf(_) => String::new(),
-            When::Always(fault) => format!(", because {fault}"),
+            ReplacementNeed::OnlyIf(_) => String::new(),
+            ReplacementNeed::Always(fault) => format!(", because {fault}"),
         };
-        let have_run = good.wrong.contains(id) && !good.has_stopped(gathered);
-        let once = if have_run { "" } else { " once the other members are running" };
+        let are_others_running = good.wrong.contains(id) && !good.has_stopped(gathered);
+        let once = if are_others_running { "" } else { " once the other members are running" };
         let shown = roster.display_name(*id);
-        let why = format!("remove {shown} from the cluster{once}{fault}{}", etcdctl.to_fill_in());
-        let remove = step(why, again(&etcdctl.line(&["member", "remove", &id.to_string()])));
-        when.add(vec![if rejoin_removes { remove.shortened([]) } else { remove }], steps);
+        let why =
+            format!("remove {shown} from the cluster{once}{fault}{}", etcdctl.password_hint());
+        let remove = step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
+        when.add(vec![if rejoin_removes { remove.with_short_form([]) } else { remove }], steps);
     }
-    let missing = lost.len() > 1;
-    let returning = lost.into_iter().map(|id| (id, role));
-    let returning = returning.chain(damaged.into_iter().map(|id| (id, Role::Learner)));
-    let mut members: Vec<MemberId> = good.voters.iter().copied().chain(kept).collect();
+    let missing = lost_voters.len() > 1;
+    let returning = lost_voters.into_iter().map(|id| (id, role));
+    let returning = returning.chain(damaged_learners.into_iter().map(|id| (id, Role::Learner)));
+    let mut members: Vec<MemberId> = good.voters.iter().copied().chain(kept_learners).collect();
     for (id, role) in returning {
         let Some(member) = roster.member(id) else { continue };
         members.push(id);
         let returning = Returning { roster: &roster, etcdctl: &etcdctl, member, role, missing };
-        let mut returns = returning.steps(here(id), &roster.sorted(members.iter().copied()));
-        if here(id).is_none() && good.wrong.contains(&id) {
-            returns.insert(0, move_unknown_dir_away(&roster.display_name(id)));
+        let mut join_steps =
+            returning.steps(data_dir_of(id), &roster.sorted(members.iter().copied()));
+        if data_dir_of(id).is_none() && good.wrong.contains(&id) {
+            join_steps.insert(0, move_unknown_dir_away(&roster.display_name(id)));
         }
         if role.can_rejoin(nodes) {
             let short =
                 nodes.rejoin(&roster.display_name(id), Some(id), &[roster.name(id)], urls.first());
-            shorten(&mut returns, vec![short]);
+            shorten(&mut join_steps, vec![short]);
         }
-        When::new(good, &roster, id, here(id)).add(returns, steps);
+        ReplacementNeed::new(good, &roster, id, data_dir_of(id)).add(join_steps, steps);
     }
 }
 
@@ -330,51 +352,54 @@ pub(super) enum Role {
 }
 
 impl Role {
-    /// Whether the front end's command does the job: it always adds a learner, and promotes it.
+    /// Returns whether etcdsnap's rejoin command can add a member in this role. It always adds a learner and promotes it,
+    /// and it must be able to stop and start etcd on the node.
     pub fn can_rejoin(self, nodes: &Nodes<'_>) -> bool {
-        self == Self::Promoted && nodes.are_ours()
+        self == Self::Promoted && nodes.can_etcdsnap_control()
     }
 }
 
 /// When a member must be replaced.
-enum When {
+enum ReplacementNeed {
     /// Only in this situation.
     OnlyIf(String),
     /// Always, because of this fault.
     Always(String),
 }
 
-impl When {
-    /// `here` is the member's dir.
-    fn new(good: &Good, roster: &Roster, id: MemberId, here: Option<&Facts>) -> Self {
+impl ReplacementNeed {
+    /// Decides whether the member `id`, which is not among the intact ones, must be replaced in any case, or only if a
+    /// cheaper remedy fails. The result carries the reason or the condition to print. `data_dir` is its data dir, if that
+    /// is among the inputs.
+    fn new(good: &IntactMembers, roster: &Roster, id: MemberId, data_dir: Option<&Facts>) -> Self {
         let shown = roster.display_name(id);
-        match here {
+        match data_dir {
             _ if good.wrong.contains(&id) => Self::Always("it has diverged".to_owned()),
             None => Self::OnlyIf(format!(
                 "only if the data dir of {shown} is lost for good (otherwise, check that data dir with these paths before starting \
                  the member)"
             )),
-            Some(one) if one.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
+            Some(dir) if dir.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
                 "only if the WAL of {shown} is lost for good (if etcd keeps it outside {} with --wal-dir, just start that member)",
-                one.path.display()
+                dir.path.display()
             )),
-            Some(one) if one.verdict() == Some(Verdict::Healthy) => {
+            Some(dir) if dir.verdict() == Some(Verdict::Healthy) => {
                 Self::Always("its data dir does not match the others".to_owned())
             }
-            Some(one) if one.has(Code::RefusingRelease) => Self::OnlyIf(format!(
+            Some(dir) if dir.has(Code::RefusingRelease) => Self::OnlyIf(format!(
                 "only if {shown} cannot run an etcd release that is compatible with its files"
             )),
-            Some(one) if one.is_emptied() => Self::Always("its data dir is empty".to_owned()),
+            Some(dir) if dir.is_emptied() => Self::Always("its data dir is empty".to_owned()),
             Some(_) => Self::Always("its data dir is damaged".to_owned()),
         }
     }
 
-    /// Adds the steps `new`, which replace the member.
-    fn add(&self, mut new: Vec<Step>, steps: &mut Vec<Step>) {
+    /// Appends the `replacement` steps for a member to `steps`, with the condition under which they apply, if there is one.
+    fn add(&self, mut replacement: Vec<Step>, steps: &mut Vec<Step>) {
         if let Self::OnlyIf(situation) = self {
-            limit(&mut new, situation);
+            set_condition(&mut replacement, situation);
         }
-        steps.append(&mut new);
+        steps.append(&mut replacement);
     }
 }
 
@@ -389,16 +414,17 @@ pub(super) struct Returning<'r> {
 }
 
 impl Returning<'_> {
-    /// Returns the steps. `here` is its old dir, and `members` are all members of the cluster by then, including this
+    /// Returns the steps that bring a removed member back: move its `old_dir` away if that is known, run `member add`,
+    /// start etcd without data, and promote it if its role requires that. `members` are all members by then, including this
     /// one.
-    pub fn steps(&self, here: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
+    pub fn steps(&self, old_dir: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
         let mut steps = Vec::new();
         let Self { roster, etcdctl, member, role, missing } = self;
         let shown = roster.display_name(member.id);
         let name = roster.name(member.id);
         let data_dir =
-            here.map_or_else(|| PathBuf::from(format!("{name}.etcd")), |one| one.path.clone());
-        steps.extend(here.map(|one| move_away(one, &shown)));
+            old_dir.map_or_else(|| PathBuf::from(format!("{name}.etcd")), |one| one.path.clone());
+        steps.extend(old_dir.map(|one| move_away(one, &shown)));
         let peer = format!("--peer-urls={}", member.peer_urls.join(","));
         let mut add = vec!["member", "add", &name];
         let joins = match role {
@@ -414,13 +440,13 @@ impl Returning<'_> {
                 "add {shown} back to the cluster {joins}. etcd rejects new members for about 5 seconds after startup, so the command \
                  retries"
             ),
-            again(&etcdctl.line(&add)),
+            with_retries(&etcdctl.line(&add)),
         ));
         let nodes = members.iter().filter_map(|id| roster.member(*id)).map(|one| roster.node(one));
         let nodes: Vec<Node> = nodes.collect();
-        let known: Vec<Member> = roster.known().collect();
-        let initial = roster.initial_cluster(members);
-        let start = Start::new(&nodes, &known, &initial);
+        let all_members: Vec<Member> = roster.known().collect();
+        let initial_cluster = roster.initial_cluster(members);
+        let start = Start::new(&nodes, &all_members, &initial_cluster);
         let words = start.words(&roster.node(member), &data_dir, None);
         let cluster =
             if *missing { ". For --initial-cluster, use what `member add` printed" } else { "" };
@@ -432,12 +458,14 @@ impl Returning<'_> {
             shell::line(words),
         ));
         if *role == Role::Promoted {
-            steps.push(self.promotion(&shown));
+            steps.push(self.promotion_step(&shown));
         }
         steps
     }
 
-    fn promotion(&self, shown: &str) -> Step {
+    /// Returns the step that promotes the re-added learner, called `shown` in the text. Its new id is not known in advance,
+    /// so the command looks it up by peer URL in `member list`.
+    fn promotion_step(&self, shown: &str) -> Step {
         let url = self.member.peer_urls.first().cloned().unwrap_or_default();
         // The fourth column lists all peer URLs of a member.
         let find = shell::line([
@@ -453,16 +481,17 @@ impl Returning<'_> {
             format!(
                 "promote {shown} to a voting member. Promotion fails until the learner has caught up, so the command retries"
             ),
-            again(&format!("{promote} $({list} | {find})")),
+            with_retries(&format!("{promote} $({list} | {find})")),
         )
     }
 }
 
-/// The step that takes the old data of a member out of the way.
-pub(super) fn move_away(one: &Facts, shown: &str) -> Step {
-    let dirs = [Some(&one.path), one.given_wal_dir.as_ref()];
+/// Returns the step that stops the member called `shown` and renames its `data_dir` and any separate WAL dir. The member
+/// can then rejoin without data, and nothing is deleted.
+pub(super) fn move_away(data_dir: &Facts, shown: &str) -> Step {
+    let dirs = [Some(&data_dir.path), data_dir.given_wal_dir.as_ref()];
     let moves: Vec<String> =
-        dirs.into_iter().flatten().map(|dir| renamed(dir, ".damaged")).collect();
+        dirs.into_iter().flatten().map(|dir| rename_command(dir, ".damaged")).collect();
     let why = format!(
         "move the old data dir away on that node. {ORIGINAL}. If the data dir is a mount point, move its `member` directory instead"
     );
@@ -474,17 +503,18 @@ fn stop_before_move(shown: &str) -> String {
     format!("stop etcd on the node of {shown}. It must not restart automatically")
 }
 
-/// The same for a member of which only a snapshot was given.
+/// Returns the step that stops the member called `shown` and renames its data dir. Only a snapshot of that member is among
+/// the inputs, so the user must fill in the path.
 fn move_unknown_dir_away(shown: &str) -> Step {
     let why = "move the old data dir away on that node, together with any separate WAL dir. Replace DATA-DIR with the path of the \
         data dir";
-    step(why, renamed(Path::new("DATA-DIR"), ".damaged")).after([stop_before_move(shown)])
+    step(why, rename_command(Path::new("DATA-DIR"), ".damaged")).after([stop_before_move(shown)])
 }
 
 /// A command that renames `files`, so that a server ignores them and nothing is lost.
 fn moved_aside(files: &[PathBuf]) -> String {
     match files {
-        [file] => renamed(file, ".aside"),
+        [file] => rename_command(file, ".aside"),
         _ => {
             let files = shell::line(files.iter().map(shell::operand));
             format!("for file in {files}; do mv \"$file\" \"$file.aside\"; done")
@@ -492,9 +522,9 @@ fn moved_aside(files: &[PathBuf]) -> String {
     }
 }
 
-/// A command that adds `end` to the name of `path`.
-fn renamed(path: &Path, end: &str) -> String {
-    let mut new = path.components().as_path().as_os_str().to_owned();
-    new.push(end);
-    shell::line(["mv".as_ref(), &*shell::operand(path), &shell::operand(&new)])
+/// Returns the `mv` command that appends `suffix` to the name of `path`, ignoring a trailing slash.
+fn rename_command(path: &Path, suffix: &str) -> String {
+    let mut new_path = path.components().as_path().as_os_str().to_owned();
+    new_path.push(suffix);
+    shell::line(["mv".as_ref(), &*shell::operand(path), &shell::operand(&new_path)])
 }

@@ -30,26 +30,29 @@ pub(crate) struct Roster {
 }
 
 impl Roster {
+    /// Collects the names and URLs of all members that the inputs' dbs list.
     pub(crate) fn new(gathered: &Gathered<'_>) -> Self {
         Self::with(gathered, &[])
     }
 
-    /// Also knows the members `logged`, which no state may list.
+    /// Collects the names and URLs of all members for use in command lines. The chosen input takes precedence, other inputs
+    /// fill in what it lacks, and `logged` adds members that only a WAL names. Names and URLs that cannot be used in a
+    /// command are dropped.
     pub(super) fn with(gathered: &Gathered<'_>, logged: &[Member]) -> Self {
         let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
         let chosen = gathered.chosen().into_iter();
         for state in chosen.chain(gathered.facts).filter_map(|one| one.state.as_ref()) {
             for member in &state.members {
-                let known = members.entry(member.id).or_insert_with(|| member.clone());
+                let merged_member = members.entry(member.id).or_insert_with(|| member.clone());
                 // A db only contains a member's name and client URLs after the member has started.
-                if known.name.is_empty() {
-                    known.name.clone_from(&member.name);
+                if merged_member.name.is_empty() {
+                    merged_member.name.clone_from(&member.name);
                 }
-                if known.client_urls.is_empty() {
-                    known.client_urls.clone_from(&member.client_urls);
+                if merged_member.client_urls.is_empty() {
+                    merged_member.client_urls.clone_from(&member.client_urls);
                 }
-                if known.peer_urls.is_empty() {
-                    known.peer_urls.clone_from(&member.peer_urls);
+                if merged_member.peer_urls.is_empty() {
+                    merged_member.peer_urls.clone_from(&member.peer_urls);
                 }
             }
         }
@@ -65,14 +68,16 @@ impl Roster {
         }
         // Each member's command line contains all members. Limit the total length, because a command that is too long
         // cannot be run and would only use memory.
-        let pairs = |member: &Member| joined(&member.peer_urls, member.name.len() + 1);
-        let many = members.len() > MOST_MEMBERS;
-        let has_room = !many && members.values().map(pairs).sum::<usize>() <= LONGEST_WORD;
+        let initial_cluster_length =
+            |member: &Member| joined_length(&member.peer_urls, member.name.len() + 1);
+        let has_too_many_members = members.len() > MOST_MEMBERS;
+        let has_room = !has_too_many_members
+            && members.values().map(initial_cluster_length).sum::<usize>() <= LONGEST_WORD;
         for member in members.values_mut() {
             if !has_room {
                 member.peer_urls.clear();
             }
-            if joined(&member.client_urls, 0) > LONGEST_WORD {
+            if joined_length(&member.client_urls, 0) > LONGEST_WORD {
                 member.client_urls.clear();
             }
         }
@@ -80,6 +85,8 @@ impl Roster {
         Self { members, names, shared }
     }
 
+    /// Returns the member `id`, or `None` if it is unknown or has no peer URL, without which no command can add or start
+    /// it.
     pub(super) fn member(&self, id: MemberId) -> Option<&Member> {
         self.members.get(&id).filter(|member| !member.peer_urls.is_empty())
     }
@@ -90,7 +97,7 @@ impl Roster {
         members.map(|member| member.client_urls.clone()).filter(|urls| !urls.is_empty()).collect()
     }
 
-    /// How to start this member, with its name in the new cluster.
+    /// Returns the id, unique name and peer URLs with which `member` is started.
     pub(super) fn node(&self, member: &Member) -> Node {
         Node { id: member.id, name: self.name(member.id), peer_urls: member.peer_urls.clone() }
     }
@@ -100,10 +107,14 @@ impl Roster {
         self.members.values().map(|one| Member { name: self.name(one.id), ..one.clone() })
     }
 
+    /// Returns the unique name of the member `id` for `--name` and `--initial-cluster`. If it has none, one is derived from
+    /// the id.
     pub(crate) fn name(&self, id: MemberId) -> String {
         self.names.get(&id).cloned().unwrap_or_else(|| unnamed(id))
     }
 
+    /// Returns how messages refer to the member `id`: by its name, with a peer URL added if several members share that
+    /// name. A member without a name is identified by its peer URL, and an unknown one by its id.
     pub(super) fn display_name(&self, id: MemberId) -> String {
         match self.members.get(&id) {
             Some(member) if self.shared.contains(&member.name) => {
@@ -115,27 +126,30 @@ impl Roster {
         }
     }
 
-    /// What all paths say about the members of the chosen state.
+    /// Collects the evidence from which the members of a new cluster are decided: the old members, which of them vote,
+    /// which are known to have run (`heard`), and which were added within a WAL, so that it would show their start
+    /// (`watched`). The raft log determines the voters, unless the data was completely reassembled from damaged copies.
     pub(crate) fn stored(&self, gathered: &Gathered<'_>, checked: &Checked) -> Stored {
         // Each damaged log shows the voters only up to its first hole.
         let is_joined =
             checked.recovery.as_ref().is_some_and(|it| it.is_joined() && it.holes.is_empty());
         let conf =
             gathered.survey.quorum.as_ref().filter(|_| !is_joined).map(|quorum| &quorum.conf);
-        let by_raft = conf.iter().flat_map(|conf| &conf.voters).map(|id| MemberId(*id));
-        let by_raft = self.sorted(by_raft.filter(|id| self.member(*id).is_some()));
+        let raft_voters = conf.iter().flat_map(|conf| &conf.voters).map(|id| MemberId(*id));
+        let raft_voters = self.sorted(raft_voters.filter(|id| self.member(*id).is_some()));
         let state = gathered.chosen().and_then(|one| one.state.as_ref());
-        let listed = state.iter().flat_map(|state| &state.members).map(|member| member.id);
-        let ids = by_raft.iter().copied().chain(listed.filter(|id| !by_raft.contains(id)));
+        let db_members = state.iter().flat_map(|state| &state.members).map(|member| member.id);
+        let ids =
+            raft_voters.iter().copied().chain(db_members.filter(|id| !raft_voters.contains(id)));
         let members = ids.filter_map(|id| self.member(id).cloned()).collect();
         let mut stored = Stored::of_db(members, &checked.meta);
-        if !by_raft.is_empty() {
-            stored.voters = Some(by_raft.iter().map(|id| id.0).collect());
+        if !raft_voters.is_empty() {
+            stored.voters = Some(raft_voters.iter().map(|id| id.0).collect());
         }
         stored.heard.extend(gathered.facts.iter().filter_map(|one| one.member));
         for log in gathered.facts.iter().filter_map(|one| one.log.as_ref()) {
             let proposed = |id: &&MemberId| log.proposers.contains_key(&(id.0 as u16));
-            stored.heard.extend(by_raft.iter().filter(proposed));
+            stored.heard.extend(raft_voters.iter().filter(proposed));
             let Some(before) = log.change.as_ref().map(|change| &change.before) else { continue };
             let is_added = |id: &&u64| !before.voters.contains(id) && !before.learners.contains(id);
             stored.watched.extend(log.conf.voters.iter().filter(is_added).map(|id| MemberId(*id)));
@@ -143,7 +157,8 @@ impl Roster {
         stored
     }
 
-    /// The roster with the names of the new cluster, and the members of that cluster.
+    /// Decides which members a recovered cluster has. Returns the names and URLs to use in its commands, and the ids of
+    /// those members.
     pub(crate) fn of_new_cluster(
         gathered: &Gathered<'_>,
         checked: &Checked,
@@ -165,6 +180,8 @@ impl Roster {
         ids
     }
 
+    /// Returns the value of `--initial-cluster` for the members `ids`. Members without a known peer URL are skipped. If
+    /// none remains, returns etcd's default.
     pub(super) fn initial_cluster(&self, ids: &[MemberId]) -> String {
         let mut pairs: Vec<String> = Vec::new();
         for id in ids {
@@ -176,20 +193,23 @@ impl Roster {
     }
 }
 
-/// Leaves out the former members whose names have passed to current ones, as an old backup lists them.
+/// Returns `members` without the former members whose name a current member has. An old backup still lists them, and they
+/// would make the name of their successor look ambiguous.
 fn without_replaced(
     gathered: &Gathered<'_>,
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {
     let conf = gathered.conf();
-    let current = set_of(conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)));
-    let taken = set_of(current.iter().filter_map(|id| Some(&members.get(id)?.name)));
-    let kept =
-        members.values().filter(|one| current.contains(&one.id) || !taken.contains(&one.name));
-    kept.map(|one| (one.id, one.clone())).collect_map()
+    let current_ids = set_of(conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)));
+    let current_names = set_of(current_ids.iter().filter_map(|id| Some(&members.get(id)?.name)));
+    let kept = members
+        .values()
+        .filter(|member| current_ids.contains(&member.id) || !current_names.contains(&member.name));
+    kept.map(|member| (member.id, member.clone())).collect_map()
 }
 
-/// Length of all `urls` in one word, in bytes. Each has `more` additional bytes before it and a comma after it.
-fn joined(urls: &[String], more: usize) -> usize {
-    urls.iter().map(|url| url.len() + more + 1).sum()
+/// Returns the length in bytes of `urls` as one argument, in which each has a prefix of `prefix_length` bytes and a
+/// trailing comma.
+fn joined_length(urls: &[String], prefix_length: usize) -> usize {
+    urls.iter().map(|url| url.len() + prefix_length + 1).sum()
 }

@@ -38,6 +38,7 @@ pub struct Step {
 }
 
 impl Step {
+    /// Creates an unconditional step in which the user runs `command`. `action` says what that does and why.
     pub(crate) fn new(action: String, command: String) -> Self {
         Self {
             only_if: None,
@@ -53,7 +54,8 @@ impl Step {
         }
     }
 
-    /// Adds actions that the user must take before the command. Call this before the step gets a situation.
+    /// Adds actions that the user must take before the command, and rebuilds the explanation to list them first. Call this
+    /// before adding an "only if" condition, which the rebuilt explanation would lose.
     pub(super) fn after<S: Into<String>>(
         mut self,
         preparations: impl IntoIterator<Item = S>,
@@ -69,12 +71,13 @@ impl Step {
         Self { acts_on_node: true, ..self }
     }
 
-    /// Lets `short` replace this step in `Answer::next_short`.
-    pub(super) fn shortened(self, short: impl IntoIterator<Item = Step>) -> Self {
+    /// Sets the steps that replace this one in the short procedure, `Answer::next_short`. An empty `short` omits it there.
+    pub(super) fn with_short_form(self, short: impl IntoIterator<Item = Step>) -> Self {
         Self { short: Some(short.into_iter().collect()), ..self }
     }
 
-    /// A copy of this step with the situation of `manual`, which it replaces.
+    /// Returns a copy of this step to stand for `manual` in a shorter procedure. The conditions of `manual` take precedence
+    /// over its own. The explanation has no "only if" prefix, which the caller adds once for each run of steps.
     pub(super) fn in_place_of(&self, manual: &Step) -> Self {
         Self {
             only_if: manual.only_if.clone().or_else(|| self.only_if.clone()),
@@ -86,12 +89,12 @@ impl Step {
         }
     }
 
-    /// The reason without the situation, for output that names the situation above its steps.
+    /// Returns the explanation without its "only if" prefix, for output that prints the condition above the steps.
     pub fn why_alone(&self) -> &str {
         &self.instructions
     }
 
-    /// The same text as [`Step::why_alone`], split into single actions. Each starts with a verb. The command belongs to the last one.
+    /// Returns what the user must do in this step: the preparations, and last the action that the command performs.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
         self.preparations.iter().chain([&self.action]).map(String::as_str)
     }

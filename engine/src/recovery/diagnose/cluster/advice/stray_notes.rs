@@ -15,14 +15,16 @@ use crate::{
     recovery::ledger::{LedgerLine, LedgerStatus, Origin},
 };
 
-/// The `facts` of the input at `place`, with a note for each stray file that is no loss. `loss_findings` words the others.
+/// Returns a copy of the `facts` of the input at `input_index`, with findings about leftover files that etcd does not read.
+/// With a `recovery`, its report on each file (`ledger`) overrides earlier warnings, and harmless files get a note. Files
+/// with missing writes are reported in `loss_findings`. Without a `recovery`, the files are only described.
 pub(crate) fn with_notes(
     inputs: &Inputs<'_>,
-    (place, facts): (usize, &Facts),
+    (input_index, facts): (usize, &Facts),
     recovery: Option<&Recovery>,
 ) -> Result<Facts, Interrupted> {
     let mut facts = facts.clone();
-    let (Some(opened), Ok(judged)) = (inputs.opened(place), &mut facts.judged) else {
+    let (Some(opened), Ok(judged)) = (inputs.opened(input_index), &mut facts.judged) else {
         return Ok(facts);
     };
     match recovery {
@@ -30,9 +32,10 @@ pub(crate) fn with_notes(
             judged.findings.extend(leftovers::unjudged(opened, &facts.strays, inputs.progress)?)
         }
         Some(recovery) => {
-            let lines = Vec::from_iter(recovery.ledger.iter().filter(|line| line.place == place));
+            let lines =
+                Vec::from_iter(recovery.ledger.iter().filter(|line| line.place == input_index));
             if lines.iter().any(|line| line.is_open() && line.origin == Origin::Unapplied) {
-                judged.findings.retain(|it| !names_unapplied(it));
+                judged.findings.retain(|it| !reports_unapplied_part(it));
             }
             // These warnings come from revisions and keys alone. The ledger has the last word.
             if recovery.is_whole() {
@@ -41,8 +44,9 @@ pub(crate) fn with_notes(
                 histories.for_each(|it| it.severity = Severity::Note);
             }
             let is_settled = |stray: &mut Stray| {
-                let own = recovery.ledger.iter().filter(|line| Path::new(&line.path) == stray.path);
-                own.map(LedgerLine::is_open).max() == Some(false)
+                let stray_reports =
+                    recovery.ledger.iter().filter(|line| Path::new(&line.path) == stray.path);
+                stray_reports.map(LedgerLine::is_open).max() == Some(false)
                     && !matches!(stray.kind, StrayKind::Log { .. })
             };
             for stray in facts.strays.extract_if(.., is_settled) {
@@ -52,14 +56,16 @@ pub(crate) fn with_notes(
             // Until all is well, any file may turn out to be needed.
             let may_remove =
                 recovery.is_whole() && facts.starts.is_some() && facts.strays.is_empty();
-            for same in lines.chunk_by(|one, next| one.path == next.path) {
-                let is_told = |line: &&LedgerLine| {
+            for file_reports in lines.chunk_by(|one, next| one.path == next.path) {
+                let is_reported_elsewhere = |line: &&LedgerLine| {
                     line.is_open()
                         || line.cause.deserves_note()
                         || facts.strays.iter().any(|it| it.path == Path::new(&line.path))
                 };
-                if let Some(line) = same.first().filter(|_| !same.iter().any(is_told)) {
-                    judged.findings.extend(note(
+                if let Some(line) =
+                    file_reports.first().filter(|_| !file_reports.iter().any(is_reported_elsewhere))
+                {
+                    judged.findings.extend(leftover_file_note(
                         opened,
                         line,
                         may_remove && is_needless(line, &lines),
@@ -72,18 +78,24 @@ pub(crate) fn with_notes(
     Ok(facts)
 }
 
-/// Whether opening an input gave this remark, which is meant for the jobs that have no ledger.
-fn names_unapplied(finding: &Finding) -> bool {
+/// Returns whether `finding` says that part of an archive or of a chain of incremental backups was not applied. The caller
+/// drops such findings when the recovery reports the missing writes itself.
+fn reports_unapplied_part(finding: &Finding) -> bool {
     matches!(finding.code, Code::ArchiveHistory | Code::DeltasLeftOut | Code::PartLeftOut)
 }
 
-/// Whether all at and below the path of `line` was read, and has nothing that the state lacks.
+/// Returns whether the file or directory that `line` reports on can be deleted without loss. Every report in `all` at or
+/// below its path must say that the recovered data has its writes (`Contained`), or that it holds no etcd data
+/// (`Companion`).
 fn is_needless(line: &LedgerLine, all: &[&LedgerLine]) -> bool {
     let mut below = all.iter().filter(|it| Path::new(&it.path).starts_with(&line.path));
     below.all(|it| matches!(it.status, LedgerStatus::Contained | LedgerStatus::Companion))
 }
 
-fn note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding> {
+/// Returns a note on the leftover file that `line` reports on. If the recovery does not need the file (`is_needless`) and
+/// deleting it is safe, the note includes an `rm` command. Returns `None` for anything that is not a leftover in a data
+/// dir, such as a db received from a leader.
+fn leftover_file_note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding> {
     let path = Path::new(&line.path);
     let is_inside = leftovers::is_among_own(opened, path);
     let is_received = opened.files()?.received.iter().any(|(_, received)| received == path);

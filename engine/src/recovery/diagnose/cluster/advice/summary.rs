@@ -19,32 +19,36 @@ use crate::{
     recovery::ledger::{LedgerStatus, Origin},
 };
 
-/// The verdict on the chosen state. If there is none, at best `recoverable-with-loss`.
+/// Returns the verdict on all inputs together. It starts from that on the chosen input, and is at best
+/// `RecoverableWithLoss` if writes may be missing, or `Recoverable` if the members cannot simply be started as they are. If
+/// no input was chosen, it is at best `RecoverableWithLoss`.
 pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
     let Some(verdict) = gathered.chosen().and_then(Facts::verdict) else {
         let best = gathered.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
         return best.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
     };
-    let outvoted = gathered.survey.quorum.as_ref().is_some_and(|it| it.outvoted.is_some());
+    let old_membership_lacks_quorum =
+        gathered.survey.quorum.as_ref().is_some_and(|it| it.outvoted.is_some());
     let is_unread = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
     let only_voter = gathered.survey.quorum.as_ref().filter(|it| it.conf.voters.len() == 1);
-    let is_unsafe = |place: usize| checked.is_unsafe_to_start(place, &gathered.facts[place]);
-    let cannot_start = outvoted
+    let is_unsafe =
+        |input_index: usize| checked.is_unsafe_to_start(input_index, &gathered.facts[input_index]);
+    let cannot_start = old_membership_lacks_quorum
         || gathered.survey.chosen.is_some_and(is_unsafe)
         || is_unread
         || gathered
             .facts
             .iter()
             .zip(&gathered.survey.standings)
-            .any(|(one, it)| one.is_emptied() && it.role == Role::Voter)
+            .any(|(input, it)| input.is_emptied() && it.role == Role::Voter)
         || gathered
             .facts
             .iter()
-            .any(|one| one.has(Code::DbLocked) || one.has(Code::RefusingRelease))
+            .any(|input| input.has(Code::DbLocked) || input.has(Code::RefusingRelease))
         || !checked.apart.is_empty()
-        || (only_voter.is_some_and(|it| !it.majority) && !gathered.runs())
-        || (gathered.facts.len() > 1 && lacks_majority(gathered) && !gathered.runs());
+        || (only_voter.is_some_and(|it| !it.majority) && !gathered.has_running_member())
+        || (gathered.facts.len() > 1 && lacks_majority(gathered) && !gathered.has_running_member());
     verdict.max(match (checked.is_whole(), cannot_start) {
         (false, _) => Verdict::RecoverableWithLoss,
         (true, true) => Verdict::Recoverable,
@@ -52,15 +56,18 @@ pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
     })
 }
 
+/// Returns whether the cluster has several voters, and the intact ones among the inputs cannot elect a leader. Returns
+/// `false` if the membership is unknown.
 fn lacks_majority(gathered: &Gathered<'_>) -> bool {
     gathered.survey.quorum.as_ref().is_some_and(|it| !it.majority && it.conf.voters.len() > 1)
 }
 
-/// Explains the verdict in a few words.
+/// Returns the text after the verdict, in up to three sentences: the most important fact about the data, any hindrance such
+/// as a lock or an alarm, and whether enough voters can start.
 pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let quorum = gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty());
-    let votes = quorum.map(|quorum| {
-        let damaged = gathered.damaged(&quorum.intact);
+    let quorum_sentence = quorum.map(|quorum| {
+        let damaged = gathered.damaged_member_count(&quorum.intact);
         match (quorum.conf.voters.len(), quorum.intact.len(), quorum.majority) {
             (1, _, false) if quorum.here.is_empty() => format!("the data dir of {} is not among the inputs", only_member(quorum)),
             (1, ..) => start_of_only_voter(gathered, checked, quorum),
@@ -80,13 +87,15 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
             (voters, intact, false) => format!("these files are not enough to form a quorum ({intact} of {voters} voters)"),
         }
     });
-    let running = gathered.facts.iter().filter(|one| one.running).count() as u64;
+    let running_count = gathered.facts.iter().filter(|one| one.running).count() as u64;
 
-    let state = match (&checked.obstacle, &checked.recovery) {
+    let data_sentence = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::Unread(places)), _) => {
             Some(format!("{} cannot be read", gathered.paths(places)))
         }
-        _ if running > 0 => Some(counted(running, "member is running", "members are running")),
+        _ if running_count > 0 => {
+            Some(counted(running_count, "member is running", "members are running"))
+        }
         (Some(Obstacle::Unsure(..)), _) => Some(
             "cannot determine from the WAL which backup the cluster was restored from".to_owned(),
         ),
@@ -95,7 +104,7 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         }
         (Some(Obstacle::Empty), _) => Some("the db contains no keys".to_owned()),
         (None, Some(recovery)) if !recovery.left_out.is_empty() || !recovery.holes.is_empty() => {
-            Some(match only_elsewhere(recovery) {
+            Some(match neighbour_with_lost_writes(recovery) {
                 Some(path) => format!("the recovered data is missing writes that are in {path}"),
                 None => "some writes cannot be recovered".to_owned(),
             })
@@ -124,13 +133,14 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         (None, Some(recovery)) if !recovery.repairs.is_empty() => {
             Some("the db can be repaired".to_owned())
         }
-        (None, Some(recovery)) if votes.is_none() => {
+        (None, Some(recovery)) if quorum_sentence.is_none() => {
             Some(format!("{} can be restored", recovery.base))
         }
         (None, Some(_)) => None,
-        (None, None) => return nothing_chosen(gathered).to_owned(),
+        (None, None) => return why_nothing_was_chosen(gathered).to_owned(),
     };
-    let votes = votes.filter(|_| running == 0 || lacks_majority(gathered));
+    let quorum_sentence =
+        quorum_sentence.filter(|_| running_count == 0 || lacks_majority(gathered));
     let hindrances = [
         (Code::DbLocked, "another process has locked the db"),
         (Code::RefusingRelease, "the files are not compatible with this etcd release"),
@@ -140,7 +150,7 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     ];
     let hindrance =
         hindrances.into_iter().find(|(code, _)| gathered.facts.iter().any(|one| one.has(*code)));
-    [state, hindrance.map(|(_, words)| words.to_owned()), votes]
+    [data_sentence, hindrance.map(|(_, words)| words.to_owned()), quorum_sentence]
         .into_iter()
         .flatten()
         .reduce(|text, sentence| followed_by(&text, &sentence))
@@ -160,18 +170,22 @@ fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &Checked) -> bool {
         && possible_loss(gathered, checked).is_none()
 }
 
+/// Returns how a message refers to a cluster's single voter, which is not its only member if there are learners.
 fn only_member(quorum: &Quorum) -> &'static str {
     if quorum.conf.learners.is_empty() { "the only member" } else { "the only voting member" }
 }
 
-/// Says what etcd does on the files of a cluster's only voter, as they are.
+/// Returns the sentence that predicts what happens if etcd is started on the unchanged data dir of a cluster's only voter.
+/// Among several copies of that dir, one with a trusted WAL is preferred. `quorum.majority` here means that this voter is
+/// intact.
 fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum) -> String {
-    let counted = gathered.dirs_of(&quorum.here).first().map(|(place, _)| *place);
-    let is_own =
+    let trusted_dir = gathered.dirs_of(&quorum.here).first().map(|(input_index, _)| *input_index);
+    let is_voter_dir =
         |dir: &Facts| !dir.is_file && dir.member.is_some_and(|id| quorum.here.contains(&id));
-    let place = counted.or_else(|| gathered.facts.iter().position(is_own));
-    let start = place.and_then(|place| checked.starts.get(place)?.as_ref());
-    let is_untested = place.is_some_and(|place| gathered.facts[place].has(Code::UntestedRelease));
+    let input_index = trusted_dir.or_else(|| gathered.facts.iter().position(is_voter_dir));
+    let start = input_index.and_then(|input_index| checked.starts.get(input_index)?.as_ref());
+    let is_untested = input_index
+        .is_some_and(|input_index| gathered.facts[input_index].has(Code::UntestedRelease));
     let has_files_in_the_way = quorum.majority && gathered.has_files_in_the_way(&quorum.intact);
     let member = only_member(quorum);
     match (start.map(|start| start.outcome), start) {
@@ -197,15 +211,18 @@ fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quor
     }
 }
 
-/// The first stray file or other backup with writes that the state lacks, unless an input's own files have such writes too.
-fn only_elsewhere(recovery: &Recovery) -> Option<&str> {
+/// Returns a path for the summary to name, if all writes known to be missing from the recovery are in files found next to
+/// the inputs: leftovers in a data dir, or other backups in a folder. Returns `None` if there is no such loss, or any other
+/// loss too.
+fn neighbour_with_lost_writes(recovery: &Recovery) -> Option<&str> {
     let lost = || recovery.ledger.iter().filter(|it| it.status == LedgerStatus::LeftOut);
-    let is_all = recovery.holes.is_empty()
+    let has_no_other_loss = recovery.holes.is_empty()
         && lost().all(|it| matches!(it.origin, Origin::Stray | Origin::Sibling));
-    lost().next().filter(|_| is_all).map(|line| line.path.as_str())
+    lost().next().filter(|_| has_no_other_loss).map(|line| line.path.as_str())
 }
 
-fn nothing_chosen(gathered: &Gathered<'_>) -> &'static str {
+/// Returns the summary that explains why no input was chosen for recovery.
+fn why_nothing_was_chosen(gathered: &Gathered<'_>) -> &'static str {
     let has_state = gathered.facts.iter().any(|one| one.usable().is_some());
     match gathered.survey.kinship {
         Kinship::Clusters(_) => "these members belong to different clusters",

@@ -127,18 +127,20 @@ pub enum NodeAction {
 }
 
 impl Given {
-    /// If `task` is about all inputs, it gets the caller's paths. With only what was taken from them, it would not see the rest.
+    /// Returns `task` with the paths that the user typed in place of the inputs found in them, if it diagnoses or recovers
+    /// all inputs. A suggested command thus names a backup folder again, not just the one backup taken from it. Additional
+    /// paths are kept, and other tasks are unchanged.
     pub(super) fn with_own_paths(&self, task: &Task, facts: &[Facts]) -> Task {
         let mut task = task.clone();
         let is_input = |path: &std::path::Path| facts.iter().any(|one| one.path == path);
-        let own = self.paths(facts);
+        let user_paths = self.paths(facts);
         if let Task::Doctor { paths, wal_dirs } | Task::Recover { paths, wal_dirs, .. } = &mut task
             && facts.iter().all(|one| paths.contains(&one.path))
         {
             paths.retain(|path| !is_input(path));
-            paths.splice(0..0, own.iter().map(|it| it.path.clone()));
+            paths.splice(0..0, user_paths.iter().map(|it| it.path.clone()));
             if self.source.is_some() {
-                *wal_dirs = own.into_iter().filter_map(|it| it.wal_dir).collect();
+                *wal_dirs = user_paths.into_iter().filter_map(|it| it.wal_dir).collect();
             }
         }
         task

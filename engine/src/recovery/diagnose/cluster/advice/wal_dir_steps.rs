@@ -22,14 +22,16 @@ pub(super) fn lacks_log(one: &Facts) -> bool {
     one.has(Code::WalMissing) && !one.is_file && one.verdict() != Some(Verdict::Empty)
 }
 
-/// The action that is needed before a recovered data dir replaces one whose WAL may have been in a separate directory.
+/// Returns the instruction to remove `--wal-dir` before starting on a recovered data dir, which contains its own WAL.
+/// Returns `None` unless an input had a separate WAL dir, or lacks its WAL and so may have had one.
 pub(super) fn unset_wal_dir(gathered: &Gathered<'_>) -> Option<&'static str> {
-    let outside = |one: &Facts| one.given_wal_dir.is_some() || lacks_log(one);
+    let may_have_separate_wal = |one: &Facts| one.given_wal_dir.is_some() || lacks_log(one);
     let action = "remove --wal-dir from the unit or manifest, unless you put the recovered member/wal directory at that path";
-    gathered.facts.iter().any(outside).then_some(action)
+    gathered.facts.iter().any(may_have_separate_wal).then_some(action)
 }
 
-/// The step to find the missing logs. It comes first, because it costs nothing and can save every acknowledged write.
+/// Returns the step that repeats the diagnosis with a placeholder for the WAL directory of each data dir that lacks its
+/// WAL, or `None` if none does. etcd may have kept the WAL elsewhere, and finding it can save acknowledged writes.
 pub(super) fn find_logs(gathered: &Gathered<'_>) -> Option<Step> {
     let missing: Vec<String> =
         without_log(gathered).map(|one| one.path.display().to_string()).collect();

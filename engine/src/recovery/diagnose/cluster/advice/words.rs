@@ -10,25 +10,29 @@ pub(super) const NEWEST: &str = "these files are complete and current for each m
 /// The situation in which a member cannot rejoin its cluster.
 pub(super) const QUORUM_IS_LOST: &str = "quorum is lost for good";
 
+/// Creates a step in which the user runs `command`, with the explanation `why`.
 pub(super) fn step(why: impl Into<String>, command: impl Into<String>) -> Step {
     Step::new(why.into(), command.into())
 }
 
-/// Lets `short` take the place of all `steps` in the short way, at the last of them.
+/// Makes `short` replace all of `steps` in the short procedure, `Answer::next_short`. The last step gets the replacement,
+/// and the others get an empty one, which omits them.
 pub(super) fn shorten(steps: &mut [Step], mut short: Vec<Step>) {
     for step in steps.iter_mut().rev() {
         step.short = Some(std::mem::take(&mut short));
     }
 }
 
-/// Lets `replacement` take the place of all `steps` in the procedure for a copy of a data dir.
+/// Makes `replacement` stand for all of `steps` in the procedure shown for a copy of a data dir, `Answer::next_for_copy`.
+/// The last step gets the replacement, and the others get an empty one, which omits them.
 pub(super) fn shorten_for_copy(steps: &mut [Step], mut replacement: Vec<Step>) {
     for step in steps.iter_mut().rev() {
         step.for_copy = Some(std::mem::take(&mut replacement));
     }
 }
 
-/// Replaces each of the manual `steps` that has a `replacement`. The new steps keep its situation.
+/// Builds a shorter procedure from the manual `steps`. Each is swapped for the steps that `replacement` returns, or kept if
+/// that is `None`. Replacements inherit its "only if" condition, which is stated once for each run of steps that share it.
 pub(super) fn with_replacements(
     steps: &[Step],
     replacement: fn(&Step) -> Option<&[Step]>,
@@ -41,14 +45,15 @@ pub(super) fn with_replacements(
     }
     for steps in all.chunk_by_mut(|one, other| one.only_if == other.only_if) {
         if let Some(only_if) = steps.first().and_then(|first| first.only_if.clone()) {
-            limit(steps, &only_if);
+            set_condition(steps, &only_if);
         }
     }
     all
 }
 
-/// Limits `steps` to a situation, and names it in the first of them.
-pub(super) fn limit(steps: &mut [Step], only_if: &str) {
+/// Sets the condition `only_if` on all `steps`, and prefixes it to the explanation of the first, so that the user reads it
+/// once.
+pub(super) fn set_condition(steps: &mut [Step], only_if: &str) {
     if let Some(first) = steps.first_mut() {
         first.why = format!("{only_if}: {}", first.why);
     }
@@ -64,7 +69,8 @@ pub(super) fn fall_back(steps: &mut [Step], situation: &'static str) {
     }
 }
 
-/// Adds a further sentence to `text`. It must not begin with a path or a name, because it gets a capital letter.
+/// Appends `sentence` to `text` after a full stop, and capitalizes it unless it begins with "etcd", which is always lower
+/// case. It must not begin with a path or another name.
 pub(super) fn followed_by(text: &str, sentence: &str) -> String {
     match sentence.split_at_checked(1).filter(|_| !sentence.starts_with("etcd")) {
         Some((first, rest)) => format!("{text}. {}{rest}", first.to_uppercase()),
@@ -72,12 +78,14 @@ pub(super) fn followed_by(text: &str, sentence: &str) -> String {
     }
 }
 
-/// Lists `keys`, which are the first of `count`.
+/// Returns the escaped `keys` in parentheses, to append to a message, or an empty text if there are none. They are the
+/// first of `count` keys in total.
 pub(super) fn key_list(count: u64, keys: &[Vec<u8>]) -> String {
     let keys: Vec<String> = keys.iter().map(|key| key.escape_ascii().to_string()).collect();
     if keys.is_empty() { String::new() } else { format!(" ({})", first_of(count, &keys)) }
 }
 
+/// Describes an inclusive range with the singular noun `one` or the plural `many`, such as "entry 5" or "entries 5 to 9".
 pub(super) fn range(one: &str, many: &str, from: u64, to: u64) -> String {
     if from == to { format!("{one} {from}") } else { format!("{many} {from} to {to}") }
 }

@@ -18,7 +18,9 @@ use crate::{
 /// Maximum number of older dbs that one db is replayed from.
 const BASES: usize = 3;
 
-/// Marks the damaged dbs in the facts of `inputs`, and notes the doubts. Returns the places of these dbs.
+/// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an older db. Marks them as
+/// damaged in `inputs.facts`, and returns their input indexes. A difference that cannot be blamed on one db goes into
+/// `inputs.disagreements` instead.
 pub(crate) fn cross_check(
     inputs: &mut Inputs<'_>,
     divergence: Option<&Divergence>,
@@ -40,25 +42,25 @@ pub(crate) fn cross_check(
         search.check(*new, older.iter().rev().chain(later.iter().skip(1)).copied())?;
     }
     let Search { damaged, mut doubts, .. } = search;
-    let mut marked = Vec::new();
-    for (place, found) in &damaged {
+    let mut damaged_inputs = Vec::new();
+    for (place, conflict) in &damaged {
         // Two members do not lose the same records. The backup may have inherited a stale page instead.
         let member = |place: &usize| inputs.facts.get(*place).and_then(|one| one.member);
-        let is_shared = damaged.iter().any(|(other, its)| {
+        let is_shared = damaged.iter().any(|(other, other_conflict)| {
             member(place).zip(member(other)).is_some_and(|(one, other)| one != other)
-                && (&its.mismatch.keys, &its.mismatch.others)
-                    == (&found.mismatch.keys, &found.mismatch.others)
+                && (&other_conflict.mismatch.keys, &other_conflict.mismatch.others)
+                    == (&conflict.mismatch.keys, &conflict.mismatch.others)
         });
-        if found.trusts_backup && is_shared {
-            doubts.push(doubt(inputs, found));
+        if conflict.trusts_backup && is_shared {
+            doubts.push(unresolved_disagreement(inputs, conflict));
         } else {
-            mark_damaged(inputs, *place, found);
-            marked.push(*place);
+            mark_damaged(inputs, *place, conflict);
+            damaged_inputs.push(*place);
         }
     }
     doubts.retain(|it| inputs.facts.get(it.old).is_some_and(|old| old.state.is_some()));
     inputs.disagreements = doubts;
-    Ok(marked)
+    Ok(damaged_inputs)
 }
 
 struct Search<'s> {
@@ -69,15 +71,19 @@ struct Search<'s> {
 }
 
 impl Search<'_> {
-    /// Whether a replay on the db at `old` can show damage in that at `new`.
-    fn is_base(&self, old: usize, new: usize) -> bool {
+    /// Returns whether the db of input `old` can serve as the reference for checking input `new`. It cannot if it is
+    /// damaged, contradicts its own WAL, or has diverged in a way that would make a correct `new` appear to have lost
+    /// writes.
+    fn is_reliable_replay_base(&self, old: usize, new: usize) -> bool {
         let facts = &self.inputs.facts;
         !self.damaged.contains_key(&old)
             && facts.get(old).is_some_and(|one| !one.differs_from_log())
             && !self.divergence.is_some_and(|found| found.is_misleading_base(facts, old, new))
     }
 
-    /// Compares the db at `new` with the `others` in turn, until one settles whether it is sound.
+    /// Compares the db of input `new` with a WAL replay on each of the inputs `others`. Stops when one matches, `new`
+    /// proves damaged, or `BASES` differences remain unexplained. Damaged dbs and unexplained differences are recorded in
+    /// `self`. After a match, `new` has just the unexplained differences of the db that it matches.
     fn check(
         &mut self,
         new: usize,
@@ -88,7 +94,7 @@ impl Search<'_> {
             if self.damaged.contains_key(&new) || doubts.len() == BASES {
                 break;
             }
-            if !self.is_base(old, new) {
+            if !self.is_reliable_replay_base(old, new) {
                 continue;
             }
             match compare(self.inputs, old, new)? {
@@ -100,7 +106,7 @@ impl Search<'_> {
                 }
                 Some(Err(found)) => match found.damaged {
                     Some(place) => drop(self.damaged.insert(place, found)),
-                    None => doubts.push(doubt(self.inputs, &found)),
+                    None => doubts.push(unresolved_disagreement(self.inputs, &found)),
                 },
             }
         }
@@ -109,8 +115,9 @@ impl Search<'_> {
     }
 }
 
-fn doubt(inputs: &Inputs<'_>, found: &Conflict) -> Disagreement {
-    let Conflict { old, new, mismatch, .. } = found;
+/// Returns the report that a db differs from the WAL replay on an older db, for when neither of the two can be blamed.
+fn unresolved_disagreement(inputs: &Inputs<'_>, conflict: &Conflict) -> Disagreement {
+    let Conflict { old, new, mismatch, .. } = conflict;
     let cause = match mismatch.ambiguous {
         Some(index) => format!(
             "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this is the cause"
@@ -130,21 +137,24 @@ fn doubt(inputs: &Inputs<'_>, found: &Conflict) -> Disagreement {
     }
 }
 
-fn mark_damaged(inputs: &mut Inputs<'_>, place: usize, found: &Conflict) {
-    let other = match place == found.new {
-        true => format!("{} with the later WAL entries applied", inputs.path(found.old)),
-        false => inputs.path(found.new),
+/// Records that the db of the input at `input_index` has lost writes, as `conflict` shows. The db is then only good for
+/// salvage: it is not chosen for recovery, and no step starts etcd on it. The new finding replaces those that report
+/// symptoms of this loss.
+fn mark_damaged(inputs: &mut Inputs<'_>, input_index: usize, conflict: &Conflict) {
+    let other = match input_index == conflict.new {
+        true => format!("{} with the later WAL entries applied", inputs.path(conflict.old)),
+        false => inputs.path(conflict.new),
     };
     let message = format!(
         "the db of {} has lost writes: it differs from {other} in {}",
-        inputs.path(place),
-        found.mismatch.in_words()
+        inputs.path(input_index),
+        conflict.mismatch.in_words()
     );
     let finding = Finding::damage(Code::WriteNotInDb, Place::File, message);
     inputs.lost_writes.push(finding.clone());
-    let Some(one) = inputs.facts.get_mut(place) else { return };
-    (one.state, one.starts) = (None, None);
-    if let Ok(judged) = &mut one.judged {
+    let Some(input) = inputs.facts.get_mut(input_index) else { return };
+    (input.state, input.starts) = (None, None);
+    if let Ok(judged) = &mut input.judged {
         (judged.verdict, judged.ways) = (Verdict::SalvageOnly, Vec::new());
         judged.findings.retain(|it| {
             !matches!(it.code, Code::WriteNotInDb | Code::LogDiffers | Code::DbBehind)

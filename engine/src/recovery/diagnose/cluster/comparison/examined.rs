@@ -67,7 +67,9 @@ impl Examined {
         Ok(examined)
     }
 
-    /// Like [`Examined::new`]. Finding the times of the revisions takes a pass over all records, which the caller can spare.
+    /// Verifies and diagnoses the data dir or snapshot file that was opened from `path` with `options`. Fails if its files
+    /// changed meanwhile. `with_times` also estimates when each revision was written, which takes another pass over all
+    /// records.
     pub(crate) fn of(
         path: &Path,
         opened: Opened,
@@ -81,7 +83,8 @@ impl Examined {
         Ok(Self { opened: Some(opened), verification, clock, facts })
     }
 
-    /// The release of etcd that the cluster ran, such as `3.6`.
+    /// Returns the etcd release that the cluster ran, such as `3.6`: the cluster version in the db, or else the release
+    /// that the WAL entries suggest. Returns `None` if neither shows it.
     pub(crate) fn version(&self) -> Option<String> {
         let opened = self.opened.as_ref()?;
         let meta = opened.database().ok().and_then(|db| MetaRecords::read(&Store::new(db)).ok());
@@ -97,7 +100,9 @@ impl Examined {
         stored.or_else(by_log)
     }
 
-    /// The members by the log, if the state does not list the owner of the files: its db is damaged, or it was removed.
+    /// Returns the members according to the WAL, both at its end and before its last membership change, so a member may
+    /// appear twice. This supplies the name and URLs of a member that was removed or has a damaged db. The list is empty if
+    /// there is no WAL, or if the name of this data dir's member is already known.
     pub(crate) fn logged_members(&self) -> Vec<Member> {
         let raft = self.opened.as_ref().and_then(Opened::raft_files);
         let (Some(raft), Some(facts), None) = (raft, &self.facts.log, self.facts.name()) else {
@@ -132,6 +137,9 @@ impl Examined {
     }
 }
 
+/// Diagnoses one data dir or snapshot file without regard to other inputs. Returns the facts by which inputs are later
+/// compared, the verification of its db (`None` if that cannot be opened), and the times of its revisions. The times are
+/// empty unless `with_times` is set and the db is usable.
 fn examine(
     path: &Path,
     opened: &Opened,
@@ -144,8 +152,8 @@ fn examine(
         Some(_) => Some(verify(&opened.image(), Limits::default(), progress).map_err(damaged)?),
         None => None,
     };
-    let of_member = opened.located().member.is_some();
-    let files = opened.files().filter(|_| of_member);
+    let is_data_dir = opened.located().member.is_some();
+    let files = opened.files().filter(|_| is_data_dir);
     let running = files.and_then(|files| {
         Some(datadir::is_running(files)? && datadir::foreign_lock(files).is_none())
     });
@@ -179,21 +187,22 @@ fn examine(
             diagnosis
         }
         (None, Some(verification)) => {
-            let sound = verification.is_usable();
-            let mut verdict = if sound { Verdict::Recoverable } else { Verdict::SalvageOnly };
-            let lent = opened.files().filter(|_| opened.report().is_some());
-            let way = lent.map_or(Way::Plain, |files| {
+            let is_usable_db = verification.is_usable();
+            let mut verdict =
+                if is_usable_db { Verdict::Recoverable } else { Verdict::SalvageOnly };
+            let replayed_files = opened.files().filter(|_| opened.report().is_some());
+            let way = replayed_files.map_or(Way::Plain, |files| {
                 let wal_dir = files.wal_dir.clone();
                 Way::LogOf { wal_dir, after_own: false, to: None }
             });
-            let ways = if sound { vec![way] } else { Vec::new() };
+            let ways = if is_usable_db { vec![way] } else { Vec::new() };
             let mut findings: Vec<Finding> = verification.findings.iter().map(advised).collect();
-            if let Some(store) = store.as_ref().filter(|_| sound) {
+            if let Some(store) = store.as_ref().filter(|_| is_usable_db) {
                 let (meta, _) = MetaRecords::read(store)
                     .map_err(|error| AgainstError::KeySpace(error.into()))?;
                 findings.extend(downgrade(&meta));
             }
-            if let Some(data_dir) = holder(path).filter(|_| opened.report().is_none()) {
+            if let Some(data_dir) = data_dir_of_db(path).filter(|_| opened.report().is_none()) {
                 let message = format!(
                     "this db belongs to the member in {}. The member's WAL was not read and may contain later writes",
                     data_dir.display()
@@ -224,23 +233,23 @@ fn examine(
     if opened.deltas_lost_to.is_some() {
         judged.verdict = judged.verdict.max(Verdict::RecoverableWithLoss);
     }
-    let sound = judged.verdict < Verdict::SalvageOnly;
+    let is_usable_db = judged.verdict < Verdict::SalvageOnly;
     let clock = match &store {
-        Some(_) if sound && with_times => clock
+        Some(_) if is_usable_db && with_times => clock
             .unwrap_or_else(|| Clock::read(opened, progress))
             .map_err(AgainstError::KeySpace)?,
         _ => Clock::default(),
     };
     judged.findings.extend_from_slice(clock.findings());
-    if of_member {
+    if is_data_dir {
         judged.findings.extend(newly_founded(opened, &clock, progress)?);
     }
     finding::sort(&mut judged.findings);
-    let (metadata, log) = log_facts(opened, store.as_ref().filter(|_| sound), &judged)
+    let (metadata, log) = log_facts(opened, store.as_ref().filter(|_| is_usable_db), &judged)
         .map_err(|error| AgainstError::KeySpace(error.into()))?;
     let keys = verification.as_ref().and_then(|found| found.live_keys);
     let state = match &store {
-        Some(store) if sound => Some(state(store, opened, keys, &clock)?),
+        Some(store) if is_usable_db => Some(state(store, opened, keys, &clock)?),
         _ => None,
     };
     let from_wal = judged.ways.first() == Some(&Way::FromWal);
@@ -261,7 +270,7 @@ fn examine(
         strays: strays.into_iter().filter(|stray| stray.is_needed).collect(),
         inside: None,
         running: running == Some(true),
-        modified: files.and_then(modified),
+        modified: files.and_then(last_modified_seconds),
     };
     if facts.differs_from_log() && !from_wal && facts.ways().len() == 1 {
         // A server would serve the wrong values.
@@ -270,8 +279,10 @@ fn examine(
     Ok((facts, verification, clock))
 }
 
-/// The owner of a log, and the facts by which it is compared. They cover everything that the member's state has, whatever
-/// the log has lost: otherwise a member that is behind could be chosen. `store` is the state, if that is sound.
+/// Returns the WAL's metadata (member and cluster id) and a summary of the raft log, each `None` if the files do not supply
+/// it. `store` is the member's db, if that is usable. Where the WAL is missing or has lost entries, the db supplies the
+/// last index and the membership. Otherwise this member would look older than it is, and one that is really behind could be
+/// chosen.
 fn log_facts(
     opened: &Opened,
     store: Option<&Store<'_>>,
@@ -287,8 +298,9 @@ fn log_facts(
     let db = by_db.as_ref().map(|(db, _)| *db).unwrap_or_default();
     let mut log = LogFacts::of(&entries, &raft.snapfiles(), db);
     // If the log does not fit a sound db, one of them was changed, or the log has lost its end.
-    let meets = opened.not_replayed().is_none() || opened.db_state() != Some(DbState::Sound);
-    log.whole &= meets && !judged.findings.iter().any(|it| it.code == Code::NextSegmentMissing);
+    let wal_fits_db = opened.not_replayed().is_none() || opened.db_state() != Some(DbState::Sound);
+    log.whole &=
+        wal_fits_db && !judged.findings.iter().any(|it| it.code == Code::NextSegmentMissing);
     log.restored = opened.wal().and_then(|wal| wal.restored);
     log.dependent = log.restored.map_or(0, |restored| entries.dependent_after(restored));
     // From 3.7 on, a server takes the membership from its db.
@@ -303,8 +315,9 @@ fn log_facts(
     Ok((entries.metadata, Some(log)))
 }
 
-/// The last entry in a member's sound db, and the members in it. Returns `None` if the db and the log have different
-/// histories.
+/// Returns the term and index of the last raft entry in a member's db, and the voters and learners in `store`. The term is
+/// 0 if it is unknown. Returns `None` if the db is unusable or may not belong to the WAL. A WAL that is merely missing or
+/// ends too early does not count against the db.
 fn last_entry_and_members(
     store: &Store<'_>,
     opened: &Opened,
@@ -313,26 +326,29 @@ fn last_entry_and_members(
         return Ok(None);
     }
     let (meta, _) = MetaRecords::read(store)?;
-    let by_db = meta.consistent_index.unwrap_or_default();
+    let stored_index = meta.consistent_index.unwrap_or_default();
     let index = match (opened.report(), opened.not_replayed().and_then(NotReplayed::boot)) {
         (Some(report), _) => report.consistent_index,
-        (None, Some(BootError::LogBehind { .. } | BootError::NoLog { .. })) => by_db,
+        (None, Some(BootError::LogBehind { .. } | BootError::NoLog { .. })) => stored_index,
         // A log without entries contradicts nothing.
-        (None, _) if opened.wal().is_some_and(|wal| wal.last_index.is_none()) => by_db,
+        (None, _) if opened.wal().is_some_and(|wal| wal.last_index.is_none()) => stored_index,
         (None, _) => return Ok(None),
     };
     // The shown state can contain more than the db file, and its term belongs to its own last entry.
-    let term = meta.term.filter(|_| index == by_db).unwrap_or_default();
+    let term = meta.term.filter(|_| index == stored_index).unwrap_or_default();
     let listed = members(store)?.records;
     let ids = |learner: bool| {
-        let of = listed.iter().filter(move |member| member.is_learner == learner);
-        let mut ids: Vec<u64> = of.map(|member| member.id.0).collect();
+        let matching_members = listed.iter().filter(move |member| member.is_learner == learner);
+        let mut ids: Vec<u64> = matching_members.map(|member| member.id.0).collect();
         ids.sort_unstable();
         ids
     };
     Ok(Some((Position { term, index }, Conf { voters: ids(false), learners: ids(true) })))
 }
 
+/// Summarizes the db in `store` for the comparison of inputs: its raft index, revisions, members, NOSPACE alarm and auth
+/// setting. `store` is the db of `opened` after any WAL replay, `keys` is its number of live keys, and `clock` dates its
+/// revisions.
 pub(crate) fn state(
     store: &Store<'_>,
     opened: &Opened,
@@ -358,15 +374,16 @@ pub(crate) fn state(
         entries_uncommitted: committed.entries_uncommitted,
         compact_revision: space.compact_revision(),
         keys,
-        members: listed(store, opened)?,
+        members: cluster_members(store, opened)?,
         removed: removed(store)?.records,
         nospace: alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Nospace),
         auth: auth::enabled(store)?,
     })
 }
 
-/// Names and URLs of the members, from the log if it proves them, or else from the db.
-fn listed(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member>, bolt::Error> {
+/// Returns the members with their names and URLs. If the WAL proves the membership at the last applied entry, that list is
+/// used, and the db only fills in missing names and client URLs. Otherwise the db's list is used.
+fn cluster_members(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member>, bolt::Error> {
     let by_log = opened
         .report()
         .zip(opened.raft_files())
@@ -376,15 +393,17 @@ fn listed(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member>, bolt::Error
     // The log only contains the name and client URLs of a member after it has started.
     let mut restored = restored_names(opened);
     for member in &mut listed {
-        if member.name.is_empty() && by_db.iter().all(|known| known.id != member.id) {
+        if member.name.is_empty() && by_db.iter().all(|db_member| db_member.id != member.id) {
             member.name = restored.remove(&member.id).unwrap_or_default();
         }
-        let Some(known) = by_db.iter().find(|known| known.id == member.id) else { continue };
+        let Some(db_member) = by_db.iter().find(|db_member| db_member.id == member.id) else {
+            continue;
+        };
         if member.name.is_empty() {
-            member.name.clone_from(&known.name);
+            member.name.clone_from(&db_member.name);
         }
         if member.client_urls.is_empty() {
-            member.client_urls.clone_from(&known.client_urls);
+            member.client_urls.clone_from(&db_member.client_urls);
         }
     }
     Ok(listed)
@@ -407,15 +426,16 @@ fn restored_names(opened: &Opened) -> BTreeMap<MemberId, String> {
     named.collect_map()
 }
 
-/// The data dir that contains `path`, if that is the db of a member.
-pub(crate) fn holder(path: &Path) -> Option<PathBuf> {
+/// Returns the data dir that contains `path` if that is a member's `snap/db` file, or `None` for any other path.
+pub(crate) fn data_dir_of_db(path: &Path) -> Option<PathBuf> {
     let is_db =
         path.ends_with("db") && path.canonicalize().is_ok_and(|path| path.ends_with("snap/db"));
     is_db.then(|| datadir::data_dir_of(path)).flatten()
 }
 
-/// Time of the last write to a member's files, in seconds since 1970.
-fn modified(files: &MemberFiles) -> Option<u64> {
+/// Returns the latest modification time of a member's db and WAL segments in seconds since 1970, or `None` if none can be
+/// read.
+fn last_modified_seconds(files: &MemberFiles) -> Option<u64> {
     let segments = files.segments.iter().map(|(_, path)| path);
     let written = |path: &PathBuf| path.metadata().ok()?.modified().ok();
     let newest = segments.chain([&files.db]).filter_map(written).max()?;

@@ -58,7 +58,8 @@ impl Conf {
         self.voters.len() / 2 + 1
     }
 
-    /// The minimum number of voters that has at least one member in every majority.
+    /// Returns the smallest number of voters that is sure to overlap every majority. The complete logs of that many voters
+    /// together contain every committed entry.
     pub fn covering(&self) -> usize {
         self.voters.len().saturating_sub(self.majority()) + 1
     }
@@ -86,6 +87,9 @@ pub struct Proposer {
 }
 
 impl Proposer {
+    /// Records that this member proposed the entry at raft `index`. A starting etcd publishes its attributes, and serves
+    /// clients only once it has applied that entry. A later request (one with a higher id) therefore proves that the member
+    /// had applied the publication, whose index is then stored in `self.applied`.
     fn add(&mut self, index: u64, sender: Sender) {
         match self.published {
             _ if sender.publishes => self.published = Some((index, sender.id)),
@@ -137,11 +141,13 @@ pub struct LogFacts {
 }
 
 impl LogFacts {
-    /// Collects the facts from `log` and its snapfiles. `db` is the last entry in the member's db, if that is sound.
+    /// Summarizes a member's WAL for comparison with other members: each entry's term and hash, the membership, the commit
+    /// index (`known`), and whether nothing is missing (`whole`). `snapfiles` are its `.snap` files. `db` is the last entry
+    /// in its db, or zero if that is unusable.
     pub fn of(log: &Log<'_>, snapfiles: &[ReadSnapfile], db: Position) -> Self {
         let from = Start::of(log, snapfiles);
         let start = Position { term: from.term, index: from.index };
-        let (first, entries) = newest(&log.entries, start);
+        let (first, entries) = effective_entries(&log.entries, start);
         let line = LazyCell::new(|| Line::detect(&MetaRecords::default(), log));
         let mut membership = Membership::default();
         membership.begin(None, &from.conf);
@@ -200,18 +206,19 @@ impl LogFacts {
             proposers,
             ..Self::default()
         };
-        let behind_gap = facts.lacks_beginning();
+        let lacks_beginning = facts.lacks_beginning();
         let last = facts.last().index;
         facts.starts_at = log.hard_state.commit().max(start.index);
         let committed = facts.starts_at.max(db.index);
         facts.term = log.hard_state.term().max(facts.tip().term);
         facts.known = committed.min(facts.tip().index);
         let lost_end = snapfiles.iter().any(|snapfile| snapfile.shows_lost_end(log));
-        facts.whole = !damaged && !behind_gap && !lost_end && committed <= last;
+        facts.whole = !damaged && !lacks_beginning && !lost_end && committed <= last;
         facts
     }
 
-    /// Says what a state lacks that comes from the log of a restored member alone, or nothing if it has every write.
+    /// Returns a warning to append to the advice to rebuild a restored member from its WAL alone. It counts the requests
+    /// whose outcome depends on the restored data, which the WAL does not contain. The text is empty if there are none.
     pub fn lacks_dependent(&self) -> String {
         match self.dependent {
             0 => String::new(),
@@ -239,14 +246,16 @@ impl LogFacts {
         }
     }
 
-    /// Creates the facts for a db without a log. `db` is its last entry.
+    /// Creates the facts for a member that has a db but no WAL. It is treated as an empty log that starts after `db`, the
+    /// db's last applied entry. That entry is also the commit index (`known`), because only committed entries are applied.
     pub fn of_db(db: Position, conf: Conf) -> Self {
         let first = db.index.saturating_add(1);
         let (term, known) = (db.term, db.index);
         Self { start: db, first, db, from_db: true, conf, term, known, ..Self::default() }
     }
 
-    /// The position of the last entry, by which raft compares logs.
+    /// Returns the term and index of the last entry, by which raft compares logs. If no entry reaches the raft snapshot
+    /// from which the log starts, returns the position of that snapshot.
     pub fn last(&self) -> Position {
         let index = self.first.saturating_add(self.marks.len() as u64).saturating_sub(1);
         match self.marks.last() {
@@ -266,10 +275,10 @@ impl LogFacts {
         }
     }
 
-    /// The entry at `index`, if it is available.
+    /// Returns the term and the hash of the entry at raft `index`, or `None` if the WAL does not contain that entry.
     pub fn mark(&self, index: u64) -> Option<Mark> {
-        let place = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        self.marks.get(place).copied()
+        let offset = usize::try_from(index.checked_sub(self.first)?).ok()?;
+        self.marks.get(offset).copied()
     }
 
     /// The term of the entry at `index`, if it is known.
@@ -277,21 +286,24 @@ impl LogFacts {
         self.terms_at(index).filter(|(least, most)| least == most).map(|(term, _)| term)
     }
 
-    /// The lowest and the highest possible term of the entry at `index`. Terms never decrease, so the entries before
-    /// and after a lost range limit the terms in it.
+    /// Returns the lowest and the highest possible term of the entry at raft `index`, or `None` if the files do not show
+    /// them. The term is exact for a WAL entry, the raft snapshot and the db's last entry. If the WAL ends before the db's
+    /// last entry, the terms of those two bound the entries between them, because terms never decrease.
     pub fn terms_at(&self, index: u64) -> Option<(u64, u64)> {
-        let at = |known: Position| known.index == index && index > 0 && known.term > 0;
+        let gives_term = |known: Position| known.index == index && index > 0 && known.term > 0;
         let known = self.mark(index).map(|mark| mark.term);
-        let known = known.or(at(self.start).then_some(self.start.term));
-        if let Some(term) = known.or(at(self.db).then_some(self.db.term)) {
+        let known = known.or(gives_term(self.start).then_some(self.start.term));
+        if let Some(term) = known.or(gives_term(self.db).then_some(self.db.term)) {
             return Some((term, term));
         }
         let last = self.last();
-        let lost = last.index < index && index < self.db.index && self.db.term >= last.term;
-        lost.then_some((last.term, self.db.term))
+        let is_between_wal_and_db =
+            last.index < index && index < self.db.index && self.db.term >= last.term;
+        is_between_wal_and_db.then_some((last.term, self.db.term))
     }
 
-    /// The lowest index whose term is known. If there is none, the index after the last entry.
+    /// Returns the lowest raft index whose term the log records: that of its first entry or of its raft snapshot. Returns 1
+    /// if it has neither.
     pub fn lowest(&self) -> u64 {
         match (self.marks.is_empty(), self.start.index) {
             (true, 0) => 1,
@@ -311,29 +323,32 @@ impl LogFacts {
         self.first <= 1 && !self.marks.is_empty()
     }
 
-    /// Index up to which entries are committed according to this log. A member that is the only voter commits all of
-    /// its entries.
+    /// Returns the highest raft index that the files of the member `own` prove to be committed. This is normally the
+    /// recorded commit index, `self.known`. A sole voter is its own majority, so all entries of its WAL count if that is
+    /// undamaged. A membership change that may be uncommitted is ignored in deciding who votes.
     pub fn committed(&self, own: Option<MemberId>) -> u64 {
         let conf = match &self.change {
             Some(change) if change.index > self.known => &change.before,
             _ => &self.conf,
         };
-        let alone = own.is_some_and(|own| conf.voters == [own.0]);
-        if alone && self.whole { self.last().index } else { self.known }
+        let is_only_voter = own.is_some_and(|own| conf.voters == [own.0]);
+        if is_only_voter && self.whole { self.last().index } else { self.known }
     }
 }
 
-/// The last entries without a gap, each index once, and the index of the first.
-fn newest<'l, 'a>(
+/// Reduces the `entries` of a WAL, in the order written, to the log that raft would see. A repeated index replaces that
+/// entry and all later ones, and a gap drops everything before it. `start` is the raft snapshot from which the log starts.
+/// Returns the index of the first remaining entry, and the entries.
+fn effective_entries<'l, 'a>(
     entries: &'l [LoggedEntry<'a>],
     start: Position,
 ) -> (u64, Vec<&'l LoggedEntry<'a>>) {
     let (mut first, mut kept): (u64, Vec<&LoggedEntry<'_>>) = (0, Vec::new());
     for logged in entries {
         let index = logged.entry.index;
-        let place = index.checked_sub(first).and_then(|place| usize::try_from(place).ok());
-        match place {
-            Some(place) if !kept.is_empty() && place <= kept.len() => kept.truncate(place),
+        let offset = index.checked_sub(first).and_then(|offset| usize::try_from(offset).ok());
+        match offset {
+            Some(offset) if !kept.is_empty() && offset <= kept.len() => kept.truncate(offset),
             _ => kept.clear(),
         }
         if kept.is_empty() {
@@ -343,12 +358,14 @@ fn newest<'l, 'a>(
     }
     // A member that received a snapshot dropped its own entries. If some after the snapshot are still in its files,
     // they have terms before that of the leader that sent it.
-    let behind = |logged: &&LoggedEntry<'_>| logged.entry.index > start.index;
-    let stale = kept.iter().position(|logged| behind(logged) && logged.entry.term < start.term);
+    let is_after_snapshot = |logged: &&LoggedEntry<'_>| logged.entry.index > start.index;
+    let stale =
+        kept.iter().position(|logged| is_after_snapshot(logged) && logged.entry.term < start.term);
     kept.truncate(stale.unwrap_or(kept.len()));
     (first, kept)
 }
 
+/// Returns the term of a WAL entry and a hash of its type and data, by which the entries of different members are compared.
 fn mark(logged: &LoggedEntry<'_>) -> Mark {
     let mut hasher = SipHasher13::new();
     let (kind, data) = (logged.entry.r#type.unwrap_or_default(), logged.entry.data);
@@ -366,6 +383,7 @@ fn mark(logged: &LoggedEntry<'_>) -> Mark {
     Mark { term: logged.entry.term, digest: hasher.finish() }
 }
 
+/// Returns the ids of the current voters and learners of `membership`.
 fn conf_of(membership: &Membership) -> Conf {
     let conf = membership.conf_state();
     Conf { voters: conf.voters.clone(), learners: conf.learners.clone() }
@@ -450,7 +468,8 @@ impl Facts {
         self.judged.as_ref().map_or(&[], |judged| &judged.findings)
     }
 
-    /// The ways to read this path, the best first.
+    /// Returns the methods by which this input's data can be recovered, such as with or without its WAL, the best first.
+    /// The list is empty if there is none or the input is unreadable.
     pub(crate) fn ways(&self) -> &[Way] {
         self.judged.as_ref().map_or(&[], |judged| &judged.ways)
     }
@@ -461,7 +480,8 @@ impl Facts {
         judged.is_ok_and(|judged| judged.findings.iter().any(|finding| finding.code == code))
     }
 
-    /// Whether the db has other contents than its log wrote, and no transaction explains it.
+    /// Returns whether the diagnosis found that the db contradicts the member's own WAL, through changed values or missing
+    /// writes. Differences that were not rated as damage do not count.
     pub fn differs_from_log(&self) -> bool {
         let differs = |finding: &Finding| {
             finding.severity == Severity::Damage
@@ -481,7 +501,8 @@ impl Facts {
         self.verdict() == Some(Verdict::Empty) || self.is_new()
     }
 
-    /// Whether a server started here without data, and has received none.
+    /// Returns whether this data dir is empty and offers nothing to recover, not even a db received from a leader. This is
+    /// what etcd leaves when it is started on a wiped data dir and gets no data.
     pub(crate) fn is_emptied(&self) -> bool {
         self.verdict() == Some(Verdict::Empty) && self.ways().is_empty()
     }
@@ -497,20 +518,23 @@ impl Facts {
         !stored && self.log.as_ref().is_some_and(new)
     }
 
-    /// Facts about its state, if that can be saved.
+    /// Returns the facts about this input's db if its data can be recovered without salvage. `None` means that the input is
+    /// unreadable, is too damaged, or has nothing to recover.
     pub fn usable(&self) -> Option<&StateFacts> {
         let judged = self.judged.as_ref().ok()?;
         let readable = judged.verdict < Verdict::SalvageOnly && !judged.ways.is_empty();
         self.state.as_ref().filter(|_| readable)
     }
 
-    /// Whether it has no db that its log could continue. etcd creates an empty db before it finds that a restored log needs another.
+    /// Returns whether this input has no usable db on which to replay its WAL. An empty db next to a WAL that began with a
+    /// restore counts as lost too: etcd creates such a db when the restored one is missing.
     pub(crate) fn has_lost_db(&self) -> bool {
         self.usable().is_none_or(|state| state.revision <= 1 && self.has(Code::RestoredLog))
     }
 
-    /// The last entry in the state that can be saved. A state without a known term counts as older than any with a
-    /// known one.
+    /// Returns the term and index of the last raft entry in the data that this input can recover, for ranking inputs by how
+    /// recent they are. An unknown term is 0, which ranks lowest. Returns `None` if the db is unusable or has no applied
+    /// index, as for a snapshot file.
     pub fn reach(&self) -> Option<Position> {
         let state = self.usable()?;
         let index = state.applied?;
@@ -518,8 +542,8 @@ impl Facts {
             // A db can contain more than its log. Then its last entry is at least from the term of the log's last
             // entry.
             let last = log.last();
-            let behind = || state.term.unwrap_or_default().max(last.term);
-            log.term_at(index).or_else(|| (index > last.index).then(behind))
+            let term_beyond_wal = || state.term.unwrap_or_default().max(last.term);
+            log.term_at(index).or_else(|| (index > last.index).then(term_beyond_wal))
         });
         let term = term.or(state.term).unwrap_or_default();
         Some(Position { term, index })

@@ -23,20 +23,22 @@ pub struct Refusal {
 }
 
 impl Examined {
-    /// Corrects the facts if `release` does not start on the files. `None` is the release that wrote them last.
+    /// Checks whether the etcd `release` can start on this data dir. If it cannot or may not, adds a finding, makes the
+    /// verdict at best `Recoverable`, and marks a stopped member as unable to start. `None` stands for the release that
+    /// last wrote the files. If that is newer than any tested release, it gets a note and is not itself checked.
     pub(crate) fn hold_against(&mut self, release: Option<Server>) {
-        let newer = self.opened.as_ref().and_then(Opened::newer_release);
-        if let (Some(version), Ok(judged)) = (&newer, &mut self.facts.judged) {
+        let untested_release = self.opened.as_ref().and_then(Opened::newer_release);
+        if let (Some(version), Ok(judged)) = (&untested_release, &mut self.facts.judged) {
             let message = format!(
                 "this data was written by etcd {version}, which etcdsnap has not been tested with"
             );
             judged.findings.push(Finding::note(Code::UntestedRelease, Place::File, message));
             finding::sort(&mut judged.findings);
         }
-        if newer.is_some() && release.is_none() {
+        if untested_release.is_some() && release.is_none() {
             return;
         }
-        let Some(refusal) = self.refusal(release) else { return };
+        let Some(refusal) = self.incompatibility_finding(release) else { return };
         let Ok(judged) = &mut self.facts.judged else { return };
         judged.verdict = judged.verdict.max(Verdict::Recoverable);
         judged.findings.push(refusal);
@@ -46,8 +48,9 @@ impl Examined {
         }
     }
 
-    /// What `release` does on the files of a stopped member, which have these `findings`. `None` is the release that wrote
-    /// them last.
+    /// Predicts what happens when the etcd `release` is started on this data dir, which has these `findings`. By default,
+    /// the release is the one that last wrote the files. Returns `None` for a snapshot file, an unreadable input, a running
+    /// member, or an unknown release.
     pub(crate) fn start(
         &self,
         release: Option<Server>,
@@ -57,19 +60,22 @@ impl Examined {
         if let (None, Some(version)) = (release, opened.newer_release()) {
             return Some(ServerStart::untested(version));
         }
-        let own = || {
+        let writing_release = || {
             let line = self.written_by().map(|line| line.to_string()).or_else(|| self.version());
             Server::of_version(&line?)
         };
-        Some(ServerStart::on_data_dir(opened, findings, release.or_else(own)?))
+        Some(ServerStart::on_data_dir(opened, findings, release.or_else(writing_release)?))
     }
 
-    fn refusal(&self, release: Option<Server>) -> Option<Finding> {
+    /// Returns a finding if the etcd `release` will not start on this data dir, or may not perform a repair that it needs.
+    /// By default, the release is the one that last wrote the files. `None` means that there is nothing to report: the
+    /// release starts or is already running, or this input is not a data dir that could start anyway.
+    fn incompatibility_finding(&self, release: Option<Server>) -> Option<Finding> {
         let warning =
             |message: String| Finding::warning(Code::RefusingRelease, Place::File, message);
         let own = self.written_by().filter(|_| release.is_some() || !self.facts.running)?;
         let wanted = release.map_or(own, Line::from);
-        let starts = self.starts();
+        let starts = self.start_results_by_release();
         let Some((_, start)) = starts.iter().find(|(line, _)| *line == wanted) else {
             return (wanted != own).then(|| {
                 warning(format!("cannot determine whether etcd {wanted} will start with these files: they require a repair that only etcd {own} is \
@@ -77,7 +83,9 @@ impl Examined {
             });
         };
         let obstacle = start.as_ref().err()?;
-        let others = starts.iter().filter(|(line, start)| start.is_ok() && is_near(*line, own));
+        let others = starts
+            .iter()
+            .filter(|(line, start)| start.is_ok() && is_within_one_release(*line, own));
         let others = match Vec::from_iter(others.map(|(line, _)| line.to_string())).as_slice() {
             [] => String::new(),
             others => format!(". The files are compatible with etcd {}", joined_with_and(others)),
@@ -91,41 +99,52 @@ impl Examined {
         })
     }
 
-    /// Which of the releases before and after the one that wrote the files do not start on them.
+    /// Returns the etcd releases that would refuse this data dir, each with its reason, to warn before an upgrade or
+    /// downgrade. Only releases within one minor version of the one that wrote the files are considered. The list is empty
+    /// if that one is unknown or untested.
     pub(crate) fn refusing_neighbours(&self) -> Vec<Refusal> {
-        let is_newer = self.opened.as_ref().and_then(Opened::newer_release).is_some();
-        let Some(own) = self.written_by().filter(|_| !is_newer) else { return Vec::new() };
-        let near = self.starts().into_iter().filter(|(line, _)| is_near(*line, own));
+        let is_untested = self.opened.as_ref().and_then(Opened::newer_release).is_some();
+        let Some(writing_release) = self.written_by().filter(|_| !is_untested) else {
+            return Vec::new();
+        };
+        let near = self
+            .start_results_by_release()
+            .into_iter()
+            .filter(|(line, _)| is_within_one_release(*line, writing_release));
         near.filter_map(|(line, start)| {
             Some(Refusal { version: line.to_string(), why: start.err()?.to_string() })
         })
         .collect()
     }
 
-    /// The release that wrote last, if this is a data dir that no damage keeps from starting.
+    /// Infers the etcd minor release that last wrote this data dir: the oldest that accepts the db's storage version and is
+    /// not older than the WAL suggests. Returns `None` for a snapshot file, a data dir on which etcd cannot start, or a WAL
+    /// that was not replayed.
     fn written_by(&self) -> Option<Line> {
         self.facts.starts.as_ref().filter(|_| !self.facts.is_file)?;
         let by_log = self.opened.as_ref()?.report()?.line;
         // Entries keep the form that their leader gave them, but no release stores a later version than its own.
         let mut possible = self
-            .starts()
+            .start_results_by_release()
             .into_iter()
             .filter(|(_, start)| !matches!(start, Err(Obstacle::StorageVersion(_))));
         Some(possible.find(|(line, _)| *line >= by_log).map_or(by_log, |(line, _)| line))
     }
 
-    /// What each release does. Empty if a server would not start from this db and these snapfiles.
-    fn starts(&self) -> Vec<(Line, Result<(), Obstacle>)> {
-        let is_as_it_is = |opened: &&Opened| {
+    /// Returns, for each etcd minor release, whether it starts on this data dir or what prevents that. The list is empty
+    /// unless the files can be used unchanged: the WAL continues the member's own db, and no file must be moved away first.
+    fn start_results_by_release(&self) -> Vec<(Line, Result<(), Obstacle>)> {
+        let needs_no_repair = |opened: &&Opened| {
             opened.report().is_some_and(|report| report.base == Base::Db)
                 && self.facts.starts.as_ref().is_some_and(Vec::is_empty)
         };
-        let starts = self.opened.iter().filter(is_as_it_is).flat_map(Opened::starts);
+        let starts = self.opened.iter().filter(needs_no_repair).flat_map(Opened::starts);
         starts.map(|(server, start)| (server.into(), start)).collect()
     }
 }
 
-/// etcd is upgraded and downgraded one release at a time.
-fn is_near(one: Line, other: Line) -> bool {
+/// Returns whether two etcd minor releases are equal or adjacent. etcd is upgraded and downgraded one minor release at a
+/// time.
+fn is_within_one_release(one: Line, other: Line) -> bool {
     (one as u8).abs_diff(other as u8) <= 1
 }
