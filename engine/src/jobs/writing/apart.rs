@@ -30,7 +30,7 @@ fn apart_from(source: &Path, target: &Path) -> Result<(), Error> {
         return Ok(());
     }
     let message = format!(
-        "{} is inside the input, {}, which etcdsnap never changes",
+        "{} is inside the input, {}, which etcdsnap never modifies",
         target.display(),
         if read == source_at { source.display() } else { read.display() }
     );
@@ -58,7 +58,7 @@ pub fn require_own(file: &Path, beginning: &str) -> Result<(), Error> {
     };
     read.map_err(crate::base::staging::IoError::at("read", file))?;
     if !beginning.as_bytes().starts_with(&head) {
-        let message = "the file exists and contains something else: choose another name";
+        let message = "the file exists and contains unrelated data: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(file));
     }
     Ok(())

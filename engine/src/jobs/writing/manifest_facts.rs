@@ -157,7 +157,10 @@ pub(crate) fn compare(
     let checks = [
         (has_index, "the key index does not match the live keys in the snapshot"),
         (has_sums, "the page checksums do not match the snapshot"),
-        (facts == manifest.facts, "the numbers in the metadata do not match the snapshot"),
+        (
+            facts == manifest.facts,
+            "the statistics recorded in the metadata do not match the snapshot",
+        ),
         (
             sha256 == manifest.sha256,
             "the SHA-256 checksum in the metadata does not match the snapshot",

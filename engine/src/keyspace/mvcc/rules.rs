@@ -297,7 +297,7 @@ impl Rules {
         if *kv == Default::default() {
             // `restore --bump-revision` writes a record with an empty value.
             let message = format!(
-                "revision {revision} is an empty record: the revision was bumped by a restore"
+                "the record at revision {revision} is empty, because the revision was bumped by a restore"
             );
             self.report(Finding::note(
                 Code::BumpedRevision,

@@ -39,7 +39,9 @@ pub enum FollowError {
         page: PageId,
     },
     /// A page refers to a child that is not the next page without a parent.
-    #[error("page {page} refers to page {child}, which is not the next page without a parent")]
+    #[error(
+        "page {page} refers to child page {child}, but that page is out of sequence or already has a parent"
+    )]
     Child {
         /// The page that refers to it.
         page: PageId,
@@ -48,7 +50,7 @@ pub enum FollowError {
     },
     /// The metas do not match the written pages, or some pages have no parent.
     #[error(
-        "the meta pages refer to root page {root} of {pages} pages, expected {expected} pages and one root"
+        "the meta pages specify {pages} pages and root page {root}, but {expected} pages with a single root were expected"
     )]
     Metas {
         /// The root page in the metas.

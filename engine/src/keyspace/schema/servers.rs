@@ -159,7 +159,9 @@ pub enum Obstacle {
     #[error("the db lists voter {0:x} as a learner")]
     LostPromotion(u64),
     /// It takes the voters from the db, and the real ones are no majority of these.
-    #[error("the db lists so many former voters that no leader can be elected")]
+    #[error(
+        "the db still lists former voters, so the actual voters are not a majority and no leader can be elected"
+    )]
     FormerVoters,
     /// It finds the segment for the raft snapshot with this index by its name, and no name fits.
     #[error("according to the file names, no WAL segment starts at entry {0} or earlier")]

@@ -90,7 +90,7 @@ pub(super) fn record_at_mark(
     let copied = "the db may have been copied while a server was writing to it";
     // Only 3.6 and later write a storage version.
     let why = if meta.storage_version.is_some() {
-        "etcd 3.6 and later keep that record until a later compaction"
+        "etcd 3.6 and later keep the record at the compaction revision until a later compaction"
     } else {
         let alive = KeyIndex::build(space.bucket(), mark, progress)?.live_keys();
         if judged.records_below == alive {
@@ -99,7 +99,7 @@ pub(super) fn record_at_mark(
             );
             return Ok(Some(Finding::warning(Code::MarkRecord, place(SCHEDULED_COMPACT), message)));
         }
-        "etcd deletes that record last, but older superseded records are still present"
+        "etcd deletes the record at the compaction revision last, but older superseded records are still present"
     };
     let message = format!("{missing}: {why}, so records are lost{beyond}; {copied}");
     Ok(Some(Finding::damage(Code::MarkRecord, place(SCHEDULED_COMPACT), message)))

@@ -182,7 +182,7 @@ fn trailer(
             ("sha256 differs".to_owned(), [Some(differs), behind].into_iter().flatten().collect())
         }
         (Trailer::Absent, _) => {
-            let message = "no SHA-256 checksum: this is a db file, or a snapshot whose checksum was cut off. The structure is checked, but a changed value can only be detected with a WAL";
+            let message = "no SHA-256 checksum: this is a db file, or a snapshot whose checksum was cut off. The structure is checked, but a changed value can only be detected by comparing the db with a WAL";
             let mut findings = vec![Finding::note(Code::NoTrailer, place, message)];
             if image.behind() > 0 {
                 let message = format!(
@@ -192,7 +192,7 @@ fn trailer(
                 findings.push(Finding::warning(Code::OddLength, Place::File, message));
             }
             (
-                "no SHA-256 checksum, so a changed value can only be detected with a WAL"
+                "no SHA-256 checksum, so a changed value can only be detected by comparing the db with a WAL"
                     .to_owned(),
                 findings,
             )
@@ -210,7 +210,7 @@ fn trailer(
         }
         (Trailer::Odd { extra }, _) => {
             let message = format!(
-                "the file is {} longer than a multiple of 512. A db file has no extra bytes and a snapshot has 32, so this file was truncated or changed in transit",
+                "the file is {} longer than a multiple of 512 bytes. A db file's size is an exact multiple and a snapshot is 32 bytes longer, so this file was truncated or changed in transit",
                 counted(extra as u64, "byte", "bytes")
             );
             (

@@ -47,7 +47,7 @@ impl Manifest {
         let refused = |reason: String| Error::Directory { flag, path: path.to_owned(), reason };
         let mounts = self.mounts();
         let mount = innermost(&mounts, path).ok_or_else(|| {
-            refused("no volume is mounted there, so etcd keeps its data in the container. Set the flag to the mountPath of the data volume, and set the hostPath to the directory on the node".to_owned())
+            refused("no volume is mounted at this path, so etcd keeps its data in the container. Set the flag to the mountPath of the data volume, and set the hostPath to the directory on the node".to_owned())
         })?;
         let name = mount["name"].as_str().unwrap_or_default();
         let volumes = self.pod["spec"]["volumes"].as_array().map_or(&[][..], Vec::as_slice);

@@ -73,7 +73,7 @@ pub(crate) fn search_remains(pattern: &Pattern, access: Access<'_>, bytes: &[u8]
     walk.scope.is_secret = true;
     walk.text(bytes);
     if memmem::find(bytes, b"k8s:enc:").is_some() {
-        walk.encrypted("encrypted, and no longer part of a complete record");
+        walk.encrypted("encrypted data that is no longer part of a complete record");
     }
     walk.searched
 }

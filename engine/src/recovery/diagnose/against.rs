@@ -224,7 +224,7 @@ fn confirm_notes(
     if against.findings.iter().any(is_note)
         && !is_result_of(&applied_entries(opened, report), opened, report, progress)?
     {
-        let message = "the db differs from the data rebuilt from its WAL. etcd can apply some of these entries in more than one way, but replaying the WAL does not confirm that this is the cause";
+        let message = "the db differs from the data rebuilt from its WAL. Some WAL entries can have more than one valid result, but replaying the WAL does not confirm that those entries explain the difference";
         against.findings.retain(|it| !is_note(it));
         against.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
         against.ways = Some(vec![Way::Plain, Way::FromWal]);
@@ -318,7 +318,7 @@ impl Found {
         let before = |one: &&Divergent| self.from.is_none_or(|from| one.revision < from);
         let first = divergent.iter().find(before)?;
         let message = format!(
-            "the db differs from the data rebuilt from its WAL because entry {} is a transaction whose result can vary between members in etcd 3.6 or earlier. etcd uses the db",
+            "the db differs from the data rebuilt from its WAL because entry {} is a transaction whose result can vary between members in etcd 3.6 or earlier. etcd serves the data in the db",
             first.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
@@ -329,7 +329,7 @@ impl Found {
 fn undecided(replayed: &Report, from: Option<i64>) -> Option<Finding> {
     let first = replayed.undecided.filter(|it| from.is_none_or(|from| it.revision < from))?;
     let message = format!(
-        "the db differs from the data rebuilt from its WAL, because etcd applies entry {} differently before and after a restart of this member. etcd uses the db",
+        "the db differs from the data rebuilt from its WAL, because etcd applies entry {} differently before and after a restart of this member. etcd serves the data in the db",
         first.index
     );
     Some(Finding::note(Code::LogDiffers, Place::File, message))

@@ -44,7 +44,7 @@ impl BackupFolder {
         let have_ids = self.series.iter().all(clusters::has_ids);
         let plural = if have_ids { "clusters" } else { "clusters or backup series" };
         let message = format!(
-            "this directory contains backups of {}, and no data dir indicates which to use. Specify one backup. The newest backup of each is: {}",
+            "this directory contains backups of {}, and no data dir indicates which cluster to recover. Specify one backup. The newest backup of each is: {}",
             counted(self.series.len() as u64, "cluster", plural),
             listed(newest, NAMED)
         );

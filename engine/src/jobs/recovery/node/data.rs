@@ -226,7 +226,7 @@ impl Node {
         });
         checked.map_err(|error| match error.kind() {
             ErrorKind::Interrupted => error,
-            _ => error.while_doing("etcd must not start on this data"),
+            _ => error.while_doing("etcd must not be started with this data"),
         })
     }
 }

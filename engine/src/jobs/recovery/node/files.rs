@@ -38,7 +38,7 @@ impl Node {
         };
         if let Some(other) = node.wal_dir.iter().chain([&node.data_dir]).find(|it| !is_allowed(it))
         {
-            let message = "the certificate and configuration bundle specifies this path for etcd's data, but the path is outside /var/lib/etcd";
+            let message = "the certificate and configuration bundle would make etcd store its data at this path, which is outside /var/lib/etcd";
             return Err(refused(message).at(other).hint(Hint::AllowPath));
         }
         kubelet.etcd = kubelet.others.extract_if(.., |pod| pod.file == file).next();

@@ -202,7 +202,7 @@ fn installed(given: &Node, node: Node) -> Result<Node, Error> {
     {
         let file = node.manifest.display();
         let why = format!(
-            "this node runs {file}, which has different directories or addresses: specify that file instead"
+            "this node runs etcd from {file}, which has different directories or addresses than the specified file: specify the node's file instead"
         );
         return Err(refused(why).at(&given.manifest));
     }

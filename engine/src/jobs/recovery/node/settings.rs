@@ -159,7 +159,7 @@ impl Node {
         let parts = ["member", "member/snap", "member/snap/db", "member/wal"]
             .map(|it| self.data_dir.join(it));
         if let Some(fixed) = parts.iter().find(|part| part.is_symlink() || is_mount_point(part)) {
-            let why = "this path is a link or a mount point, so it cannot be moved together with `member`: put the whole data dir on that disk, or point etcd's --wal-dir at the disk";
+            let why = "this path is a link or a mount point, so it cannot be moved with the `member` directory. To use a separate disk, put the whole data dir on that disk, or point etcd's --wal-dir at it";
             return Err(refused(why).at(fixed));
         }
         self.require_mounted()

@@ -229,7 +229,7 @@ impl Found {
             && !warnings.iter().any(|it| it.code == Code::NoMajority)
         {
             let message = format!(
-                "no WAL continues from {}, so the members may have accepted later writes",
+                "no WAL continues from {}, so any writes that the members accepted later are not recovered",
                 recovery.base
             );
             warnings.push(Finding::warning(Code::NoMajority, Place::File, message));
@@ -320,7 +320,7 @@ impl Found {
         let (state, recovery) = self.state()?;
         if state.outline().is_some() {
             return Err(Cause::Option(
-                "the recovered data was only prepared for writing data dirs: run the recovery again to write a snapshot".into(),
+                "the recovered data can only be written to data dirs: to write a snapshot, run the recovery again with a snapshot as the output".into(),
             )
             .into());
         }

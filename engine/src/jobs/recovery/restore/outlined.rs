@@ -31,7 +31,9 @@ impl Restoring<'_> {
         let failed = |error| IoError::at("write", path)(error);
         if !outline.ahead.as_ref().is_some_and(|ahead| has_adopted && ahead.has(&layout)) {
             let filling = Filling::new(&layout, file).ok_or_else(|| {
-                failed(io::Error::other("records overlap or exceed the maximum count"))
+                failed(io::Error::other(
+                    "the records overlap in the output file, or there are too many records",
+                ))
             })?;
             outline.fill(&filling, progress).map_err(of_archive(&self.input.located().path))?;
             filling.finish().map_err(failed)?;

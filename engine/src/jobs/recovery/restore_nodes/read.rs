@@ -206,6 +206,6 @@ fn moved(directory: &Directory, given: Option<&Path>, site: &Site<'_>) -> Result
     let host_path = given.ancestors().nth(steps).filter(|_| given.ends_with(&directory.below));
     host_path.map(Path::to_path_buf).ok_or_else(|| {
         let below = directory.below.display();
-        refused(format!("{} must end in {below}, as in the manifest", given.display()))
+        refused(format!("the path {} must end in {below}, because the manifest uses that subdirectory of the volume", given.display()))
     })
 }

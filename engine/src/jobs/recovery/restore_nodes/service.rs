@@ -196,7 +196,7 @@ pub(super) fn move_service(
     let Some(old) = service.directory("--data-dir").map_err(of)?.or_else(|| given_data.clone())
     else {
         return Err(refused(
-            "--data-dir is not set in this file: specify either the unit that sets the flag or the new data dir",
+            "--data-dir is not set in this file: specify the systemd unit that sets the flag, or specify a path for the new data dir",
         ));
     };
     let new = given_data.unwrap_or_else(|| site.staged(&old));

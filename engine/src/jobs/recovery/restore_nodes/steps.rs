@@ -45,7 +45,7 @@ pub(super) fn steps(nodes: &[Node], made: Option<&Made<'_>>, site: &Site<'_>) ->
         flags.extend(node.wal_dir.as_deref().map(|wal_dir| ("--from-wal", wal_dir)));
         flags.push(("--aside", &old));
         let why = format!(
-            "move the old data away, start etcd on the new data in {}, check etcd, and start its clients. Repeat this step if interrupted.",
+            "move the old data away, start etcd with the new data in {}, check etcd, and start its clients. Repeat this step if interrupted.",
             node.old_data_dir.display()
         );
         Some((why, vec![start(node, &flags)]))
@@ -79,7 +79,7 @@ pub(super) fn back(nodes: &[Node], site: &Site<'_>) -> Vec<Step> {
     let starts = each(nodes, |node| {
         let (old, undone) =
             (old_data(node, site)?, aside(&node.old_data_dir, "undone", &site.stamp));
-        let why = "move the new data away and start etcd on the old data.".to_owned();
+        let why = "move the new data away and start etcd with the old data.".to_owned();
         Some((why, vec![start(node, &[("--from", &old), ("--aside", &undone)])]))
     });
     if starts.is_empty() {

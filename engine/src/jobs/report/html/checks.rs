@@ -75,7 +75,7 @@ fn label(name: &str) -> &'static str {
 fn why_omitted(name: &str, input: &Input) -> &'static str {
     match name {
         "replay" => {
-            "this report shows one point in time; run etcdsnap verify to check all files in the continuous archive"
+            "this report covers only one point in time; run etcdsnap verify to check all files in the continuous archive"
         }
         "wal" | "against-wal" if input.wal().is_none() => "no WAL was read",
         "against-wal" => "this check requires an intact db and a WAL that can be applied to it",

@@ -85,7 +85,9 @@ fn uncommitted(input: &Input) -> Markup {
     let Some(report) = input.report() else {
         return match input.located().member {
             Some(_) => html! { "unknown: the WAL was not applied" },
-            None => html! { "none: such entries are only stored in a WAL" },
+            None => {
+                html! { "none: uncommitted entries are only stored in a WAL, and this input has no WAL" }
+            }
         };
     };
     let (entries, left_out) = (report.entries_uncommitted(), report.left_out());

@@ -153,7 +153,7 @@ pub fn writers(scope: &Scope, history: &History) -> Markup {
             }
             @if let Some((from, to)) = history.times {
                 div.line {
-                    svg viewBox=(format!("0 0 {stretches} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label="writes of objects over time, by manager" {
+                    svg viewBox=(format!("0 0 {stretches} {HEIGHT}")) preserveAspectRatio="none" role="img" aria-label="object writes over time, by field manager" {
                         @for ((name, _, _), (path, colour)) in managers.iter().zip(paths.iter().zip(COLOURS)) {
                             path class={ "c-" (colour) } d=(path) { title { (short(name.as_bytes())) } }
                         }

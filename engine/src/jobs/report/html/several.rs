@@ -137,7 +137,7 @@ fn voters(answer: &Answer, quorum: &QuorumAnswer) -> Markup {
             @if let Some(held) = quorum.majority_index { dt { "A quorum has" } dd { "all entries up to " (grouped(held)) } }
             @if answer.entries_uncommitted > 0 {
                 dt { "Possibly uncommitted" }
-                dd { (several(answer.entries_uncommitted, "entry", "entries")) " in the recovery source, according to that member's own files" }
+                dd { (several(answer.entries_uncommitted, "entry", "entries")) " in the recovery source, based only on the source member's files" }
             }
             @if let Some(change) = quorum.pending_change {
                 dt { "Membership" } dd { "entry " (grouped(change)) " changes the membership and is possibly uncommitted" }

@@ -131,7 +131,7 @@ fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
         },
         Verdict::Recoverable => (
             "warn",
-            "All data is present, but you must take action before or after etcd starts on these files.",
+            "All data is present, but extra steps are required before or after you start etcd with these files.",
         ),
         Verdict::RecoverableWithLoss => (
             "bad",

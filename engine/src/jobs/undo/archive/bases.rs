@@ -129,7 +129,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         if self.caught_up()?.index < index || applied.identity.cluster != self.run.cluster {
             return Err(refused(
                 &self.run.path,
-                "the member's snapshot does not belong to this archiver run",
+                "the member's snapshot is from another cluster or is ahead of the archived WAL",
             ));
         }
         let time = self.time(index, taken)?;
@@ -224,7 +224,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         }
         Err(refused(
             &self.run.path,
-            "the WAL chunks stored by this archiver run have not caught up with the member",
+            "the archiver has not yet stored the member's latest WAL entries",
         ))
     }
 

@@ -73,7 +73,7 @@ impl Expirer {
         };
         if is_pinned {
             let text = format!(
-                "the end of timeline {history} is kept until you release it, because the next timeline might not contain all of that timeline's keys: {}",
+                "the end of timeline {history} is kept until you release it, because some of its keys may be missing from the next timeline: {}",
                 path.display()
             );
             archiver.report(Incident::HistoryKept { history: *history }, &text);
@@ -113,7 +113,7 @@ fn require_sound(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), 
         true => Ok(()),
         false => Err(refused(
             &path,
-            "this base snapshot is damaged, so all older files are kept until the next base snapshot is old enough",
+            "this base snapshot is damaged, so all older files are kept until the next base snapshot is older than the retention period",
         )),
     }
 }

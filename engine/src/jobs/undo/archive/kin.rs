@@ -47,7 +47,7 @@ pub(super) fn admit(
             Some(end) if overlap(archiver, &end, &snapshot)?.common > 0 => return Ok(()),
             Some(_) => {}
             None => {
-                what = "nothing with the part of the continuous archive readable by this archiver"
+                what = "no id, member name or data with the readable part of the continuous archive"
             }
         }
     }

@@ -45,7 +45,7 @@ pub(super) fn watch(
         }
     }
     let text = format!(
-        "another cluster continued to write while cluster {own} was running, so the continuous archive ends with cluster {}",
+        "another cluster continued to write to the continuous archive while cluster {own} was running, so the newest archived data is from cluster {}",
         run.cluster
     );
     archiver.report(Incident::OtherCluster { cluster: own }, &text);

@@ -237,7 +237,7 @@ impl Shipper {
         match self.short_since.is_some_and(|since| now.since(since) > PATIENCE) {
             true => Err(refused(
                 wal_dir,
-                "the WAL does not end at the member's current entry: either the WAL is damaged or the member uses a different data dir",
+                "the WAL does not reach the member's last applied entry: either the WAL is damaged or the member uses a different data dir",
             )),
             false => Ok(followed),
         }
@@ -327,8 +327,7 @@ fn alert(archiver: &Archiver<'_>, step: &Step) {
             "the clock jumped from {from} to {to}: check the clock. File age is measured in the archiver's running time, so the jump does not cause any files to be removed"
         ),
         (false, false) if is_long => format!(
-            "the continuous archive ends at {from}, but the clock reads {to}: either no archiver was running or the clock jumped. That interval does \
-             not count towards file age"
+            "the continuous archive ends at {from}, but the clock reads {to}: either no archiver was running or the clock jumped. That interval does not count towards the retention period"
         ),
         (false, false) => return,
     };

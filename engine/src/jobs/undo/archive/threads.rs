@@ -145,9 +145,9 @@ fn ship(archiver: &Archiver<'_>, mut shipper: Shipper) -> Result<(), Error> {
                 thread::sleep(TICK)
             }
             stored => {
-                return stored
-                    .and_then(|()| shipper.unread.map_or(Ok(()), Err))
-                    .map_err(|error| error.while_doing("the last entries were not stored"));
+                return stored.and_then(|()| shipper.unread.map_or(Ok(()), Err)).map_err(|error| {
+                    error.while_doing("the last WAL entries were not archived before shutdown")
+                });
             }
         }
     }

@@ -37,7 +37,7 @@ impl Applied {
     pub fn of(status: &StatusResponse) -> Result<Self, Error> {
         if status.is_learner {
             return Err(Cause::Option(
-                "a learner cannot prove that it is up to date: archive a voting member".into(),
+                "this member is a learner, so it cannot confirm that its data is up to date: archive a voting member".into(),
             )
             .into());
         }
@@ -91,9 +91,9 @@ pub(super) fn ask(archiver: &Archiver<'_>) -> Result<(), Error> {
         Applied::of(&status)
     });
     let (applied, answered) = (status.as_ref().ok().copied(), archiver.now());
-    let proof = status.and(
-        read.map_err(|error| error.while_doing("the member cannot prove that it is up to date")),
-    );
+    let proof = status.and(read.map_err(|error| {
+        error.while_doing("the member cannot confirm that its data is up to date")
+    }));
     let mut shared = archiver.shared();
     shared.current = applied.filter(|_| proof.is_ok()).map(|applied| (asked.running, applied));
     shared.unproven.take_if(|_| proof.is_ok());

@@ -99,7 +99,9 @@ fn value(kind: Kind, reader: Reader<'_>, depth: usize) -> Search {
         Kind::IntOrString => {
             let [which, ..] = flat(reader, [INTEGER, INTEGER, BYTES], &mut doubt)?;
             if let Some(Stored::Integer(2..)) = which {
-                return Err(Flaw::fatal("neither a number nor a string, so JSON responses fail"));
+                return Err(Flaw::fatal(
+                    "neither a number nor a string, so the API server cannot return the object as JSON",
+                ));
             }
         }
         Kind::Quantity => {
@@ -115,7 +117,9 @@ fn value(kind: Kind, reader: Reader<'_>, depth: usize) -> Search {
                 json::embedded(text).is_some() || cbor::parse(text).is_ok_and(|it| it.is_object())
             };
             if !text.is_empty() && !is_json(text) && !is_cbor() {
-                return Err(Flaw::fatal("damaged JSON, so JSON responses fail"));
+                return Err(Flaw::fatal(
+                    "damaged JSON, so the API server cannot return the object as JSON",
+                ));
             }
         }
     }

@@ -243,12 +243,12 @@ fn add_recovery_findings(
     };
     message += &match origin.bump {
         Some(bump) if origin.is_usual => format!(", with a bump of {bump}"),
-        Some(bump) => format!(", with a bump of {bump}. If that restore used a different bump, its source was a different backup"),
+        Some(bump) => format!(", with a bump of {bump}. If the cluster was restored with a different revision bump, it was restored from a different backup"),
         None => ". The WAL does not show the revision bump of that restore, so the revisions may differ from those that clients \
             saw".to_owned(),
     };
     if origin.explained == 0 && !given.is_source_proven() && recovery.is_whole() {
-        message += ". No WAL entry confirms this backup. If the restore used a different backup, the keys and values are wrong";
+        message += ". No WAL entry confirms that this backup was restored. If the restore used a different backup, the recovered keys and values are wrong";
     }
     if origin.doubts > 0 {
         message += &format!(
@@ -453,7 +453,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
         } else if input.log.as_ref().is_some_and(|log| log.from_db) && gathered.facts.len() > 1 {
             let whose = match input.member {
                 Some(id) => format!(
-                    "its db lists {} as the only member whose data dir was not specified. The db either belongs to that member or is a \
+                    "of the members listed in its db, {} is the only member whose data dir was not specified. The db either belongs to that member or is a \
                      copy of another member's db",
                     Roster::new(gathered).display_name(id)
                 ),
@@ -487,7 +487,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
             }
             Some(Discount::Forgetful) => {
                 let message = format!(
-                    "{path} is missing votes or entries that this member ({member}) once had, according to the other WALs. Either this data dir is an older copy, or etcd was once started with an empty data dir. Do not start etcd on this data dir: the member could help elect a leader that is missing acknowledged writes"
+                    "{path} is missing votes or entries that this member ({member}) once had, according to the other WALs. Either this data dir is an older copy, or etcd was once started with an empty data dir. Do not start etcd with this data dir: the member could help elect a leader that is missing acknowledged writes"
                 );
                 findings.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -495,8 +495,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
                 let last = input.log.as_ref().map(|log| log.last().index).unwrap_or_default();
                 let committed = quorum.map(|quorum| quorum.committed).unwrap_or_default();
                 let message = format!(
-                    "{path} ends at entry {last}, but a quorum had entry {committed}, and too few of the other members can have that \
-                     entry. Either this data dir or one that ends earlier is an older copy or has lost the end of its WAL. Do not start etcd on this data dir"
+                    "{path} ends at entry {last}, but entry {committed} was committed, and too few of the other members could have stored that entry to form a quorum. This data dir (or one that ends earlier) must be an older copy or have a truncated WAL. Do not start etcd with this data dir"
                 );
                 findings.push(Finding::damage(Code::RolledBack, Place::File, message));
             }
@@ -528,7 +527,7 @@ fn add_input_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
                 && standing.discount.is_none()
                 && input.starts.is_some();
             let then = if can_catch_up {
-                ". The member will catch up after it starts. If these files are an older copy of the data dir, do not start etcd on them: etcd \
+                ". The member will catch up after it starts. If these files are an older copy of the data dir, do not start etcd with them: etcd \
                  would stop with \"tocommit is out of range\", or elect a leader that is missing acknowledged writes. Replace such a \
                  member as if it were lost"
             } else {
@@ -624,7 +623,7 @@ fn add_snapshot_findings(gathered: &Gathered<'_>, checked: &Checked, findings: &
         let is_same_timeline = file.has_same_history();
         if file.unrelated && file.differing.is_none() && checked.recovery.is_none() {
             let message = format!(
-                "{path} and {chosen} are from different clusters, or the cluster was restored between them. A compaction has removed \
+                "{path} and {chosen} are from different clusters, or the cluster was restored after the older input was written. A compaction has removed \
                  the revisions needed to determine what each input is missing"
             );
             // Without a chosen dir, it is open which of them to use.

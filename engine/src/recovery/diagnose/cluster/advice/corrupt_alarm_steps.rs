@@ -41,8 +41,7 @@ pub(super) fn compare_all(gathered: &Gathered<'_>) -> Option<Step> {
     if !wal_dirs.is_empty() {
         wal_dirs.extend(placeholders("wal"));
     }
-    let why = "compare the data dirs of all voters, using copies from the other nodes. The CORRUPT alarm does not prove which member \
-        is wrong";
+    let why = "compare the data dirs of all voters, using copies from the other nodes. The CORRUPT alarm may not identify the corrupt member";
     Some(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })))
 }
 

@@ -59,9 +59,8 @@ pub(super) fn findings(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<
     let damage = |message| Finding::damage(Code::ContentDiffers, Place::File, message);
     let mut found: Vec<Finding> = messages.into_iter().map(damage).collect();
     if divergence.has_distant_snapshots() {
-        let message = "the snapshots list the same members and show no sign of a restore, but their raft indexes are far apart. etcd 3.4 does not \
-                       store the index of a failed transaction. If the snapshots were taken at different times, the cluster may instead \
-                       have been started on older data in the meantime";
+        let message = "the snapshots list the same members and show no sign of a restore, but their raft indexes are far apart. This can happen because etcd 3.4 does not store the index of a failed transaction. If the snapshots were taken at different times, the cluster may instead \
+                       have been restarted with older data in the meantime";
         found.push(damage(message.to_owned()));
     }
     if divergence.evidence() == Evidence::Missing && gathered.survey.chosen.is_none() {
