@@ -12,8 +12,7 @@ use super::{
     undo::{ARCHIVE_HELP, PUT_BACK_HELP},
 };
 
-const RESTORE_HELP: &str = "Without --apply, restore only creates new data dirs, and a running etcd is unchanged. No data dir appears until restore has verified the \
-input and checked the free space.
+const RESTORE_HELP: &str = "Without --apply, restore only creates new data dirs and does not affect a running etcd. It verifies the input and checks for free disk space before it puts a new data dir in place.
 
 --keep-prefix, --drop-prefix and --orphan-leases drop-keys remove keys together with their history. The remaining keys are compacted to the restored revision, \
 and the revision stays the same.
@@ -30,9 +29,9 @@ Example:
   etcdsnap restore backup.db --data-dir /restored \\
     --drop-prefix /registry/events/ --compact";
 
-const RECOVER_HELP: &str = "The command rebuilds the data as described by `doctor` and checks the result against every input. It repairs damaged values from the WAL, preserves member names and URLs, bumps the revision, and discards history and alarms. With --apply, this node's own data is also used as an input.
+const RECOVER_HELP: &str = "The command rebuilds the data that `doctor` reports as recoverable, and checks the result against every input. It repairs damaged values from the WAL, preserves member names and URLs, bumps the revision, and discards history and alarms. With --apply, this node's own data is also used as an input.
 
-Exit code 0 means that the recovered data contains every write found in the inputs. Exit code 1 means that recover left something out (listed in the output) or wrote nothing because the inputs conflict.
+Exit code 0 means that the recovered data contains every write found in the inputs. Exit code 1 means that recover omitted some data, which the output lists, or that it wrote nothing because the inputs conflict.
 
 Example:
   etcdsnap recover /backup/cp1 last.db --output recovered.db
@@ -62,23 +61,23 @@ towards any rule.
 Example:
   etcdsnap prune /backups --keep-daily 7 --keep-weekly 4 --dry-run";
 
-const REDACT_HELP: &str = "The command removes values, password hashes, member names and addresses, and any unrecognised data. Free pages and unused space are cleared of everything except records.
+const REDACT_HELP: &str = "The command removes values, password hashes, member names and addresses, and any unrecognised data. In free pages and unused space, it redacts any leftover records and erases everything else.
 
 The copy retains pages, sizes, revisions, leases, IDs, versions, and the names of buckets, users and roles. Keys are also retained unless you pass --redact-keys.
 
-The copy should produce the same findings as the original, and redact reports any difference. The copy's SHA-256 checksum is valid only if the original checksum was valid.
+Checking the copy should reveal the same problems as checking the original. If the findings differ, redact reports the difference. The copy's SHA-256 checksum is valid only if the original checksum was valid.
 
 Example:
   etcdsnap redact /var/lib/etcd/member/snap/db to-share.db --redact-keys";
 
 #[cfg(feature = "serve")]
-const SERVE_HELP: &str = "You can read the data with any etcd client, such as etcdctl, a dashboard, or an API server with kubectl. Nothing is restored, and the file never changes. \
+const SERVE_HELP: &str = "You can read the data with any etcd client, such as etcdctl, a dashboard, or an API server with kubectl. Nothing is restored, and the file is never modified. \
 Press Ctrl-C to stop the server.
 
 Writes are rejected unless you pass --scratch, which keeps them in memory. Add --save to write the result as a snapshot when the server stops. Leases only expire with \
 --expire-leases. Without --auth, clients need no password.
 
-With --rev or --at, reads see that revision, and watches continue through later revisions. Members, users, leases and alarms always reflect the latest state.
+With --rev or --at, reads return the data as of the selected revision, and watches also receive the changes from later revisions. Members, users, leases and alarms always reflect the latest state.
 
 Example:
   etcdsnap serve backup.db
@@ -87,7 +86,7 @@ Example:
 
 const SALVAGE_HELP: &str = "Salvage is a last resort. If you have a backup or another member, use `recover`. Run salvage with --dry-run first.
 
-The command reads all reachable B+tree pages and fills in missing key ranges from pages identified by their content. A record on a free page is skipped if it conflicts with a newer record or a compaction. If the db has lost records and the WAL is complete from the first entry, salvage uses the WAL instead of the db.
+The command reads all reachable B+tree pages. To recover missing key ranges, it then searches the remaining pages for records. A record on a free page is skipped if it conflicts with a newer record or a compaction. If the db has lost records and the WAL is complete from the first entry, salvage uses the WAL instead of the db.
 
 Exit code 1 means that the db has lost data or contains unverified keys. See the report for details.
 
@@ -102,8 +101,7 @@ Example:
 const BENCH_HELP: &str = "The basic jobs are status, hashkv, check, verify, top, carve, diff (against a copy without a checksum), save, restore, restore-all (three members), \
 compact, compress and save-live (from a running server).
 
-Three jobs restore with a bumped revision: first-write (from the start of the restore until etcd accepts a write), etcd-start (only the part after the restore) and compacted \
-(until etcd has finished compacting). Add -3 to their names for three members. The jobs restore-serve and etcd-start-plain restore without flags. The jobs info, doctor, \
+Three jobs restore with a bumped revision and then start etcd. The first-write job measures the time from the start of the restore until etcd accepts a write, etcd-start excludes the restore from that time, and compacted measures the time until etcd has finished compacting. Append -3 to these names to use three members. The jobs restore-serve and etcd-start-plain start etcd after a restore with default options. The jobs info, doctor, \
 recover, kube-get and kube-export only run if you list them in --job.
 
 Each job runs alone, as a separate command, with the input in the page cache. etcdsnap and the other tools on PATH run in turn. Timings for etcd's tools include `age -d` and \
@@ -167,7 +165,7 @@ pub enum Command {
     Defrag(Defrag),
     /// Compress, encrypt, decompress or decrypt a snapshot.
     #[command(
-        after_help = "Converting a snapshot back reproduces the original byte for byte.\n\nExample:\n  etcdsnap convert backup.db backup.db.zst\n  etcdsnap convert backup.db.zst.age backup.db --identity key.txt"
+        after_help = "Conversion is lossless: decompressing or decrypting the output reproduces the original snapshot byte for byte.\n\nExample:\n  etcdsnap convert backup.db backup.db.zst\n  etcdsnap convert backup.db.zst.age backup.db --identity key.txt"
     )]
     Convert(Convert),
     /// List the backups in a directory, with their time, cluster, revision and size.
@@ -189,7 +187,7 @@ pub enum Command {
     Hashkv(HashKv),
     /// Check only the pages of a db, like `bbolt check`. For a backup, use `verify`.
     #[command(
-        after_help = "Findings use the same wording as bbolt. This command does not detect modified values; use `verify` to check for them.\n\nExample:\n  etcdsnap check /var/lib/etcd/member/snap/db"
+        after_help = "The command reports problems with the same messages as bbolt. It does not detect corruption inside values; use `verify` to check the values.\n\nExample:\n  etcdsnap check /var/lib/etcd/member/snap/db"
     )]
     Check(File),
     /// Show the revision, size, raft position and versions of a file or data dir.
@@ -197,7 +195,7 @@ pub enum Command {
     Info(InputAt),
     /// List keys in order.
     #[command(
-        after_help = "With -w json, the output includes values and is identical to that of etcdctl.\n\nExample:\n  etcdsnap keys /var/lib/etcd /registry/secrets/"
+        after_help = "With -w json, the command also prints the values, and the output is identical to that of etcdctl.\n\nExample:\n  etcdsnap keys /var/lib/etcd /registry/secrets/"
     )]
     Keys(Keys),
     /// Read keys and values, like `etcdctl get`.
@@ -234,7 +232,7 @@ pub enum Command {
     Buckets(File),
     /// Show which key prefixes use the space, and how much of it can be freed.
     #[command(
-        after_help = "The command shows the size of live and historical data per prefix, and how much space compaction and defragmentation would free.\n\n--depth sets how many parts of a key form a prefix. A prefix ends with the separator, and a separator at the start of a key does not count. A key with fewer parts is grouped by the available parts. If keys contain no separator, use --separator '' --depth 3 to group them by their first three bytes.\n\nExample:\n  etcdsnap top backup.db\n  etcdsnap top backup.db --depth 3 --prefix /registry/"
+        after_help = "The command shows the size of live and historical data per prefix, and how much space compaction and defragmentation would free.\n\n--depth sets how many parts of a key form a prefix. A prefix ends with the separator, and a separator at the start of a key does not count. If a key has fewer parts than --depth, it is grouped under a shorter prefix. If keys contain no separator, use --separator '' --depth 3 to group them by their first three bytes.\n\nExample:\n  etcdsnap top backup.db\n  etcdsnap top backup.db --depth 3 --prefix /registry/"
     )]
     Top(Top),
     /// List the leases and the keys attached to them.
@@ -284,12 +282,12 @@ pub enum Command {
     RepairMembership(RepairMembership),
     /// Write a report on health, space, history and members as one HTML page.
     #[command(
-        after_help = "The page is self-contained and makes no network requests. It includes keys but not values.\n\nExample:\n  etcdsnap report /var/lib/etcd -o report.html"
+        after_help = "The report is a self-contained HTML page that makes no network requests. It includes keys but not values.\n\nExample:\n  etcdsnap report /var/lib/etcd -o report.html"
     )]
     Report(Report),
     /// List deleted, compacted and overwritten key records that are still in the file.
     #[command(
-        after_help = "The command searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. The tier indicates the confidence in that state: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
+        after_help = "The command searches free pages, the B+tree of the older meta page, the remains of overwritten pages, unused space in pages, and any bytes after the end of the db. In a data dir, it reads only the db file.\n\nEach record has a state: superseded (its key has a newer record), deleted (its key does not exist), compacted (either superseded or deleted), uncommitted, live (only in a damaged db) or unknown. Each record also has a tier, which shows how reliably the state was determined: certain, inferred or unknown.\n\nExample:\n  etcdsnap carve backup.db /registry/secrets/ -w json"
     )]
     Carve(Carve),
     /// Save what is left of a damaged db, as a last resort. Try `recover` first.

@@ -17,7 +17,7 @@ const FLAGS: [(&str, &str, &str); 19] = [
     (
         "--user",
         "NAME[:PASSWORD]",
-        "Authenticate as this etcd user. Prompts for the password if omitted",
+        "Log in as this etcd user. Prompts for a password if none is given",
     ),
     ("--password", "PASSWORD", "The password of --user"),
     ("--auth-jwt-token", "TOKEN", "Authenticate with this JSON Web Token"),
@@ -40,7 +40,7 @@ const FLAGS: [(&str, &str, &str); 19] = [
     (
         "--insecure-transport",
         "BOOL",
-        "Pass false to use TLS for an address without a scheme, even without certificate flags. [default: true]",
+        "If false, endpoints with no URL scheme use TLS even if no certificate is specified. [default: true]",
     ),
     ("--debug", "BOOL", IDLE),
 ];

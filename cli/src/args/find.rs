@@ -9,7 +9,7 @@ use super::{Period, Reading, When};
 pub const FIND_HELP: &str = "The command searches inside Kubernetes objects, JSON, base64, gzip, Helm releases and the names in certificates. It prints the key, the field and \
 the matching line. For a directory of backups, it shows the backups in which a match appeared, changed and was last seen.
 
-As in grep, the exit code is 0 if there is a match, and 1 if there is none. The exit code is 2 if the command failed, or if there is no match and something could not be opened.
+As in grep, the exit code is 0 if there is a match, and 1 if there is none. The exit code is 2 if the command failed, or if there is no match and some of the data could not be searched.
 
 Example:
   etcdsnap find /backups -i 'old-registry' -n shop

@@ -16,12 +16,12 @@ pub enum Kube {
     Get(Box<Get>),
     /// List deleted objects, or print them as YAML for `kubectl apply`.
     #[command(
-        after_help = "The command looks for deleted objects in the history (compacted by Kubernetes every five minutes), then in the WAL, and finally on free db pages. A data dir therefore contains more deleted objects than a snapshot. Copy the data dir as soon as possible, because etcd overwrites free pages.\n\nWithout TYPE, Events are omitted; specify `all` to include them. With --clean and without TYPE, automatically recreated objects (such as the Pods of a Deployment) are also omitted, and a deleted namespace is printed as it was when its deletion began.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
+        after_help = "The command looks for deleted objects in the history (compacted by Kubernetes every five minutes), then in the WAL, and finally on free db pages. A snapshot has no WAL, so more deleted objects can be recovered from a data dir. Copy the data dir as soon as possible, because etcd overwrites free pages.\n\nWithout TYPE, Events are omitted; specify `all` to include them. With --clean and without TYPE, automatically recreated objects (such as the Pods of a Deployment) are also omitted, and a deleted namespace is printed as it was when its deletion began.\n\nThe exit code is 1 if an object cannot be read, is encrypted, or was not found.\n\nExample:\n  etcdsnap kube deleted /var/lib/etcd -n shop\n  etcdsnap kube deleted /var/lib/etcd -n shop --clean > shop.yaml\n  kubectl apply --server-side -f shop.yaml"
     )]
     Deleted(Box<Deleted>),
     /// Find objects that an API server cannot read, and show how to repair them.
     #[command(
-        after_help = "A single unreadable object causes all list requests for its resource type to fail and cannot be removed with `kubectl delete`. A field or kind that may come from a newer release only causes a warning. The exit code is 1 if an object is broken, or if it is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "A single unreadable object causes all list requests for its resource type to fail, and `kubectl delete` cannot remove such an object. If an unknown field or kind may come from a newer Kubernetes release, the command only prints a warning. The exit code is 1 if an object is broken, or if it is encrypted and could not be checked.\n\nExample:\n  etcdsnap kube check backup.db --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Check(Survey),
     /// Show which objects use the space, and which clients write the most.
@@ -36,7 +36,7 @@ pub enum Kube {
     Export(Export),
     /// Show when objects changed, which client changed them, and how.
     #[command(
-        after_help = "The command shows every version that is still in the file, with the old and new value of each field. Kubernetes compacts the history every five minutes, but --past adds older versions from the WAL. For even older changes, the command shows each client's last write. Kubernetes does not record the name of a client that deletes an object or only removes fields. Without TYPE, the command shows all changes in the namespace, excluding Events and Leases.\n\nPATH can also be a directory of backups. The command then shows the backups in which an object appeared, changed and was last seen, along with recovery instructions.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --since 10m"
+        after_help = "The command shows every version that is still in the file, with the old and new value of each field. Kubernetes compacts the history every five minutes, but --past adds older versions from the WAL. For versions that are no longer available, the command shows only the last write that each client made to the object. Kubernetes does not record the name of a client that deletes an object or only removes fields. Without TYPE, the command shows all changes in the namespace, excluding Events and Leases.\n\nPATH can also be a directory of backups. The command then shows the backups in which an object appeared, changed and was last seen, along with recovery instructions.\n\nExample:\n  etcdsnap kube history /var/lib/etcd deployment/web -n shop\n  etcdsnap kube history backup.db -A --since 10m"
     )]
     History(Box<History>),
     /// Compare the objects of two inputs or two revisions, field by field.
@@ -66,13 +66,13 @@ pub enum Kube {
     CanI(CanI),
     /// Show which objects are encrypted, and with which provider and key.
     #[command(
-        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or if it would now store the object differently: with a different key, or encrypted instead of in plaintext.\n\nExample:\n  etcdsnap kube encryption backup.db \\\n    --encryption-config /etc/kubernetes/enc.yaml"
+        after_help = "With --encryption-config, the command also tests whether it can decrypt every object. The exit code is 1 if the API server cannot read an object, or if an object is not stored as the configuration requires (it is encrypted with a different key, or is still in plaintext).\n\nExample:\n  etcdsnap kube encryption backup.db \\\n    --encryption-config /etc/kubernetes/enc.yaml"
     )]
     Encryption(Survey),
     /// Start a kube-apiserver on a file, so that kubectl can read its objects.
     #[cfg(feature = "serve")]
     #[command(
-        after_help = "The file never changes. Without --scratch, kube-apiserver must match the version that wrote the objects, because any other version tries to create objects and fails to start. With --scratch, kubectl can also write.\n\nBy default, the API server does not contact any address found in the file, so writes bypass admission webhooks. The server's credentials and log are stored in a temporary directory, which is removed on exit.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver \\\n    --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
+        after_help = "The input file is never modified. Without --scratch, kube-apiserver must match the version that wrote the objects, because any other version tries to create objects and fails to start. With --scratch, kubectl can also write.\n\nBy default, the API server does not contact any address found in the file, so writes bypass admission webhooks. The server's credentials and log are stored in a temporary directory, which is removed on exit.\n\nExample:\n  etcdsnap kube up backup.db --apiserver ./kube-apiserver \\\n    --encryption-config /etc/kubernetes/enc.yaml\n  etcdsnap kube up backup.db --scratch --save repaired.db\n  export KUBECONFIG=…    # in another shell: the line that the command prints\n  kubectl get pods -A"
     )]
     Up(Box<Up>),
 }

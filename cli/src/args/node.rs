@@ -6,8 +6,7 @@ use clap::{Args, Subcommand};
 
 const HEADING: &str = "On this node";
 
-const START_HELP: &str = "The command refuses to start a node that has no data, a node whose cluster has continued without it, or an outdated copy of a data dir. \
-With --from, nothing is deleted. If the command is interrupted, run it again to finish.
+const START_HELP: &str = "The command refuses to start etcd if the node has no data, if the rest of the cluster has moved on without this node, or if the data dir is an outdated copy. If you replace the data dir with --from, the old data is not deleted. If the command is interrupted, run it again to finish.
 
 Example:
   etcdsnap node start

@@ -18,7 +18,7 @@ const GROUPS: [Group; 9] = [
         "When etcd is down",
         &[
             ("doctor", "Diagnose problems and suggest fixes (start here)"),
-            ("recover", "Rebuild from data dirs and backups, with the latest writes"),
+            ("recover", "Rebuild the most recent data from data dirs and backups"),
             ("restore", "Roll back to a backup, dropping all later writes"),
             ("node", "Stop or start this node, or rejoin the cluster"),
             ("salvage", "Save what is left of a db if `recover` cannot help"),
@@ -38,7 +38,7 @@ const GROUPS: [Group; 9] = [
         &[
             ("save", "Save a snapshot of a running, stopped or crashed member"),
             ("verify", "Check that a backup or data dir is intact"),
-            ("status", "Print hash, revision and size (`verify` checks a backup)"),
+            ("status", "Print the hash, revision and size (see also `verify`)"),
             ("list", "List the backups in a directory"),
             ("prune", "Remove old backups from a directory"),
             ("convert", "Compress, encrypt, decompress or decrypt a snapshot"),

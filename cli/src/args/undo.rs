@@ -12,19 +12,19 @@ use etcdsnap_engine::ids::ClusterId;
 
 use super::{At, Reading};
 
-pub(super) const ARCHIVE_HELP: &str = "Run the archiver on the node of one voting member, and pass that member's --endpoints. The archiver takes a base snapshot, then follows the WAL \
+pub(super) const ARCHIVE_HELP: &str = "Run the archiver on the same host as a voting member, and set --endpoints to that member's address. The archiver takes a base snapshot, then follows the WAL \
 until SIGTERM or Ctrl-C. When restarted, it resumes where it left off. The other commands accept DEST as an input, and `info DEST` shows the time ranges covered.
 
 With --standby, run one archiver alongside each member. One archiver is active, and another takes over if the active archiver's member fails.
 
-With --encrypt and without --identity, the archiver cannot read the continuous archive, so it takes each base snapshot from the member.
+With --encrypt and without --identity, the archiver cannot read the continuous archive, so it must request every new base snapshot from the member.
 
 Example:
   etcdsnap archive /var/lib/etcd /backups/archive --endpoints 127.0.0.1:2379 \\
     --keep 7d
   etcdsnap restore /backups/archive --before -10m --data-dir /restored";
 
-pub(super) const PUT_BACK_HELP: &str = "The command creates each missing key in a transaction that first checks the key. The command never deletes keys and is safe to rerun. Exit code 1 means that a key was skipped. If etcd has purged old WAL segments, --from-wal reads the keys from the remaining entries.
+pub(super) const PUT_BACK_HELP: &str = "The command creates each missing key in a transaction that first checks that the key is still missing. The command never deletes keys and is safe to rerun. Exit code 1 means that a key was skipped. If etcd has purged old WAL segments, --from-wal reads the keys from the remaining entries.
 
 Example:
   etcdsnap put-back backup.db --prefix /shop/ --endpoints 127.0.0.1:2379 \\

@@ -59,11 +59,11 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
             engine_sentence(error)
         ))),
         Event::Incident(Incident::OtherCluster { cluster, .. }) => say(&format!(
-            "if this cluster replaces the archived cluster, add --accept-cluster {cluster}"
+            "if this cluster has replaced the one that was being archived, add --accept-cluster {cluster} to continue with the same archive"
         )),
-        Event::Incident(Incident::HistoryKept { history, .. }) => {
-            say(&format!("once you no longer need that timeline, add --release-history {history}"))
-        }
+        Event::Incident(Incident::HistoryKept { history, .. }) => say(&format!(
+            "when you no longer need to restore from timeline {history}, add --release-history {history} so that --keep can remove it"
+        )),
         _ => {}
     };
     std::thread::scope(|scope| {

@@ -59,7 +59,7 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
         Input::open(path, &options.reading, &context.ui)?;
         ensure!(
             !options.reading.unpacking.has_plaintext(),
-            "bench writes the decrypted backup to --dir in plaintext: choose a secure directory and remove --no-plaintext-temp"
+            "bench must write a decrypted copy of the backup to --dir, which --no-plaintext-temp forbids. Set --dir to a secure directory and remove --no-plaintext-temp"
         );
     }
     if cfg!(debug_assertions) {

@@ -244,7 +244,7 @@ fn without_values(format: Format, values: Values) -> bool {
 /// Describes a jump in the version of a key; `None` if there is none.
 pub fn missing_versions(count: u64) -> Option<String> {
     let versions = counted(count, "version is", "versions are");
-    (count > 0).then(|| format!("at least {versions} missing before this one"))
+    (count > 0).then(|| format!("at least {versions} missing from the history before this change"))
 }
 
 /// Marks a change that comes from an entry not known to be committed, or follows missing versions.

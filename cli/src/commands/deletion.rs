@@ -41,7 +41,7 @@ impl Lost<'_> {
             return self.search();
         }
         if state.is_continuous() {
-            self.context.warn("note: `etcdsnap history` and `etcdsnap log` can show when a key was deleted, within the period covered by the continuous archive");
+            self.context.warn("note: `etcdsnap history` and `etcdsnap log` can show when a key was deleted, provided that the continuous archive covers the time of the deletion");
         }
         false
     }

@@ -66,14 +66,18 @@ const NEEDLESS: &[(&str, bool, &str)] = &[
         true,
         "etcdsnap reads etcd files directly and does not query an API server",
     ),
-    ("--cluster", false, "this command does not look up the other members"),
+    ("--cluster", false, "this command does not discover the endpoints of other cluster members"),
     ("--consistency", true, "the flag only applies to reads from a running cluster"),
     (
         "--color --no-color",
         false,
         "colours are used only on a terminal, and NO_COLOR=1 turns them off",
     ),
-    ("--prune", false, "`etcdsnap prune` removes backups in one step"),
+    (
+        "--prune",
+        false,
+        "`etcdsnap prune` deletes backup files immediately, so no separate cleanup step is needed",
+    ),
     ("--no-pager", false, "etcdsnap uses no pager"),
 ];
 
@@ -176,7 +180,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     (
         "--keep-days --days",
         "prune save",
-        "use --keep-within 7d to keep all backups within a seven-day window, or --keep-daily 7 to keep only one per day",
+        "use --keep-within 7d to keep all backups within a seven-day window, or --keep-daily 7 to keep one backup per day for seven days",
     ),
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];
@@ -226,7 +230,7 @@ pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
     let typed = Typed::new(line, line.given(&[long, &short])?);
     if typed.flag.name == "-w" && typed.flag.value.is_none() && line.verb() == "kube get" {
         return Some(Advice::new(
-            "-w selects the output format here, because a file cannot be watched. Remove the flag, or use `etcdsnap kube history` to list changes",
+            "in etcdsnap, -w sets the output format and does not watch for changes. Remove the flag, or use `etcdsnap kube history` to list changes",
         ));
     }
     let value = typed.flag.value.as_deref()?;

@@ -330,7 +330,7 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
     {
         return Some(
             Advice::new(
-                "there is no current user when reading a file: specify a user with --as USER",
+                "etcdsnap does not log in to the cluster, so it has no default user: pass --as USER to specify whose permissions to check",
             )
             .with_examples_of(line),
         );

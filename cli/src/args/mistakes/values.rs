@@ -64,7 +64,7 @@ pub(super) fn negative(line: &Line<'_>, culprit: &str) -> Option<Advice> {
             "{name} does not support negative offsets: pass a positive number. `etcdsnap info FILE` shows the latest revision and raft index"
         ),
         _ => format!(
-            "the value of {name} begins with a dash: pass a positive number, or use {name}=VALUE if the dash is part of a name"
+            "the value of {name} begins with a dash. A number must not be negative. To pass a name that begins with a dash, use {name}=VALUE"
         ),
     }))
 }

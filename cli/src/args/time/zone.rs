@@ -102,7 +102,9 @@ fn abbreviated(name: &str, civil: DateTime) -> Result<Offset, String> {
             let each =
                 several.iter().map(|(offset, place)| format!("{} in {place}", digits(*offset)));
             let each = Vec::from_iter(each).join(", ");
-            Err(format!("{name} is ambiguous: it means {each}. Specify a UTC offset instead"))
+            Err(format!(
+                "the time zone {name} is ambiguous: it means {each}. Specify a UTC offset instead"
+            ))
         }
     }
 }

@@ -75,7 +75,7 @@ fn lock_old_db(context: &Context, db: &LockedDb) -> Result<File> {
     let db_index = consistent_index(context, db.path()).with_context(unknown)?;
     ensure!(
         old_index <= db_index,
-        "etcd wrote to {shown} after an interrupted run, so the file has a higher consistent index ({old_index}) than the db ({db_index}). Move the file back while etcd is stopped: mv {} {}",
+        "etcd wrote to {shown} after an interrupted run, so the file has a higher consistent index ({old_index}) than the db ({db_index}). To keep those writes, replace the db with that file while etcd is stopped: mv {} {}",
         quote(path.as_os_str()),
         quote(db.path().as_os_str())
     );

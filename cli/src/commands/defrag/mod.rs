@@ -41,7 +41,7 @@ pub fn run(context: &Context, args: &args::Defrag) -> Result<Answer> {
     };
     ensure!(
         !has_no_db,
-        "{} is missing or empty, so there is nothing to defragment; run `etcdsnap doctor` on the data dir for the next step",
+        "{} is missing or empty, so there is nothing to defragment; run `etcdsnap doctor` on the data dir to find out what to do next",
         located.db.display()
     );
     let db = LockedDb::acquire(&located.db, member_dir, args.timeout, &context.ui)?;

@@ -39,7 +39,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     let openers = Openers::for_file(db.file());
     if openers == Openers::Proc {
         context.warn(
-            "note: cannot acquire a file lease on the db, so only processes visible in /proc are checked for open handles to the db",
+            "note: cannot acquire a file lease on the db, so defrag can detect that another process has the db open only if that process is visible in /proc",
         );
     }
     context.ui.go_on().map_err(etcdsnap_engine::Error::from).context(UNCHANGED)?;
@@ -48,7 +48,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     if let Err(error) = confirm(db, openers) {
         rename_back(db, &copy).with_context(|| {
             format!(
-                "the swap failed and could not be undone safely. Stop etcd now if it is running, and rerun this command before starting etcd. The old db is at {} or {}",
+                "failed to replace the db with the defragmented copy, and could not safely roll back. Stop etcd now if it is running, and rerun this command before starting etcd. The old db is at {} or {}",
                 db.old_path().display(),
                 db.path().display()
             )

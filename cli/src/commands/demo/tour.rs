@@ -74,7 +74,7 @@ fn undo(context: &Context, text: &mut String, snapshot: &Path) -> Result<()> {
         ..PutRequest::default()
     })?;
     *text += &format!(
-        "\nAn in-memory store simulates a server. Someone deletes the {deleted} keys with the prefix\n{prefix}, and a client writes {again} again.\n"
+        "\nThe demo simulates an etcd server in memory. A user deletes all {deleted} keys with the prefix\n{prefix}, and then a client recreates {again}.\n"
     );
     let args = PutBack { path: snapshot.into(), prefix: prefix.into(), ..PutBack::default() };
     let command =

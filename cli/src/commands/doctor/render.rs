@@ -148,7 +148,7 @@ fn refusals(answer: &Answer) -> String {
     wrapped(
         "refused by: ",
         &format!(
-            "etcd {}. To run an affected release, use `recover --for-etcd`",
+            "etcd {}. To convert the data for such a release, use `recover --for-etcd`",
             all.join(" and ")
         ),
     )
@@ -301,7 +301,7 @@ pub fn steps(steps: &[Step]) -> String {
     match limited.as_slice() {
         [first, .., last] if *first > 1 => {
             let begin = format!(
-                "Begin with step 1. Check the stated condition before steps {first} to {last}."
+                "Begin with step 1. Steps {first} to {last} apply only in the cases shown."
             );
             text + "\n" + &wrapped("", &begin)
         }
@@ -314,7 +314,7 @@ fn votes(quorum: &QuorumAnswer, with_entries: bool) -> String {
     if with_entries && let Some(agreed) = quorum.agreed_index {
         line += &format!(". All WALs agree up to entry {agreed}");
         if let Some(held) = quorum.majority_index {
-            line += &format!(", and a quorum has entry {held}");
+            line += &format!(", and a quorum of members has stored entry {held}");
         }
     }
     wrapped("quorum: ", &line)
@@ -396,7 +396,7 @@ fn without_alternative(finding: &Finding, member: &MemberAnswer) -> Finding {
     }
     let message = match member.rebuilt.as_ref().map(|rebuilt| rebuilt.db_state) {
         Some(DbState::Missing | DbState::Blank) => {
-            "etcd does not start on these files because there is a raft snapshot but no matching db"
+            "etcd cannot start because the data dir contains a raft snapshot but no matching db"
         }
         Some(DbState::Damaged | DbState::Unreadable) => {
             "removing the db is not enough, because etcd does not replay WAL entries that precede the last raft snapshot"

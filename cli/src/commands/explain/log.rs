@@ -35,8 +35,8 @@ const NEAR_LINES: u64 = 100;
 
 const UNKNOWN: &str = "the text is not a finding code and contains no recognised messages. This does not mean that \
                        the member is healthy, so check its files with `etcdsnap doctor`. To check a backup, use `etcdsnap verify`.";
-const CUT: &str = "the input cannot be read completely. If the input is compressed, decompress the readable part, for example with `zcat`";
-const NO_CAUSE: &str = "All of these messages can also appear while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
+const CUT: &str = "failed to read the input to the end. If the input is compressed, extract as much as possible, for example with `zcat`, and run explain on the result";
+const NO_CAUSE: &str = "These messages do not necessarily mean that etcd has stopped, because they can also be logged while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
 
 /// A message that the log has.
 #[derive(Serialize)]

@@ -113,8 +113,8 @@ pub const USAGE: &[Message] = &[
         id: "tool-arguments",
         text: "snapshot … requires exactly one argument",
         variants: &["snapshot save expects one argument"],
-        cause: "The command requires exactly one file argument but received none or more than one. Common causes are an empty variable, a space after `=` or a backslash, and flag dashes altered by copying and pasting.",
-        advice: "Type the command on one line, with exactly one file. Then check the backup.",
+        cause: "The command requires exactly one file argument but received none or more than one. Common causes are an empty variable, a stray space after `=` or after a backslash, and hyphens that turned into other characters when the command was pasted.",
+        advice: "Type the command on one line, with exactly one file argument. Then verify that the backup is intact.",
         commands: &[VERIFY],
     },
     Message {
@@ -158,7 +158,7 @@ pub const USAGE: &[Message] = &[
             "snapshot path does not exist",
         ],
         cause: "The specified backup or certificate file does not exist. A program in a container sees only the directories that are mounted into the container.",
-        advice: "Pass the full path of the file, as it appears to the program that reads it. Check a backup before you restore it.",
+        advice: "Pass the full path of the file. If the program runs in a container, use the path inside the container. Check a backup before you restore it.",
         commands: &["ls -ld FILE", VERIFY],
     },
     Message {
