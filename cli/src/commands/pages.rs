@@ -66,7 +66,7 @@ pub fn say_damage(context: &Context, file: &FilePages) {
     }
     if file.by_headers {
         context.warn(&format!(
-            "warning: cannot traverse the page tree, so pages are identified by their headers. The page size is assumed to be {} bytes, which fits most headers",
+            "warning: cannot traverse the page tree, so pages are identified by their headers. The page size is assumed to be {} bytes, because most page headers are consistent with that size",
             file.page_size
         ));
     }

@@ -19,7 +19,7 @@ pub struct Beginning<'b> {
 impl Beginning<'_> {
     /// Says from where on the history is complete, and how to get older changes.
     pub fn say(&self, context: &Context) {
-        const OLDER: &str = "earlier history is limited to the last change to each key that existed at that revision";
+        const OLDER: &str = "older changes were discarded, except for the most recent change to each key that still existed at that revision";
         if let Some(wal) = self.wal {
             if !wal.is_complete {
                 let (index, written) = (wal.first_index, interval(&wal.written));
@@ -46,7 +46,7 @@ impl Beginning<'_> {
 pub fn say_conflicts(context: &Context, wal: Option<WalPeriod>) {
     let Some(wal) = wal else { return };
     if wal.contradicts_db {
-        context.warn("warning: the db does not match the WAL, so some outcomes are unknown; see `etcdsnap verify`");
+        context.warn("warning: the db does not match the WAL, so it is unknown whether some requests succeeded; run `etcdsnap verify` for details");
     }
     if wal.may_repeat_db {
         context.warn("note: a change can appear twice, once as a WAL entry and once as a db revision. The relative order of entries and revisions is estimated");

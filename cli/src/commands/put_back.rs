@@ -83,7 +83,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
                 "if authentication is enabled, the user may need the root role"
             }
             _ => {
-                "specify the quota with --quota-backend-bytes; exceeding the quota blocks writes from all clients"
+                "specify the server's quota with --quota-backend-bytes. If the db exceeds the quota, etcd rejects writes from all clients"
             }
         };
         say(&format!("warning: {doubt}; {next}"));
@@ -174,7 +174,7 @@ fn words(done: &Done) -> (&'static str, &'static str) {
         Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
         _ => (
             "skipped",
-            "the key's last write was conditional and the outcome is unknown; pass a backup with --wal-dir to resolve this",
+            "the WAL does not show whether the last conditional write to this key succeeded; specify both a backup and --wal-dir to resolve this",
         ),
     }
 }

@@ -140,7 +140,7 @@ fn joined(recovery: &Recovery) -> Vec<Detail> {
     }
     if recovery.records_from_logs > 0 {
         let records = counted(recovery.records_from_logs, "record", "records");
-        let text = format!("from the WALs: {records} with no intact copy in any db");
+        let text = format!("from the WALs: {records} missing or damaged in every db");
         lines.push(Detail::Labelled("taken", text));
     }
     let holes = recovery.holes.iter();
@@ -334,7 +334,7 @@ impl Recovering<'_> {
         }
         let flag = if self.args.manifest.is_some() { "--manifest" } else { "--name" };
         let line = format!(
-            "the cluster needs a quorum: also run this command for {}, using the same inputs and each member's own {flag}",
+            "so that the cluster can reach quorum, also run this command for {}. Use the same inputs, but change {flag} for each member",
             escape(&others.join(", "))
         );
         finding_line("", &format!("note: {line}"))
@@ -364,16 +364,21 @@ impl Recovering<'_> {
                 || has(Code::WriteNotInDb)
                 || has(Code::StrayData) =>
             {
-                ("RECOVERED", "with no known missing writes, but review the findings below")
+                (
+                    "RECOVERED",
+                    "and no writes are known to be missing, but review the findings below",
+                )
             }
             true => ("RECOVERED", "with every write found in these files"),
             false if !self.recovery.holes.is_empty() => {
-                ("RECOVERED WITH HOLES", "but some data is not intact in any of these files")
+                ("RECOVERED WITH HOLES", "but some data is missing or damaged in every input file")
             }
             false if self.recovery.left_out.is_empty() => {
                 ("RECOVERED WITH POSSIBLE DATA LOSS", "but some data is unverified")
             }
-            false => ("RECOVERED WITH LOSS", "but some data in these files is left out"),
+            false => {
+                ("RECOVERED WITH LOSS", "but some of the input data is left out of the result")
+            }
         };
         let is_plan = !self.args.plan_from.is_empty() && self.args.all_members.is_none();
         let would = if self.args.dry_run || is_plan { "WOULD BE " } else { "" };
@@ -402,7 +407,7 @@ impl Recovering<'_> {
         if let Some(Recovery { revision, keys: Some(keys), .. }) = &found.answer.salvage {
             let keys = counted(*keys, "key", "keys");
             lines.push(Detail::Labelled("note", format!(
-                "--salvage would write revision {revision} with {keys} instead, but the data would be incomplete; run `etcdsnap doctor` to see what is missing"
+                "with --salvage, this command would write {keys} at revision {revision} instead, but the data would be incomplete; run `etcdsnap doctor` to see what is missing"
             )));
         }
         for line in recovery.ledger.iter().filter(|it| output::is_verbose() && !it.is_open()) {

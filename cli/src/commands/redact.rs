@@ -72,7 +72,7 @@ fn say(context: &Context, args: &args::Redact, redacted: &Redacted) {
         ));
     }
     let differences = [
-        (&redacted.lost, "is missing a finding reported for the original"),
+        (&redacted.lost, "does not reproduce a problem found in the original"),
         (&redacted.gained, "has an additional finding"),
     ];
     for (findings, how) in differences {
@@ -98,7 +98,7 @@ fn simple(redacted: &Redacted) -> String {
         _ => "The copy and the original have different findings".to_owned(),
     };
     format!(
-        "wrote {} ({}) without values, and with the keys {}\n{findings}.\n",
+        "wrote {} ({}); the values were redacted and the key names were {}\n{findings}.\n",
         escape(&redacted.output.path.display().to_string()),
         output::bytes(redacted.bytes),
         redacted.keys

@@ -41,9 +41,13 @@ pub fn run(context: &Context, args: &args::RepairMembership) -> Result<Answer> {
 
 fn sentence(change: Change) -> &'static str {
     match change {
-        Change::Votes(_) => "was a learner in the db, but is a voting member in raft",
-        Change::Learns(_) => "was a voting member in the db, but is a learner in raft",
-        Change::Removed(_) => "was in the db but not in raft, and was removed",
+        Change::Votes(_) => {
+            "was a learner in the db, but is a voting member in the raft configuration"
+        }
+        Change::Learns(_) => {
+            "was a voting member in the db, but is a learner in the raft configuration"
+        }
+        Change::Removed(_) => "was removed from the db because it is not in the raft configuration",
     }
 }
 

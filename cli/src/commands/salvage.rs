@@ -55,7 +55,7 @@ fn destination(args: &args::Salvage) -> Result<Destination> {
     let (path, owner) = (args.output.clone(), args.owner);
     if has_packed_extension(&path) && !path.is_dir() {
         return Err(anyhow!(
-            "salvage does not compress or encrypt its output, so {} would become a data dir. Specify a name that ends in .db, then run `etcdsnap save` on that file",
+            "the name {} implies a compressed or encrypted file, which salvage cannot write. Specify a name that ends in .db, then compress or encrypt that file with `etcdsnap save`",
             path.display()
         ));
     }
@@ -227,7 +227,7 @@ fn sources(answer: &Salvaged) -> Vec<Fact<'static>> {
     let applied = match (&wal.not_applied, wal.after_index) {
         (Some(why), _) => Some(format!("NOT APPLIED: {}", escape(why))),
         _ if wal.replaces_db => {
-            Some("used instead of the db to recover the missing records".to_owned())
+            Some("used to rebuild all of the data, because the db is missing records".to_owned())
         }
         (None, Some(after)) if wal.entries_replayed > 0 => {
             let entries = counted(wal.entries_replayed, "entry", "entries");

@@ -169,7 +169,8 @@ fn report(context: &Context, saved: &Saved, pruned: &Pruned) -> String {
         )));
     }
     if pruned.backups.iter().all(|one| one.backup.path != saved.output.path) {
-        context.warn("note: this backup has already been replaced by a backup from another run");
+        context
+            .warn("note: another `save` run has already replaced the backup that was just saved");
     }
     let (gone, kept): (Vec<_>, Vec<_>) = pruned.backups.iter().partition(|one| one.removed);
     let verb = if pruned.dry_run { "would remove" } else { "removed" };

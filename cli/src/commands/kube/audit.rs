@@ -32,7 +32,9 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     for (reason, events) in &found.unreadable {
         let events = counted(*events, "event", "events");
         let reason = for_terminal(reason.as_bytes());
-        context.warn(&format!("warning: the client and uid are unknown for {events}: {reason}"));
+        context.warn(&format!(
+            "warning: cannot determine the client or the object uid for {events}: {reason}"
+        ));
     }
     objects::offer_key(context, &args.survey.input, found.unreadable.len());
     objects::say_compared(context, found.events.head.compared_with_wal);
@@ -44,7 +46,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     if found.removed > 0 {
         let objects = counted(found.removed, "object was", "objects were");
         context.warn(&format!(
-            "left out: {objects} deleted or expired, but the files do not distinguish deletion from expiry. To list the Events among these objects, run `etcdsnap kube history PATH events -A`"
+            "left out: {objects} removed, but the input does not show whether they were deleted or expired. To list the Events among these objects, run `etcdsnap kube history PATH events -A`"
         ));
     }
     if found.timeless > 0 {

@@ -28,7 +28,7 @@ pub fn run(context: &Context, args: &kube::Certs) -> Result<Answer> {
     let found = &answered.answer;
     objects::say_closed(context, &args.survey.input, &found.closed);
     if options.within.is_some() {
-        context.warn("note: signers and users outside the namespace are not shown");
+        context.warn("note: objects outside this namespace are not shown, even if they use these certificates or contain the signing certificates");
     }
     for place in &found.unreadable {
         context.warn(&format!("warning: {}: no readable certificate", escape(place)));
@@ -72,7 +72,7 @@ fn signer(certificate: &Certificate, found: &Certs) -> String {
             let signer = found.certificates.iter().find(|known| known.fingerprint == *signer);
             signer.map_or_else(String::new, |signer| escape(&signer.subject))
         }
-        None => format!("{}, which is not stored here", escape(&certificate.issuer)),
+        None => format!("{} (issuer certificate not found)", escape(&certificate.issuer)),
     };
     signer + doubt.map_or("", |_| " (matched by name only; this signature type is not verified)")
 }

@@ -91,7 +91,7 @@ struct Repair {
 fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
     let mut ways = Vec::new();
     if one.needs_configuration {
-        let why = "correct the encryption configuration: the value may be intact";
+        let why = "correct the encryption configuration so that the value can be read. The value itself may be intact";
         ways.push((why.to_owned(), None));
     }
     if let Some(version) = &one.missing_version {

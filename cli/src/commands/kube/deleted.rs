@@ -167,11 +167,12 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     if summary.lost > 0 {
         let lost = counted(summary.lost, "object", "objects");
-        notes.push(format!("only the name was found for {lost}"));
+        notes
+            .push(format!("the contents of {lost} could not be recovered; only the name is known"));
     }
     if args.clean && summary.existing > 0 {
-        let objects = counted(summary.existing, "object exists", "objects exist");
-        notes.push(format!("{objects} again, so `kubectl apply` would change the new object"));
+        let objects = counted(summary.existing, "object has", "objects have");
+        notes.push(format!("{objects} been recreated, so applying this output with `kubectl apply` would modify the new object"));
     }
     if summary.existing_left_out > 0 {
         let objects = counted(summary.existing_left_out, "object is", "objects are");
@@ -188,7 +189,7 @@ fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     }
     if let Some(revision) = summary.left_out_to {
         notes.push(format!(
-            "too many deleted objects; deletions up to revision {revision} are omitted"
+            "there are too many deleted objects to list, so deletions up to revision {revision} are omitted"
         ));
     }
     notes.iter().for_each(|note| context.warn(&format!("note: {note}")));
@@ -214,7 +215,11 @@ fn nothing_in_namespace(args: &kube::Deleted, missing: &Missing, since: &str) ->
         _ => return None,
     };
     let (types, namespace) = (escape(types), escape(args.namespace.as_ref()?));
-    let empty = if missing.exists { "" } else { "; no existing objects were found there either" };
+    let empty = if missing.exists {
+        ""
+    } else {
+        "; no existing objects were found in that namespace either"
+    };
     Some(format!("warning: no deleted {types} were found in namespace {namespace}{since}{empty}"))
 }
 

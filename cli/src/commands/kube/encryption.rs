@@ -47,7 +47,7 @@ fn stored(alike: &StoredAlike) -> String {
 /// unknown.
 fn state(alike: &StoredAlike) -> String {
     match (alike.storage.state, &alike.storage.reason) {
-        (Some(State::Outdated), _) => "the API server would now store these objects differently".to_owned(),
+        (Some(State::Outdated), _) => "these objects are not stored with the key or provider that the API server now uses for writes".to_owned(),
         (Some(State::Closed), Some(reason)) => {
             format!("the API server cannot read them: {}", escape(reason))
         }

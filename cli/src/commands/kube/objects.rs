@@ -111,7 +111,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
     if let Some(key) = &seen.first_stray {
         let (objects, key) = (counted(seen.strays, "object is", "objects are"), for_terminal(key));
         context.warn(&format!(
-            "warning: {path}: {objects} omitted because no API server would use such a key. The first affected key is {key}; use `etcdsnap get` to print its value"
+            "warning: {path}: {objects} omitted because the etcd key is not in the format that the API server uses. The first affected key is {key}; use `etcdsnap get` to print its value"
         ));
     }
 }
@@ -129,7 +129,7 @@ pub fn say_compared(context: &Context, compared: Compared) {
         _ => "the values were not compared with a WAL",
     };
     context.warn(&format!(
-        "note: {which}; a direct edit of the db would be indistinguishable from a client write"
+        "note: {which}. Without this check, a direct edit of the db file looks like a normal client write"
     ));
 }
 

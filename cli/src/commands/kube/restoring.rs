@@ -30,7 +30,7 @@ pub fn say(context: &Context, restoring: &Restoring) {
     if !restoring.definitions.is_empty() {
         let definitions = objects::some(&restoring.definitions, NAMES);
         context.warn(&format!(
-            "note: the cluster needs the definitions of {definitions}. To print a definition, run `kube get PATH crd/NAME --clean`"
+            "note: these objects can only be applied if the cluster has the definitions (CRDs) of {definitions}. To print a definition, run `kube get PATH crd/NAME --clean`"
         ));
     }
     say_claims(context, &restoring.claims);
@@ -43,7 +43,7 @@ pub fn say_caveats(context: &Context, remade: u64, caveats: &Caveats) {
         let objects = counted(remade, "object is", "objects are");
         let kinds = Vec::from_iter(caveats.remade_kinds.iter().map(String::as_str)).join(", ");
         note(format!(
-            "{objects} omitted because the cluster recreates objects of these types ({kinds}). Specify the TYPE to print them"
+            "{objects} omitted because the cluster recreates objects of these types ({kinds}). To print the omitted objects, specify their resource type"
         ));
     }
     if !caveats.without_owner.is_empty() {
@@ -77,7 +77,7 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
         // The output is that state already.
         _ if clean => String::new(),
         (Some(revision), _) => format!(
-            " (revision {revision}); use --rev {} to view the data before termination",
+            " (revision {revision}); use --rev {} to view the data as it was before the namespace started terminating",
             revision.saturating_sub(1)
         ),
         (None, Some(index)) => format!(", with entry {index} of the WAL"),
@@ -86,16 +86,16 @@ pub fn say_termination(context: &Context, one: &Termination, clean: bool) {
     context.warn(&format!("note: namespace {namespace} started terminating at {began}{place}"));
     if !one.earlier_left_out.is_empty() {
         let names = objects::some(&one.earlier_left_out, NAMES);
-        context.warn(&format!("note: these objects are left out because they were deleted before termination began: {names}. Specify the TYPE to print them"));
+        context.warn(&format!("note: these objects are left out because they were deleted before the namespace started terminating: {names}. To print them, specify their resource type"));
     }
     if !one.maybe_earlier.is_empty() {
         let names = objects::some(&one.maybe_earlier, NAMES);
         context.warn(&format!(
-            "warning: review the following objects, which may have been deleted deliberately before termination began: {names}"
+            "warning: review the following objects, which may have been deleted deliberately before the namespace started terminating: {names}"
         ));
     }
     if one.revision.is_none() && one.raft_index.is_none() {
-        context.warn(&format!("warning: the input does not cover the start of termination, so objects in namespace {namespace} may be missing. Look for them in an earlier backup"));
+        context.warn(&format!("warning: the input's history does not go back to when namespace {namespace} started terminating, so some objects may be missing. Look for them in an earlier backup"));
     }
     if one.partial {
         context.warn(&format!(

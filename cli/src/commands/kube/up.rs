@@ -117,7 +117,7 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
     server.is_ready = true;
     context.warn("the API server is ready; press Ctrl-C to stop it");
     let mut unconverted = Some(
-        "note: a conversion webhook was not called, so its custom resources can only be listed in the stored version. Request TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
+        "note: the API server could not call a conversion webhook, so the affected custom resources can only be listed in their stored API version. Specify that version as TYPE.VERSION.GROUP, or use `etcdsnap kube get`",
     );
     while !context.ui.interrupted() {
         server.require_running()?;
@@ -132,18 +132,18 @@ fn serve_objects(context: &Context, args: &Up, dir: &Path, etcd: &Running) -> Re
 fn say_calls(context: &Context, args: &Up) {
     if args.allow_calls {
         return context
-            .warn("warning: the API server will connect to the addresses stored in the file");
+            .warn("warning: the API server will connect to the webhooks, aggregated APIs, nodes and Pods defined in the input file");
     }
-    context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod in the file; pass --allow-calls to allow these connections");
+    context.warn("note: the API server will not connect to any webhook, aggregated API, node or Pod defined in the input file; pass --allow-calls to allow these connections");
     if args.clients.scratch {
-        context.warn("note: writes are accepted without the admission webhooks, but the real cluster's webhooks might reject or modify them");
+        context.warn("note: this API server runs without the admission webhooks, so it may accept writes that the real cluster would reject or modify");
     }
 }
 
 /// Explains why the API server does not start on a file that cannot change. `line` is from its log.
 fn must_write(line: &str) -> anyhow::Error {
     anyhow!(
-        "the API server must write built-in objects before it starts, because the file is from another version or from an API server with different flags. \
+        "the API server must write built-in objects before it starts, because the input was written by another version of Kubernetes or by an API server with different flags. \
          Add --scratch to keep writes in memory, or specify a kube-apiserver of the matching version with --apiserver. The API server's log says: {line}"
     )
 }
@@ -242,7 +242,7 @@ impl ApiServer {
             (None, _) => Ok(()),
             (Some(_), Some((_, line))) if !self.is_ready => Err(must_write(line)),
             (Some(_), _) if self.log.last_words().contains("egress") => bail!(
-                "cannot prevent this API server from connecting to the addresses in the file: use release 1.20 or later, or add --allow-calls. The API server's log says: {}",
+                "cannot prevent this API server from connecting to the addresses stored in the input file. Use kube-apiserver 1.20 or later, or add --allow-calls. The API server's log says: {}",
                 self.log.last_words()
             ),
             (Some(status), _) => {

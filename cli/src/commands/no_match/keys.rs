@@ -124,7 +124,7 @@ impl NoMatch<'_> {
                 "{fact}; to read objects by their Kubernetes names, use `etcdsnap kube get`"
             ),
             Reason::Spelling => format!("check the spelling: {fact}"),
-            Reason::Part => format!("a key must match from its first character: {fact}"),
+            Reason::Part => format!("keys are matched starting at the first character, so include the beginning of the key; {fact}"),
             Reason::Parent => format!("{fact}, which `etcdsnap keys` can list"),
         });
         let next = match reason {

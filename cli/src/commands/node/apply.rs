@@ -135,8 +135,10 @@ impl Applying<'_> {
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
         if staged::rescues_deleted_db(seen, request) {
-            self.console
-                .say("later writes: ", "will be read from the deleted db after etcd has stopped");
+            self.console.say(
+                "later writes: ",
+                "will be recovered from the deleted db file after etcd has stopped",
+            );
         }
         self.run.plan.warnings.extend(next.warnings.iter().chain(&verdict.warnings).cloned());
         verdict.require_accepted(request).inspect_err(|_| {
@@ -232,7 +234,7 @@ impl Applying<'_> {
         console.say(
             "new cluster: ",
             &format!(
-                "only this node, with a new cluster id, starting at revision {}",
+                "this node will be the only member. The cluster gets a new id and starts at revision {}",
                 restored.revision
             ),
         );

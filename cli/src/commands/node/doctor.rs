@@ -61,7 +61,7 @@ pub fn doctor(
         Ok(host) => host,
         Err(error) => {
             let managed = super::managed(&error).ok_or_else(|| {
-                error.context("doctor examines this node when no path is specified")
+                error.context("no path was specified, so doctor tried to examine etcd on this node")
             })?;
             ensure!(
                 managed.data_dir.join("member").exists(),
@@ -132,7 +132,7 @@ impl Report<'_> {
         if matches!(advice.step, Step::Playbook(_)) {
             text += &wrapped(
                 "where: ",
-                "run that command on a machine that has Ansible, the etcdsnap package and SSH access to every node. Pass your backups in etcd_backups, and credentials in etcd_environment",
+                "run that command on a machine that has Ansible, the etcdsnap package and SSH access to every node. List your backups in the etcd_backups variable, and set credentials in etcd_environment",
             );
             text.extend(
                 BY_HAND
@@ -157,7 +157,9 @@ impl Report<'_> {
                 .and_then(|it| it.keys)
                 .map(|keys| format!(", {}", counted(keys, "key", "keys")));
             let verdict = match own.map_or(files.verdict, |it| it.verdict) {
-                "salvage-only" => "damaged, and incomplete without a backup or another member",
+                "salvage-only" => {
+                    "damaged (full recovery requires a backup or another member's data)"
+                }
                 other => other,
             };
             verdict.to_owned() + &keys.unwrap_or_default()

@@ -67,7 +67,7 @@ pub(super) fn show(
             Some((found.vanishing.clone(), found.returning.clone()))
         }
         None => listed().map(|present| {
-            console.say("not counted: ", "objects other than Nodes and volumes, because etcd is still writing. To see those objects, compare a new backup with this one using `etcdsnap kube diff`");
+            console.say("not counted: ", "objects other than Nodes and volumes, because etcd is still modifying its data. To see which objects will change, take a new backup and compare the two backups with `etcdsnap kube diff`");
             (only(&present, &next.landmarks), only(&next.landmarks, &present))
         }),
     };
@@ -137,7 +137,7 @@ fn set_aside(newer: Option<&NewerWrites>, own: Option<i64>, next: i64) -> String
             "this node's data at revision {own} or later. The newer writes could not be counted"
         ),
         (None, None) => {
-            "this node's damaged data. `recover --apply` may be able to preserve the newer writes"
+            "this node's damaged data. `recover --apply` may be able to recover the writes made after the backup"
                 .to_owned()
         }
     }

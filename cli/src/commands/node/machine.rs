@@ -25,7 +25,7 @@ pub(super) fn read(
     let (files, digest) = NodeFiles::beside(&args.path, required, &unpacking, &context.ui)?;
     console.say("certificates and configuration: ", &format!("SHA-256 checksum {digest}"));
     if required.is_none() {
-        console.say("warning: ", "anyone with write access to the backup location can forge the certificates and configuration, including manifests that run as root. Compare this checksum with the one printed by `save`");
+        console.say("warning: ", "anyone with write access to the backup location can forge the certificates and configuration, including manifests that run as root. Check that the checksum above matches the one that `save` printed when it created the backup");
     }
     Ok(files.into())
 }
@@ -35,7 +35,7 @@ pub(super) fn require_usable(files: &NodeFiles) -> Result<()> {
     let own = rustix::system::uname().nodename().to_string_lossy().to_lowercase();
     if let Some(name) = files.host_name().filter(|name| *name != own) {
         bail!(
-            "the node was named {name:?}, but this machine is named {own:?}. Rename this machine if possible. {RECIPE} \"Another name or address\""
+            "the backup was taken on a node named {name:?}, but this machine is named {own:?}. Rename this machine if possible. {RECIPE} \"Another name or address\""
         );
     }
     for address in files.addresses() {

@@ -125,7 +125,7 @@ impl<'a> Source<'a> {
                     .require_space(Some(size_bytes(&host.node.member_dir().join("snap/db"))))?;
                 let mut order = order.clone();
                 order.restore.dry_run = true;
-                Ok(recovered(host, args, order, paths, false).context("etcd is still modifying this node's data, so run `etcdsnap node stop` first. Recovery using only the other inputs failed")?
+                Ok(recovered(host, args, order, paths, false).context("etcd is still modifying this node's data, so run `etcdsnap node stop` first. An attempt to recover without this node's data failed")?
                     .map(|next| NextData { is_partial: true, ..next }))
             }
             Ok(None) => bail!(
@@ -142,7 +142,7 @@ pub(super) fn misfits(fit: &[Finding], with_node_files: bool) -> Result<Vec<&Fin
     let all = Vec::from_iter(fit.iter().filter(|it| it.severity == Severity::Damage));
     if let Some(other) = all.iter().find(|it| with_node_files && it.code == Code::NodeAuthority) {
         bail!(
-            "the certificates and configuration do not belong to this backup, so nothing was changed: {}",
+            "the saved certificates and configuration do not belong to the cluster in this backup, so nothing was changed: {}",
             other.message
         );
     }
@@ -274,12 +274,12 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         .map(|it| format!("{} at revision {}", it.paths.join(" with "), it.revision));
     let (what, command) = match (Vec::from_iter(choices).as_slice(), given.as_slice()) {
         ([], []) if answer.salvage.is_some() => (
-            "Pass a backup too. If you do not have one, use --salvage --dry-run to see what would be lost"
+            "Pass a backup too. If you do not have one, use --salvage --dry-run to see what a partial recovery would lose"
                 .to_owned(),
             command("recover", &["BACKUP".to_owned()], None),
         ),
         ([], _) if answer.salvage.is_some() => (
-            "Without another backup, only incomplete data can be salvaged".to_owned(),
+            "Unless you have another backup, you can salvage only part of the data".to_owned(),
             command("recover", &given, Some("--salvage")),
         ),
         ([], []) => {

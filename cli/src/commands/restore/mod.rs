@@ -30,7 +30,7 @@ use crate::{
 pub(super) const UNRAISED: &str = "warning: the revision is not bumped, so kubelets and controllers that watched the old cluster can miss changes. \
 Restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
 
-const NOT_APPLIED: &str = "note: a running etcd is unchanged. To replace a running member's data, run restore with --apply on that member's node";
+const NOT_APPLIED: &str = "note: this restore does not affect a running etcd. To replace a running member's data, run restore with --apply on that member's node";
 
 /// Creates the data dirs, and prints the commands that start their members.
 pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {

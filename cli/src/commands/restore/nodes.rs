@@ -58,7 +58,7 @@ pub fn owner(context: &Context, nodes: &Nodes) -> Option<Owner> {
     let user = nodes.nodes.first()?.user.as_ref().filter(|_| nix::unistd::geteuid().is_root())?;
     let found = match nodes.nodes.iter().all(|node| node.user.as_ref() == Some(user)) {
         true => args::owner(user),
-        false => Err("the units run as different users".to_owned()),
+        false => Err("the systemd units run etcd as different users".to_owned()),
     };
     found
         .inspect_err(|why| {
@@ -85,7 +85,7 @@ pub fn left_to_do(nodes: &Nodes, warning: &str) -> String {
     let notes = nodes.nodes.iter().map(notes).collect::<String>();
     let copy = output::finding_line(
         "",
-        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management restores the old path, or a drop-in overrides it. etcd then serves the old data",
+        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
     );
     let back = if nodes.back.is_empty() { "" } else { "Only if you need to undo the restore:\n" };
     format!(
@@ -161,7 +161,7 @@ fn notes(node: &Node) -> String {
     for Change { what, before, after } in &node.overruled {
         let before = before.as_deref().unwrap_or_default();
         let line = format!(
-            "{what} is {after} as requested, but both the old and the new manifest specify {before}. Check the addresses and certificates in the manifest"
+            "the restore uses {after} for {what} as requested, but the old and new manifests still specify {before}. Check the addresses and certificates in the manifest"
         );
         text += &output::finding_line("", &format!("warning: {}", escape(&line)));
     }
@@ -171,7 +171,7 @@ fn notes(node: &Node) -> String {
     if node.leaves_mount {
         let old = escape(&node.old_data_dir.display().to_string());
         let line = format!(
-            "{old} is on a separate disk, but the new data dir is not. The steps copy the new data dir to that disk, which needs free space for both the old and the new data"
+            "{old} is on a separate disk, and the steps below copy the new data dir to that disk. Make sure that the disk has room for both the old and the new data"
         );
         text += &output::finding_line("", &format!("warning: {line}"));
     }

@@ -99,7 +99,7 @@ pub const MACHINE: &[Message] = &[
             "cannot open database…(timeout)",
         ],
         cause: "Another process (such as a second etcd or the bbolt tool) has the files open. etcd also logs this message if a large db takes more than ten seconds to open.",
-        advice: "Find the process that holds the lock. `etcdsnap doctor` identifies the process if it is a tool rather than etcd, and lslocks lists all lock holders. Stop the process or let it finish, and etcd will continue. If only this etcd process holds the lock, wait.",
+        advice: "Find the process that holds the lock. `etcdsnap doctor` identifies the process if it is a tool rather than etcd, and lslocks lists all lock holders. Stop the process or let it finish, and etcd will continue. If the only lock holder is the etcd that logged this message, wait for it to finish opening the db.",
         commands: &[DOCTOR, "lslocks --notruncate"],
     },
     Message {

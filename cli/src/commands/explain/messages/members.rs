@@ -7,7 +7,7 @@ const MOVE: &str = "mv DATA-DIR DATA-DIR.old";
 const ADD: &str = "etcdctl member add NAME --peer-urls=PEER-URL";
 const REJOINING: &[&str] = &[LIST, "etcdctl member remove ID", MOVE, ADD];
 
-const RELEASE: &str = "Start the etcd release that you were running before. If you need the release that failed, pass it as VERSION to `etcdsnap doctor`, which prints instructions for converting the data.";
+const RELEASE: &str = "Start the etcd release that you were running before. If you need to run the release that failed to start, replace VERSION in the `etcdsnap doctor` command with that release number. The command prints instructions for converting the data.";
 const REPLACE: &str = "Do not restore while the other members are running, and do not just empty the data dir. Replace this member instead: remove it from the cluster, move its data dir away, add it again, and start it. To do this automatically, run `etcdsnap node rejoin` on the member's node. `etcdsnap doctor` prints the manual steps.";
 const OWN_ENTRY: &str = "Specify --name, --initial-advertise-peer-urls and --initial-cluster together, both when restoring and when starting etcd. --initial-cluster must contain a NAME=PEER-URL entry that exactly matches the other two flags. `etcdsnap members` shows the names and URLs of the old cluster.";
 const REJOIN: &str = "Stop the member that needs to rejoin the cluster. Run the following commands, with etcdctl connected to the other members. Then start the member with the settings printed by the last command. If etcd rejects a command, wait five seconds and try again.";
@@ -65,7 +65,7 @@ pub const RELEASES: &[Message] = &[
         id: "lost-promotion",
         text: "too many learner members in cluster",
         variants: &[],
-        cause: "If etcd exits with this message after an upgrade to 3.6, its db still lists promoted members as learners, because etcd 3.5.0 to 3.5.19 did not record promotions in the db. If `member add` returns this message, you only need to promote another learner first.",
+        cause: "If etcd exits with this message after an upgrade to 3.6, its db still lists promoted members as learners, because etcd 3.5.0 to 3.5.19 did not record promotions in the db. If `member add` returns this message, the cluster has reached its learner limit, and you only need to promote an existing learner first.",
         advice: "Stop the member. Run the following commands to write a repaired data dir and put it in place of the old one. Then start etcd.",
         commands: &[
             "etcdsnap repair-membership DATA-DIR DATA-DIR.new",
@@ -101,7 +101,7 @@ pub const MEMBERS: &[Message] = &[
         id: "bootstrapped",
         text: "has already been bootstrapped",
         variants: &[],
-        cause: "The data dir is empty, but the cluster has a record of this member running before. If the only problem is that the volume is not mounted or that the path has changed, fix that instead of following the steps below.",
+        cause: "The data dir is empty, but the cluster's records show that this member has been started before. If the only problem is that the volume is not mounted or that the path has changed, fix that instead of following the steps below.",
         advice: REJOIN,
         commands: REJOINING,
     },
@@ -168,7 +168,7 @@ pub const MEMBERS: &[Message] = &[
         id: "no-voters",
         text: "removed all voters",
         variants: &[],
-        cause: "A WAL entry removes the last known voting member. Either the only voting member was removed, or a forced start or a restore left an incorrect member list.",
+        cause: "A WAL entry removes the last known voting member. Either the only voting member was removed, or the member list became incorrect after a restore or after etcd was started with --force-new-cluster.",
         advice: "The keys are not affected. Keep the old data dir and restore it to a new directory, specifying the correct member name and URLs.",
         commands: &["etcdsnap restore DATA-DIR --data-dir NEW-DIR"],
     },

@@ -40,7 +40,7 @@ pub const SYMPTOMS: &[Message] = &[
             "KeyFile and CertFile must both be present",
         ],
         cause: "One side of the connection did not present a certificate, or its certificate was rejected.",
-        advice: "Set --cacert, --cert and --key to files from etcd's own CA. kubeadm keeps these files in /etc/kubernetes/pki/etcd. The ca.crt in /etc/kubernetes/pki belongs to a different CA.",
+        advice: "Set --cacert to etcd's CA certificate, and set --cert and --key to a certificate issued by that CA and its private key. kubeadm keeps these files in /etc/kubernetes/pki/etcd. The ca.crt in /etc/kubernetes/pki belongs to a different CA.",
         commands: &[CERTIFICATE],
     },
     Message {

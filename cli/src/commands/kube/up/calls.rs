@@ -23,7 +23,7 @@ pub fn forbid(command: &mut Command, dir: &Path, more: &[String]) -> Result<()> 
     let mut names = more.iter().filter_map(|flag| Some(flag.split('=').next()?.replace('_', "-")));
     if let Some(flag) = names.find(|name| OPENING.contains(&name.as_str())) {
         bail!(
-            "with {flag}, the API server could connect to the addresses in the file: remove that flag, or add --allow-calls"
+            "with {flag}, the API server could connect to the addresses of the real cluster that are stored in the input file. Remove that flag, or add --allow-calls"
         );
     }
     let nowhere =
