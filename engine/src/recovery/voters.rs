@@ -154,7 +154,7 @@ impl Decided {
                 let name = &address.name;
                 if stays && *is_from_joining {
                     return Err(format!(
-                        "the address of {name} is {old} in the data, but {new} in the manifest, which may date from when this node joined. Specify the manifests of all nodes, or all members of the new cluster"
+                        "the address of {name} is {old} in the data, but {new} in the manifest. The manifest may still list the address from when this node joined. Specify the manifests of all nodes, or list all members of the new cluster"
                     ));
                 }
                 self.moved.push(format!(

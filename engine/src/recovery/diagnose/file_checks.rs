@@ -71,7 +71,7 @@ pub(crate) fn check_files(
         found.mismatch.extend(against.into_iter().flat_map(|against| against.findings));
         let detail = match opened.report() {
             Some(_) => "the db is older than the newest raft snapshot",
-            None => "the WAL does not continue from this db",
+            None => "the WAL entries do not continue from where this db ends",
         };
         checks.add(AGAINST_WAL, detail.to_owned(), found.mismatch);
     }
@@ -287,7 +287,7 @@ fn against_detail(opened: &Opened, against: &Against) -> &'static str {
     } else if against.is_whole {
         "the db differs from the data rebuilt from the WAL"
     } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
-        "the db differs from the writes in the remaining WAL entries"
+        "the db does not match the writes that are still recorded in the WAL"
     } else {
         "the WAL does not start at the first entry, so only the newest records were compared"
     }

@@ -45,7 +45,7 @@ pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
         let then = if used && evidence.opened.db_state() == Some(DbState::Sound) {
             "etcd will use this db at startup, and etcdsnap also uses it"
         } else if used {
-            "etcdsnap uses this db. etcd will not start because the member's own db cannot be opened. Trying to start etcd may delete the received db"
+            "etcdsnap reads the received db, but etcd will not start because the member's own db cannot be opened. If you try to start etcd, it may delete the received db"
         } else if received.is_newer {
             "This db is newer than the rest of the member's data, but etcd does not read it. Do not remove it until a running member has its data"
         } else {
@@ -67,7 +67,7 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
     let what = match stray.kind {
         StrayKind::Db(has) => format!("a database with {}", revision(has)),
         StrayKind::DataDir(has) => format!(
-            "member files that were renamed or copied here, with {}",
+            "a renamed or copied member directory containing {}",
             has.map_or_else(|| "an unreadable db".to_owned(), revision)
         ),
         StrayKind::Log { lacking: Some((first, last)), .. } if first == last => {
@@ -118,7 +118,7 @@ pub(super) fn unjudged(
         }
         let more = match &entry.kind {
             EntryKind::SetAside => {
-                ". etcdsnap moved this data here on request. To use it, specify its path"
+                ". etcdsnap moved this data here at a user's request. To use it, specify its path"
             }
             _ if entry.may_hold_data() => ". It may contain data, so keep it",
             _ if is_among_own(opened, path) => "",

@@ -277,8 +277,8 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
 pub(super) fn advised(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if finding.code == Code::MetaHeader && finding.severity == Severity::Damage {
-        finding.message += ". etcd starts on this file and rewrites the header during subsequent commits. `save` and `restore` also write \
-            correct headers. Until then, `bbolt check` and `etcdutl snapshot status` reject the file";
+        finding.message += ". etcd can start with this file and rewrites the header during subsequent commits. `save` and `restore` also write \
+            correct headers. Until the header is rewritten, `bbolt check` and `etcdutl snapshot status` reject the file";
     }
     finding
 }
@@ -544,7 +544,7 @@ fn torn(opened: &Opened, at: &At, found: &mut Found) {
     }
     let (follow, them) = if unsynced == 1 { ("follows", "it") } else { ("follow", "them") };
     let message = format!(
-        "{} {follow} a sector of zeros at {at}. The WAL shows no sign that this write was synced. If there was a power cut, the write was never synced, so the member never acknowledged {them}. If there was no power cut, writes are lost. etcd silently discards {them}",
+        "{} {follow} a sector of zeros at {at}. etcd silently discards {them}, and the WAL does not show that this data was synced to disk. If there was a power cut, the data was never synced, so the member never acknowledged {them}. If there was no power cut, writes are lost",
         counted(unsynced, "entry", "entries")
     );
     found.warn(Verdict::Healthy, Code::UnsyncedWal, message);

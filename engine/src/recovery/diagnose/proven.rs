@@ -60,7 +60,7 @@ impl Proven {
 
 fn repair(key: &[u8], RecordKey { revision, .. }: RecordKey, part: &str) -> Finding {
     let message = format!(
-        "{} at revision {} is repaired with the value from {part} of the WAL",
+        "the value of {} at revision {} is repaired using {part} of the WAL",
         key.escape_ascii(),
         revision.main
     );

@@ -66,7 +66,7 @@ pub(super) fn against_log(
         }
         if unmatched.count > 0 && ours.is_none() {
             let message = format!(
-                "the bucket is missing, but the WAL writes {} to it: {}",
+                "the bucket is missing from the db, but according to the WAL it should contain {}: {}",
                 counted(unmatched.count, "record", "records"),
                 first_of(unmatched.count, &unmatched.keys)
             );

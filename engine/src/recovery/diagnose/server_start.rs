@@ -164,7 +164,10 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
     if !is_received && opened.start_index(server) > contained.unwrap_or_default() {
         return fails(match db_state {
             DbState::Sound => "the db is older than the newest raft snapshot".to_owned(),
-            _ => format!("the db is {}, but a raft snapshot depends on it", db_state.as_str()),
+            _ => format!(
+                "the db is {}, but etcd requires a db to start from the raft snapshot",
+                db_state.as_str()
+            ),
         });
     }
     if let Some(why) = opened.not_replayed() {

@@ -168,7 +168,7 @@ impl Mending {
         let entries = ranges("entry", "entries", &plan.lost_entries)
             .map(|it| format!("no WAL contains {it}: the corresponding writes may be missing, and later transactions may take the wrong branch"));
         let start = plan.start.is_guess.then(|| {
-            format!("cannot determine which WAL entry follows revision {}, so later writes may be missing or repeated", plan.start.revision)
+            format!("cannot determine which WAL entry follows revision {}, so later writes may be missing or applied twice", plan.start.revision)
         });
         mending.holes.extend([records, entries, start].into_iter().flatten().map(hole));
         for chosen in &plan.tables {
@@ -221,8 +221,12 @@ impl Mending {
             }
             Doubt::Torn => "every copy of the value appears to be damaged",
             Doubt::Discredited => "the record exists only in a file whose checksum does not match",
-            Doubt::Contradicted => "replaying the WAL does not reproduce the record found in a db",
-            Doubt::Guessed => "the last change was inferred and could not be confirmed",
+            Doubt::Contradicted => {
+                "the record stored for the key is inconsistent with the writes in the WAL"
+            }
+            Doubt::Guessed => {
+                "etcdsnap inferred the last change to the key but could not confirm it"
+            }
             Doubt::Outdated => "a later change or deletion may be lost",
         };
         let count = keys.len() as u64;

@@ -40,15 +40,15 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "applying the post-restore WAL entries to this db produces the same keys as in the recovered data"
         }
         DiffersOnlyByDamage => {
-            "this db differs only in records that are damaged according to a WAL or most other copies"
+            "this db differs from the recovered data only in damaged records. A WAL or a majority of the other copies confirms the damage"
         }
         BeforeRestoredBackup => {
             "the recovered data was restored from a later backup, and no conflicting keys were found"
         }
         NewerThanState => "this db is newer than the recovered data",
-        AfterRestoredRevision { revision } => {
-            &format!("the recovered data originates from a restore at revision {revision}")
-        }
+        AfterRestoredRevision { revision } => &format!(
+            "the recovered data comes from a cluster that was restored at revision {revision}"
+        ),
         ForksFrom { later_db } => &format!(
             "this db has diverged from {later_db}, and the timeline of the recovered data cannot be determined because the relevant revisions were compacted"
         ),
@@ -56,7 +56,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "cannot confirm that this db is on the same timeline as the recovered data, because the relevant revisions were compacted"
         }
         CompactedAcrossRestore => {
-            "the cluster may later have been restored or started with force-new-cluster, and this db's last writes cannot be verified because the relevant revisions were compacted in the recovered data"
+            "cannot confirm that the recovered data contains this db's last writes, because those revisions were compacted. The cluster may have been restored or started with force-new-cluster since those writes"
         }
         EntriesGiveOtherKeys => {
             "these keys differ from the recovered data after the later WAL entries are applied to this db"
@@ -87,7 +87,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "this db is damaged, but it ends at the same WAL entry as the recovered data and contains no other records"
         }
         DamagedButEarlier => {
-            "this db is damaged, but the recovered data continues from the db's last record, which is intact"
+            "this db is damaged, but its last record is intact and the recovered data continues from that record"
         }
         DamagedAndNewer => {
             "this damaged db is newer than the recovered data and may have contained more writes"
@@ -123,14 +123,14 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "the leader of a later term did not have these entries, and the inputs include too few voters to determine whether the entries were acknowledged"
         }
         FollowedByRestore => {
-            "these entries predate a cluster restore and may not have been preserved"
+            "these entries were written before the cluster was restored, so they may be missing from the restored data"
         }
         AppliedToOtherHistory => "these entries were applied to a db from a diverged timeline",
         AppliedToUnprovenBackup => {
-            "this WAL begins with a restore, but no entry confirms that this backup was the source. If you restored from this backup, specify the revision bump that was used"
+            "this WAL was created by a restore, but no entry confirms that the cluster was restored from this backup. If you restored from this backup, specify the revision bump that was used"
         }
         AppliedToUnprovenDb => {
-            "these entries were applied, but there is no evidence that they follow on from this db"
+            "etcdsnap applied these WAL entries to the db but cannot confirm that they continue that db's history"
         }
         MayBeAppliedTwice => {
             "the db contains writes beyond its consistent index, so the replay may have applied those entries twice"
@@ -151,8 +151,8 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
 
         DeltaOfContainedDb => "the recovered data contains the db that this delta was applied to",
         LaterButNotApplied { cause } | NotApplied { cause } => cause,
-        OtherEntryChosen => "another backup in the same file was chosen",
-        OtherRunChosen => "the requested point in time is in another archiver run",
+        OtherEntryChosen => "this file contains several backups, and a different one was selected",
+        OtherRunChosen => "the requested point in time was recorded by another archiver run",
         NoBaseReadable => "none of the base snapshots in this archiver run can be read",
         RevisionFallsInArchive { from, to } => &format!(
             "the revision in this continuous archive went backwards from {from} to {to}, {SET_BACK}"
@@ -179,7 +179,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "this backup is unusable, but the recovered data is already past the backup's stated revision"
         }
         UnusableButLogsComplete => {
-            "this file cannot be read as a backup, but the WALs contain all writes up to the members' last write"
+            "this file cannot be read as a backup, but the WALs are complete up to the members' last write"
         }
         UnusableAndLater => "this file appears to be a later backup, but nothing in it can be read",
         EarlierBackup { is_sampled: true } => {
@@ -237,7 +237,7 @@ fn log_evidence(evidence: LogEvidence) -> &'static str {
         }
         LogEvidence::Applied => "the entries in this WAL were applied to the recovered data",
         LogEvidence::RestoredFromItsEnd => {
-            "the recovered data originates from a restore at this WAL's last revision"
+            "the recovered data comes from a cluster that was restored to the last revision in this WAL"
         }
     }
 }
@@ -252,7 +252,7 @@ fn skip_cause(cause: SkipCause) -> &'static str {
             "this link is broken, but its target file is in this directory"
         }
         SkipCause::BeforeRestore => {
-            "this backup was not read because the next backup follows a restore and has the same or a higher revision"
+            "this backup was not read because the next backup was taken after a restore and has the same or a higher revision"
         }
         SkipCause::OlderByTime => "this backup was not compared because it has an older timestamp",
     }

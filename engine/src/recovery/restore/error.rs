@@ -27,12 +27,12 @@ pub enum Error {
     Advertised(#[source] UrlError),
     /// etcd allows neither without the other: without the compaction, watches could miss events.
     #[error(
-        "raising the revision and marking it as compacted must be requested together; otherwise, watches would silently miss events"
+        "you must both raise the revision and mark it as compacted, or do neither. Otherwise, watches would silently miss events"
     )]
     BumpWithoutMark,
     /// The raised revision would exceed the range of revisions, or leave too few for the new cluster.
     #[error(
-        "revision {latest} cannot be raised by {bump}: at least 10^12 revisions must remain below 2^63"
+        "revision {latest} cannot be raised by {bump}: to leave room for new writes, at least 10^12 revisions must remain below the limit of 2^63"
     )]
     Bump {
         /// The requested raise.

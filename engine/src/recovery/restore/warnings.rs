@@ -141,7 +141,7 @@ fn cut(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
             Some(LeaseOrphans::DropKeys) => "dropped",
             Some(LeaseOrphans::Detach) => "written without a lease",
             Some(LeaseOrphans::Keep) | None => {
-                "kept unchanged, so etcd logs an error for each key and the keys never expire"
+                "such keys are restored unchanged, so they never expire and etcd logs an error for each one"
             }
         };
         let message = format!(
@@ -238,7 +238,7 @@ fn downgrade(meta: &MetaRecords) -> Option<Finding> {
 fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> {
     if let Some(Err(why)) = own.map(|server| server.starts_on_restored(meta)) {
         let message = format!(
-            "the etcd release in the manifest's image will not start with the restored data because {why}. Change the image, or restore for that release"
+            "the etcd release in the manifest's image will not start with the restored data because {why}. Change the image, or specify that release when you restore"
         );
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }

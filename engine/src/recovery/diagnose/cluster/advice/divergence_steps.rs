@@ -109,7 +109,7 @@ pub(super) fn stop_wrong(nodes: &Nodes<'_>, wrong: &[MemberId]) -> Vec<Step> {
     let gathered = nodes.gathered;
     let stop = |id: &MemberId| {
         let why = format!(
-            "stop etcd on the node of {}. If elected leader, this member could send its db to a lagging member",
+            "stop {} on its node. If this member is elected leader, it could send its db to a lagging member",
             names(gathered, &[*id])
         );
         nodes.stop(&why, Roster::new(gathered).name(*id))
@@ -171,7 +171,7 @@ pub(super) fn save_each(nodes: &Nodes<'_>, divergence: &Divergence) -> Vec<Step>
         }
     }
     if has_new_input {
-        let why = "compare all voters. If a quorum agrees, the output shows how to replace the other members";
+        let why = "compare the data of all voters. If a quorum has the same data, the output shows how to replace the other members";
         steps.push(step(why, (gathered.command)(&Task::Doctor { paths, wal_dirs })));
     }
     steps

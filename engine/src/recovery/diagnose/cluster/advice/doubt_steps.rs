@@ -90,8 +90,7 @@ impl Doubts<'_> {
     /// none.
     fn unreadable_files_step(&self) -> Option<Step> {
         let paths = Some(self.doubtful_paths(Origin::Unread)).filter(|paths| !paths.is_empty())?;
-        let why = "check who owns these files. etcdsnap requires the owner's permissions to read them. Encrypted files also require \
-            the age identity";
+        let why = "check who owns these files. To read them, etcdsnap must run with the owner's permissions. For encrypted files, you must also specify the age identity file";
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 
@@ -151,7 +150,7 @@ impl Doubts<'_> {
                 && !self.suggests_damaged_recovery(path)
         }));
         let why = format!(
-            "move {} away if you know that the recovered data is newer. The next attempt will then skip these entries",
+            "move {} away if you know that the recovered data is newer. The next recovery attempt will skip the WAL entries that you moved",
             listed(&paths, NAMED)
         );
         (!paths.is_empty()).then(|| {

@@ -127,7 +127,7 @@ impl LeftOut {
             (None, None) => "data".to_owned(),
         };
         let Some(writes) = self.writes else {
-            return format!("{place} of {}, which cannot be used", self.held_by);
+            return format!("unusable {place} in {}", self.held_by);
         };
         let keys: Vec<Vec<u8>> = self.keys.iter().map(|key| key.0.clone()).collect();
         format!(

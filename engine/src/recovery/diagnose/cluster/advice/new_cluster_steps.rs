@@ -63,7 +63,7 @@ pub(super) fn recover(
     let what = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::TwoStates), _) => {
             add_save_db_and_wal_steps(gathered, chosen, steps);
-            "save the db data and the WAL data, then compare them"
+            "save the contents of the db and the WAL separately, then compare them"
         }
         (_, Some(recovery)) => {
             add_v2_export_step(gathered, chosen, steps);
@@ -111,7 +111,7 @@ pub(super) fn recover(
         }
         (
             "the other members are lost",
-            "only if so many voters are gone for good that quorum is lost",
+            "only if the cluster has permanently lost too many voters to form a quorum",
         )
     } else {
         return Some(what.to_owned());
@@ -140,7 +140,9 @@ pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given)
         (format!("salvaged-{}", salvage.revision), Given { salvage: true, ..given.clone() });
     let mut step = step(why, command(gathered, &given, None, &name, salvage.bump_revision));
     let only_if = match checked.recovery {
-        Some(_) => "only if you prefer newer data to the consistent data from the recovery above",
+        Some(_) => {
+            "only if you need newer data than the recovery above provides, even if that data is inconsistent"
+        }
         None => NOTHING_ELSE,
     };
     set_condition(
@@ -160,7 +162,7 @@ fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
     if input.is_file || input.member.is_some() || !input.has(Code::HotCopy) {
         return None;
     }
-    let why = "salvage what is left for a new cluster. Unlike a plain salvage, this keeps the members and bumps the revision";
+    let why = "salvage the readable data for a new cluster. Unlike `salvage`, this command keeps the member list and bumps the revision";
     let given = Given { salvage: true, ..given.clone() };
     let mut step = step(why, command(gathered, &given, None, "salvaged", BUMP));
     set_condition(std::slice::from_mut(&mut step), NOTHING_ELSE);
@@ -298,8 +300,7 @@ fn add_new_cluster_steps(
         }
         (true, true, _) => "No acknowledged write is lost".to_owned(),
         (true, false, missing) if missing > 0 && !old_quorum_can_start => format!(
-            "The result contains every write in these files, but {} missing and may have had more writes. Include any other data \
-             dirs",
+            "The result contains every write in these files, but {} missing and may have received more writes. If you have other data dirs, specify them too",
             counted(missing as u64, "voter is", "voters are")
         ),
         (true, false, _) => "The result contains every write in these files".to_owned(),
@@ -381,21 +382,22 @@ fn in_place_recovery_steps(
     }
     let mut steps = Vec::new();
     if has_others {
-        let why = format!("stop etcd on the nodes of {}", shown(&voters));
+        let why = format!("stop etcd on the nodes hosting {}", shown(&voters));
         let stop = nodes.step(&why, NodeAction::Stop, &names(&voters));
         steps.push(stop.after(["power off any etcd node that you cannot reach"]));
     }
-    let place = founder.map_or("one node".to_owned(), |id| format!("the node of {}", shown(&[id])));
+    let place =
+        founder.map_or("one node".to_owned(), |id| format!("the node hosting {}", shown(&[id])));
     steps.push(
         step(
-            format!("start a new cluster on {place} from these files, with {state}"),
+            format!("start a new cluster on {place} using {state} from these files"),
             (gathered.command)(&task),
         )
         .on_node(),
     );
     if voters.len() > 1 {
         let url = roster.client_urls(founder.as_slice()).concat().into_iter().next();
-        let mut why = "join the new cluster on each of the other nodes, one at a time. This command moves the old data away".to_owned();
+        let mut why = "join the other nodes to the new cluster, one at a time. This command moves the old data away".to_owned();
         if url.is_none() {
             why += ". Replace URL with the client URL of the new cluster";
         }
@@ -498,8 +500,10 @@ fn add_save_db_and_wal_steps(gathered: &Gathered<'_>, chosen: &Facts, steps: &mu
         outputs.push(output);
     }
     for output in outputs {
-        let why =
-            format!("check {} for recovery instructions if its data is correct", output.display());
+        let why = format!(
+            "check {} if it contains the correct data. This command prints recovery instructions",
+            output.display()
+        );
         steps.push(step(
             why,
             (gathered.command)(&Task::Doctor { paths: vec![output], wal_dirs: Vec::new() }),
@@ -513,7 +517,7 @@ fn describe_saved_data(way: &Way) -> &'static str {
         Way::Plain | Way::Received(_) => "the data of the db",
         Way::NoWal => "the data in the db alone",
         Way::FromWal => "the data of the WAL alone",
-        Way::LogOf { .. } => "the data in the db with that WAL applied",
+        Way::LogOf { .. } => "the result of applying the WAL to the db",
         Way::To(_) => "the data up to the last intact WAL entry",
     }
 }

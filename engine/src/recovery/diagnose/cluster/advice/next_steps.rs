@@ -88,7 +88,10 @@ pub(super) fn next(
     let rest = RemainingCluster::new(&nodes, logged);
     let mut next = Next::default();
     let input_indexes: Vec<usize> = (0..gathered.facts.len()).collect();
-    next.extend("check the data dir inside that path", nested_data_dir_step(gathered, given));
+    next.extend(
+        "check the data dir found under the specified directory",
+        nested_data_dir_step(gathered, given),
+    );
     if matches!(checked.obstacle, Some(Obstacle::Unread(_))) && next.steps.is_empty() {
         let why = "correct each unreadable path. Omit a path only if its data is lost for good. An unreadable path may contain writes \
             that exist nowhere else, so etcdsnap does not suggest a new cluster yet";
@@ -112,7 +115,7 @@ pub(super) fn next(
         let paths = given.paths(gathered.facts);
         let named = gathered.facts.iter().filter(|one| paths.iter().any(|it| it.path == one.path));
         named.for_each(|one| add_ignored_file_steps(gathered, given, one, steps));
-        Some("check the files that etcd does not read")
+        Some("check the extra files in the data dir, which etcd ignores")
     });
     next.extend(
         "check the other timeline of the continuous archive",
@@ -243,7 +246,7 @@ fn add_single_timeline_steps(
     }
     if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
         next.extend(
-            "pass the restore's source backup and revision bump",
+            "pass the backup and the revision bump that were used to restore the cluster",
             [restore_source_step(gathered, given, unsure)],
         );
     }
@@ -278,7 +281,7 @@ fn add_single_timeline_steps(
     if may_rejoin {
         fall_back(salvage.as_mut_slice(), QUORUM_IS_LOST);
     }
-    next.extend("find more copies, or save what is left", salvage);
+    next.extend("find more copies of the data, or save what is still readable", salvage);
 }
 
 /// Returns the short procedure for a copy of one data dir, derived from the full list of steps in `manual`. For one
@@ -375,7 +378,9 @@ fn add_save_and_compare_steps(nodes: &Nodes<'_>, divergence: &Divergence, next: 
 /// replaces them in the command.
 fn restore_source_step(gathered: &Gathered<'_>, given: &Given, unsure: Unsure) -> Step {
     let mut task = task(gathered, given, Some(None), "recovered", BUMP);
-    let mut first = "recover with only the backup that the cluster was restored from".to_owned();
+    let mut first =
+        "recover with the backup that the cluster was restored from, and omit all other backups"
+            .to_owned();
     if let (Unsure::Doubts(_) | Unsure::Contradicted(_), Task::Recover { paths, .. }) =
         (unsure, &mut task)
     {
@@ -526,7 +531,7 @@ fn add_ignored_file_steps(
                 ),
                 _ => step(
                     format!(
-                        "check {shown} instead, because {because}. The current member is ignored"
+                        "check {shown} instead, because {because}. This command ignores the member's current files"
                     ),
                     doctor(
                         stray.path.clone(),
@@ -573,7 +578,7 @@ fn add_ignored_file_steps(
             |paths: [&Path; 2]| shell::line(paths.map(|word| shell::operand(word).into_owned()));
         steps.push(step(
             format!(
-                "put {shown} back in the WAL in a copy of {}. The file contains writes missing from the member's WAL",
+                "put {shown} back in the WAL dir, working on a copy of {}. This file contains writes missing from the member's WAL",
                 dir.display()
             ),
             format!(
@@ -618,7 +623,7 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
         let all: Vec<String> = running.iter().flat_map(|one| urls(one)).collect();
         let etcdctl = Etcdctl::new(nodes, &all);
         let then = if running.iter().any(|one| one.differs_from_log()) {
-            "A member whose db differs from its WAL passes this check but must still be replaced"
+            "A member whose db differs from its WAL must be replaced even if it is reported as healthy"
         } else {
             "If so, no recovery is required"
         };
@@ -640,7 +645,7 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
         // A snapshot comes from one endpoint.
         let etcdctl = Etcdctl::new(nodes, urls(one).get(..1).unwrap_or_default());
         let why = format!(
-            "take a snapshot of the member that is running on {path}. If its cluster has no leader, stop the member instead, because \
+            "take a snapshot of the running member that uses {path}. If its cluster has no leader, stop the member instead, because \
              a snapshot would not contain all acknowledged writes"
         );
         let etcdsnap_step = step(
@@ -701,11 +706,11 @@ fn add_steps_without_chosen_input(
             let doctor = Task::Doctor { paths: vec![output.clone()], wal_dirs: Vec::new() };
             let (input, way) = (path.clone(), Way::Plain);
             let save = Task::Save { input, is_file: true, wal_dir: None, way, output };
-            let why = "save the db sent by a leader if no other member has the data. If the cluster is still running, just start the \
+            let why = "save the db that this member received from the leader, unless another member has the same data. If the cluster is still running, just start the \
                 member instead";
             steps.push(step(why, (gathered.command)(&save)));
             steps.push(step(
-                "check the saved db for restore instructions",
+                "check the saved db. This command prints restore instructions",
                 (gathered.command)(&doctor),
             ));
         }
@@ -730,7 +735,7 @@ fn add_steps_without_chosen_input(
             (gathered.command)(&survey),
         ));
     }
-    "find an intact backup, or save what is left"
+    "find an intact backup, or save the data that is still readable"
 }
 
 /// Returns a `doctor` step for each earlier timeline of a continuous archive with writes that the recovered state lacks

@@ -71,11 +71,10 @@ impl<'n> Nodes<'n> {
         let command =
             |action| (self.gathered.command)(&Task::Node { action, manifest: Some("FILE".into()) });
         let check = format!(
-            "check on the node of {shown} that the other members have a leader. Replace FILE with this member's unit file or static \
-             pod manifest"
+            "check that the other members have a leader. Run this on {shown}'s node. Replace FILE with its unit file or static pod manifest"
         );
         let replace =
-            format!("replace {shown} with a new member on that node. The old data is kept");
+            format!("replace {shown} with a new member on its node. The old data is kept");
         vec![
             step(check, command(NodeAction::Examine)).on_node(),
             step(replace, command(NodeAction::Rejoin(None))).on_node(),
@@ -173,7 +172,7 @@ impl<'n> Nodes<'n> {
         let remove = old
             .map_or("removes its old member".to_owned(), |id| format!("runs `member remove {id}`"));
         let why = format!(
-            "rejoin the cluster on the node of {shown}. This command {remove}, moves the old data away, and adds and starts a new \
+            "rejoin the cluster from {shown}'s node. This command {remove}, moves the old data away, and adds and starts a new \
                  member"
         );
         self.step(&why, NodeAction::Rejoin(endpoint.cloned()), names)

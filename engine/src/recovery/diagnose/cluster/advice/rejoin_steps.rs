@@ -93,8 +93,7 @@ impl<'r> RemainingCluster<'r> {
         })?;
         let etcdctl = Etcdctl::new(self.nodes, &self.roster.client_urls(&running_voters).concat());
         let why = format!(
-            "check whether the other members have a leader. If so, they have all writes, and a new cluster built from these \
-             files would lose the later writes{}{}",
+            "check whether the other members have a leader. If so, they have all the data, and a cluster rebuilt from these files would lose newer writes{}{}",
             if are_voters_unknown {
                 ". These files list no other members, so run etcdctl on another member's node"
             } else {
@@ -103,7 +102,7 @@ impl<'r> RemainingCluster<'r> {
             etcdctl.password_hint()
         );
         let status = step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]));
-        let why = "check from a cluster node whether the other members have a leader. If so, they have all writes";
+        let why = "check whether the other members have a leader (run on a cluster node). If so, no data is lost";
         let mut main_steps = vec![self.nodes.with_short_leader_check(status, why)];
         let (mut outline, mut broken, mut intact) = (Vec::new(), Vec::new(), Vec::new());
         for (data_dir, standing) in self.stopped_data_dirs() {
@@ -268,7 +267,7 @@ impl<'r> RemainingCluster<'r> {
         let (shown, list) = (self.display_name(data_dir), etcdctl.line(&["member", "list"]));
         match data_dir.member {
             _ if Distribution::of(self.gathered.facts).is_some() => step(
-                format!("delete the Kubernetes node of {shown}. This removes its etcd member"),
+                format!("delete {shown}'s Kubernetes node. This removes its etcd member"),
                 "kubectl delete node NAME",
             ),
             Some(id) => {
@@ -294,7 +293,7 @@ impl<'r> RemainingCluster<'r> {
     fn add_back_steps(&self, data_dir: &Facts, later: &[&Facts], etcdctl: &Etcdctl) -> Vec<Step> {
         let shown = self.display_name(data_dir);
         if let Some(distribution) = Distribution::of(self.gathered.facts) {
-            return vec![distribution.rejoin(&format!("on the node of {shown}"))];
+            return vec![distribution.rejoin(&format!("on {shown}'s node"))];
         }
         let role = self.rejoin_role(data_dir);
         let mut steps = match data_dir.member.and_then(|id| self.roster.member(id)) {

@@ -108,13 +108,13 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
     } else if !outdated_copies.is_empty() {
         // Dirs are usually copied together.
         format!(
-            "No data is lost, but only if no other data dir is an older copy like {}",
+            "The data in {} is outdated. No data is lost, provided that the other data dirs are current",
             listed(&outdated_copies)
         )
     } else if has_finding(Code::UnsyncedWal, Severity::Warning) {
         "No data is lost if the zeros in the WAL were caused by a power cut".to_owned()
     } else if has_finding(Code::TornWal, Severity::Warning) {
-        "No data is lost if the WAL was copied completely, but its last file is shorter than expected".to_owned()
+        "No data is lost if the WAL was copied completely. However, the last WAL file is shorter than expected".to_owned()
     } else if has_finding(Code::RefusedTxn, Severity::Warning) {
         "No data is lost, but see the warning about a refused transaction".to_owned()
     } else if was_forced_new_cluster {
@@ -175,8 +175,11 @@ pub(super) fn start(
         // The files alone cannot rule this out.
         [] if voters > 1 && possible_loss.is_none() => format!(", provided that {NEWEST}"),
         [] => String::new(),
-        [one] => format!(", unless {one}, which is far behind, is an older copy of its data dir"),
-        many => format!(", unless one of {}, which are far behind, is an older copy", listed(many)),
+        [one] => format!(", unless {one} is an outdated copy (it is far behind the other members)"),
+        many => format!(
+            ", unless one of {} is an outdated copy (they are far behind the other members)",
+            listed(many)
+        ),
     };
     // Only the first step says this.
     let mut outlook = format!("{all}. {lost}{unless}");
@@ -237,14 +240,14 @@ pub(super) fn start(
                 _ => ("these files", "what it needs"),
             };
             steps.push(step(
-                format!("move {files} away on the node of {shown}. {ORIGINAL}. etcd rebuilds {rebuilt} from the WAL when it \
+                format!("move {files} away on {shown}'s node. {ORIGINAL}. etcd rebuilds {rebuilt} from the WAL when it \
                     starts{outlook}"),
                 moved_aside(files_to_move),
             ));
             outlook.clear();
         }
         let why = format!(
-            "start etcd on the node of {shown} with its real data dir{}{waits}{outlook}",
+            "start {shown} on its node with its original data dir{}{waits}{outlook}",
             nodes.start_caveat()
         );
         steps.push(nodes.start(&why, &[roster.name(id)]).with_short_form([]));
@@ -284,9 +287,9 @@ pub(super) fn replace(
         for id in lost_voters {
             let shown = roster.display_name(id);
             let remove = format!(
-                "delete the Kubernetes node of {shown} once the other members are running. This removes its etcd member"
+                "delete {shown}'s Kubernetes node once the other members are running. This removes its etcd member"
             );
-            let rejoin = distribution.rejoin(&format!("on the node of {shown}"));
+            let rejoin = distribution.rejoin(&format!("on {shown}'s node"));
             ReplacementNeed::new(good, &roster, id, data_dir_of(id))
                 .add(vec![step(remove, "kubectl delete node NAME"), rejoin], steps);
         }
@@ -376,7 +379,7 @@ impl ReplacementNeed {
         match data_dir {
             _ if good.wrong.contains(&id) => Self::Always("it has diverged".to_owned()),
             None => Self::OnlyIf(format!(
-                "only if the data dir of {shown} is lost for good (otherwise, check that data dir with these paths before starting \
+                "only if the data dir of {shown} is lost for good (otherwise, check it along with the other inputs before starting \
                  the member)"
             )),
             Some(dir) if dir.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
@@ -452,7 +455,7 @@ impl Returning<'_> {
             if *missing { ". For --initial-cluster, use what `member add` printed" } else { "" };
         steps.push(step(
             format!(
-                "start etcd on the node of {shown} with an empty data dir and --initial-cluster-state existing. Use its unit or \
+                "start etcd on {shown}'s node with an empty data dir and --initial-cluster-state existing. Use its unit or \
                  manifest, or this command{cluster}"
             ),
             shell::line(words),
@@ -500,7 +503,7 @@ pub(super) fn move_away(data_dir: &Facts, shown: &str) -> Step {
 
 /// The action that must precede a move of the data dir of the member `shown`.
 fn stop_before_move(shown: &str) -> String {
-    format!("stop etcd on the node of {shown}. It must not restart automatically")
+    format!("stop {shown} on its node. It must not restart automatically")
 }
 
 /// Returns the step that stops the member called `shown` and renames its data dir. Only a snapshot of that member is among

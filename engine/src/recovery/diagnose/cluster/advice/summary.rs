@@ -207,7 +207,7 @@ fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quor
             format!("cannot determine whether {member} will start with the correct data: {why}")
         }
         (_, None) if quorum.majority => format!("{member} has all its data"),
-        _ => "do not start etcd on these files".to_owned(),
+        _ => "do not start etcd with these files".to_owned(),
     }
 }
 

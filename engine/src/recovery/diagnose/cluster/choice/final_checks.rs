@@ -279,14 +279,14 @@ fn describe_recovery(
 fn wrong_restore_finding(origin: Origin) -> Option<Finding> {
     if let Some(bump) = origin.better_bump {
         let message = format!(
-            "the comparisons in the WAL fit a bump of {bump} better than the specified bump, so some transactions may have taken \
+            "the transaction conditions in the WAL suggest a revision bump of {bump} instead of the specified value, so some replayed transactions may have taken \
              the wrong branch"
         );
         return Some(Finding::damage(Code::RestoreUnknown, Place::File, message));
     }
     let Origin { doubts, explained, .. } = origin;
     let message = format!(
-        "{doubts} of the revisions in the WAL's transaction conditions do not match the backup ({explained} match). If the cluster was restored from a different backup, these writes are lost"
+        "{doubts} of the revisions in the WAL's transaction conditions do not match the backup ({explained} match). If the cluster was restored from a different backup, the writes made by these transactions are lost"
     );
     (doubts > explained.max(2)).then(|| Finding::damage(Code::RestoreUnknown, Place::File, message))
 }

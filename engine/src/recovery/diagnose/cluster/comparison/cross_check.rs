@@ -120,7 +120,7 @@ fn unresolved_disagreement(inputs: &Inputs<'_>, conflict: &Conflict) -> Disagree
     let Conflict { old, new, mismatch, .. } = conflict;
     let cause = match mismatch.ambiguous {
         Some(index) => format!(
-            "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this is the cause"
+            "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this entry caused the difference"
         ),
         None => "etcdsnap cannot determine which of the two dbs is damaged".to_owned(),
     };

@@ -223,7 +223,7 @@ impl LogFacts {
         match self.dependent {
             0 => String::new(),
             count => format!(
-                ". {} in this WAL, so the result may be wrong without the restored data. Find these writes in the WAL and repeat them too",
+                ". {} in this WAL. Such writes depend on the restored backup, so the result may be wrong without it. Find these writes in the WAL and reapply them manually",
                 counted(
                     count,
                     "conditional update or deletion is",
