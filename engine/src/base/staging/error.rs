@@ -90,6 +90,6 @@ pub enum Refusal {
     #[error("has a name that is too long to add a temporary file suffix")]
     LongName,
     /// The file was replaced by something else during the work.
-    #[error("was replaced by something else in the meantime; nothing was overwritten")]
+    #[error("was replaced by something else while etcdsnap was running; nothing was overwritten")]
     Changed,
 }

@@ -206,7 +206,9 @@ impl fmt::Display for Tree {
                 f,
                 "the tree at page {root}, which was detected as a root page from its content (a newer tree may exist)"
             ),
-            Tree::None => f.write_str("no tree: all pages were identified by their content"),
+            Tree::None => {
+                f.write_str("individual pages, identified by their content (no tree was used)")
+            }
         }
     }
 }

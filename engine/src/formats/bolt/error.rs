@@ -165,7 +165,7 @@ pub enum Error {
     },
     /// The elements of a leaf are together longer than the page, so some of them overlap.
     #[error(
-        "page {page} element {index}: elements overlap because their combined size exceeds the space in the page"
+        "page {page} element {index}: some elements overlap (their combined size exceeds the space in the page)"
     )]
     SharedBytes {
         /// The page.

@@ -52,7 +52,7 @@ pub enum Damage {
     /// There are zeros where records were written: entries of a later write follow, or the db contains one of these
     /// entries, which only happens after the write was synced. Servers mistake the zeros for an interrupted write or for the end
     /// of the log, and truncate the segment here.
-    #[error("there are zeros where records were written; {}", behind_said(*records, *entries))]
+    #[error("the WAL segment contains zeros where records were written; {}", behind_said(*records, *entries))]
     Zeros {
         /// Number of intact records that follow, in all segments.
         records: u64,

@@ -446,7 +446,7 @@ impl Search<'_> {
                 remarks.push(undone(&transit, is_proven));
             } else {
                 let message = format!(
-                    "{}. etcdsnap reversed the changes while reading but could not verify the result with a SHA-256 checksum",
+                    "{}. etcdsnap reconstructed the original data but could not verify the result with a SHA-256 checksum",
                     causes(&transit)
                 );
                 checked = Checked {
@@ -533,7 +533,7 @@ fn causes(transit: &[Transit]) -> String {
 
 fn undone(transit: &[Transit], is_proven: bool) -> Finding {
     let proof = if is_proven {
-        "etcdsnap reversed the changes while reading, and the SHA-256 checksum confirms every byte"
+        "etcdsnap reconstructed the original data, and the result matches its SHA-256 checksum"
     } else {
         "the text was skipped"
     };

@@ -33,7 +33,7 @@ impl Unapplied {
 
     /// An entry of an archive that should be a backup, but is none.
     pub fn ruined(path: impl Into<PathBuf>) -> Self {
-        let why = "an entry with a backup file name but no meta page";
+        let why = "a file that is named like a backup but has no bbolt meta page";
         Self { kind: UnappliedKind::Ruined, ..Self::unknown(path, why) }
     }
 

@@ -204,7 +204,7 @@ fn findings(bounds: &Settled, nodes: &Nodes) -> Vec<Finding> {
     let conflict = bounds.conflict.and_then(|conflict| {
         let by = conflict.first.since(conflict.then);
         let message = format!(
-            "this revision was written at {} or later, but a later revision was written at {} or earlier. Either a clock was set back, or two \
+            "timestamps are out of order: this revision was written at or after {}, but a later revision was written at or before {}. Either a clock was set back, or two \
              clocks differ by at least {} s",
             conflict.first,
             conflict.then,

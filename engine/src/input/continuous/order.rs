@@ -51,7 +51,7 @@ pub fn disorder(runs: &[Run]) -> Option<String> {
     let (one, next) =
         pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;
     Some(format!(
-        "the sequence numbers and start times of two archiver runs are inconsistent, possibly because of a delayed mount or an incorrect clock. {} is treated as newer than {}",
+        "the sequence numbers of two archiver runs do not match the order of their start times, possibly because the volume was mounted late or a clock was wrong. {} is treated as newer than {}",
         next.path.display(),
         one.path.display()
     ))

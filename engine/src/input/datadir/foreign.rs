@@ -309,9 +309,10 @@ fn text(bytes: &[u8]) -> Option<Foreign> {
         () if starts("-----BEGIN PGP MESSAGE-----") => {
             ("GPG-encrypted", Decrypt("gpg --output OUT --decrypt FILE"))
         }
-        () if starts("-----BEGIN ") => {
-            ("a PEM file", Other("the file contains a key, a certificate or a message"))
-        }
+        () if starts("-----BEGIN ") => (
+            "a PEM file",
+            Other("the file contains a key, a certificate or other cryptographic data"),
+        ),
         () if starts("<!doctype html") || starts("<html") => ("an HTML page", Other(ANSWERED)),
         () if starts("<?xml") || starts("<error") => ("an XML document", Other(ANSWERED)),
         () if starts("version https://git-lfs") => {

@@ -65,10 +65,10 @@ impl Links {
             let why = match chain.history.cmp(&own.history) {
                 Ordering::Equal => continue,
                 Ordering::Less => {
-                    "part of an earlier timeline, from before the revision went backwards; to read that timeline, specify its last file"
+                    "belongs to an earlier timeline, which ended when the cluster's revision went backwards; to read that timeline, specify its newest snapshot file"
                 }
                 Ordering::Greater => {
-                    "part of a later timeline, from after the revision went backwards; to read that timeline, specify its last file"
+                    "belongs to a later timeline, which began when the cluster's revision went backwards; to read that timeline, specify its newest snapshot file"
                 }
             };
             parts.extend(chain.files().map(|file| Unapplied::unknown(&file.path, why)));
@@ -204,7 +204,8 @@ pub(super) fn open(
         }));
     }
     if let Some(revision) = revision.filter(|revision| options.to.is_some() && *revision != to) {
-        let message = format!("the delta chain reaches revision {revision}, not {to}");
+        let message =
+            format!("the delta chain reaches revision {revision}, but revision {to} was requested");
         opened.remarks.push(Finding::warning(Code::MomentNotReached, Place::File, message));
     }
     let is_rival = |(one, next): &(&Stored, &Stored)| {
@@ -212,8 +213,7 @@ pub(super) fn open(
         links.is_some_and(|(one, next)| one != next && next.first <= one.last.min(to))
     };
     let rivals = chain.deltas.iter().zip(chain.deltas.iter().skip(1)).filter(is_rival);
-    let why =
-        "revisions that overlap the previous delta snapshot (the two copies were not compared)";
+    let why = "some revisions are in both this delta snapshot and the previous one, and the two copies were not compared";
     opened.leave_out(rivals.map(|(_, next)| Unapplied::unknown(&next.path, why)).collect());
     Ok(opened)
 }
@@ -282,7 +282,7 @@ fn apply(
     if leases > 0 {
         let leases = counted(leases, "lease was", "leases were");
         let message = format!(
-            "{leases} granted after the full snapshot. The TTL is unknown, so the attached keys do not expire"
+            "{leases} granted after the full snapshot. Delta snapshots do not record lease TTLs, so the attached keys will not expire"
         );
         remarks.push(Finding::warning(Code::DeltasApplied, Place::File, message));
     }

@@ -225,7 +225,7 @@ fn loss(broken: &replay::Broken) -> String {
         ),
         (true, _) => {
             format!(
-                "the db contains the lost entries, so no write up to entry {good_to} is missing, but the WAL cannot confirm all values"
+                "the lost WAL entries were already applied to the db, so no write up to entry {good_to} is missing, but some values in the db cannot be checked against the WAL"
             )
         }
         (false, Some((first, last))) if first == last => {

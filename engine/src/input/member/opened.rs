@@ -312,7 +312,7 @@ impl Opened {
         let unpack = |outline: &Outline| {
             if outline.is_continued(self.bytes()) {
                 return Err(archive::Error::Undecodable(
-                    "decompressing the snapshot would discard the applied WAL entries".into(),
+                    "cannot decompress the snapshot after WAL entries have been applied to it, because those changes would be lost".into(),
                 ));
             }
             let (spool, checked, _) = archive::decompress(

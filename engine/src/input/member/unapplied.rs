@@ -90,7 +90,7 @@ pub(super) fn after_base(path: &Path, unpacking: &Unpacking) -> Vec<Unapplied> {
         |_| vec![run.to_owned()],
         |it| it.folders.into_iter().filter(has_later).collect(),
     );
-    let why = "entries newer than this base snapshot; to apply them, specify the continuous archive directory";
+    let why = "WAL entries newer than this base snapshot; to apply them, specify the continuous archive directory";
     folders.into_iter().map(|folder| Unapplied::unknown(folder, why)).collect()
 }
 

@@ -121,7 +121,7 @@ pub enum BootError {
     },
     /// The db has more revisions than the entries of the log can have created.
     #[error(
-        "the db is at revision {revision}, but the entries up to its consistent index {consistent_index} can produce at most revision {}. The db was restored, and the WAL predates the restore", consistent_index.saturating_add(1)
+        "the db is at revision {revision}, but with consistent index {consistent_index} the revision should be {} or lower. The db was restored from a snapshot, and the WAL predates the restore", consistent_index.saturating_add(1)
     )]
     OtherHistory {
         /// Revision of the db.
@@ -131,7 +131,7 @@ pub enum BootError {
     },
     /// The log did not write the newest values in the db.
     #[error(
-        "the WAL has no matching write for {values} of the newest values in the db: the db and the WAL have diverged"
+        "cannot find {values} of the db's newest values in the WAL: the db and the WAL have diverged"
     )]
     OtherValues {
         /// How many of the newest values it did not write.
@@ -139,7 +139,7 @@ pub enum BootError {
     },
     /// According to the db, its last entry has a later term than the log says.
     #[error(
-        "entry {index} has term {db} in the db but at most term {log} in the WAL: the db and the WAL have diverged"
+        "entry {index} has term {db} in the db but term {log} or lower in the WAL: the db and the WAL have diverged"
     )]
     OtherTerm {
         /// Consistent index of the db.
@@ -151,7 +151,7 @@ pub enum BootError {
     },
     /// The db lacks values that the log wrote before the last entry in the db.
     #[error(
-        "the db matches only {found} of the {keys} keys written in the WAL up to entry {index} (the last entry in the db): the db and the WAL have diverged"
+        "the WAL records writes to {keys} keys up to entry {index} (the last entry applied to the db), but the db has a matching value for only {found} of them: the db and the WAL have diverged"
     )]
     NotKin {
         /// Consistent index of the db.
@@ -163,7 +163,7 @@ pub enum BootError {
     },
     /// The db already contains entries after the requested one.
     #[error(
-        "the db already contains entries up to {db}, so reading the data at entry {to} requires a WAL that begins at entry 1"
+        "the db already contains entries up to {db}, so the data as of entry {to} must be rebuilt from scratch, which requires a WAL that begins at entry 1"
     )]
     DbAhead {
         /// Consistent index of the db.
@@ -191,7 +191,7 @@ pub enum BootError {
     },
     /// There is no usable db, and the log was begun beside a db that already had data.
     #[error(
-        "etcd created this WAL for an existing db, so the WAL does not contain the earlier data"
+        "the db already contained data when etcd created this WAL, so the db cannot be rebuilt from the WAL alone"
     )]
     NewLog,
     /// The log is damaged. The engine does not refuse such a log, but reads it up to the damage.

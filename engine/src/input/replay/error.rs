@@ -42,7 +42,7 @@ pub enum Error {
     },
     /// Puts that keep the old value copy it, and together these copies exceed the memory limit.
     #[error(
-        "put requests that reuse the existing value total {bytes} bytes, exceeding the limit of {limit}"
+        "replaying the put requests that keep a key's existing value would copy {bytes} bytes, which exceeds the limit of {limit}"
     )]
     Copies {
         /// Total length of the copied values in bytes.

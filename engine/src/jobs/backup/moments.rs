@@ -236,7 +236,9 @@ impl Survey<'_> {
         for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
             let why = match () {
                 () if one.history != next.history => "the cluster was restored or replaced",
-                () if one.run != next.run => "the member's WAL no longer contained the entries",
+                () if one.run != next.run => {
+                    "the member's WAL no longer contained the entries for that period when archiving resumed"
+                }
                 () => "a WAL chunk is lost",
             };
             let message = format!("a gap from {} to {}: {why}", one.to, next.from);

@@ -107,7 +107,7 @@ impl Sender {
         };
         let learner = self
             .is_learner
-            .then(|| "is a learner, so the cluster does not wait for it to catch up".to_owned());
+            .then(|| "is a learner and may be behind, because the cluster commits writes without waiting for learners".to_owned());
         let warning = |what| {
             Finding::warning(
                 Code::SenderBehind,

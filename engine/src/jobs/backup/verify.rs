@@ -187,7 +187,10 @@ fn of_state(
 ) -> Result<Verification, Error> {
     let (mut verification, is_usable) = of_input(input, known, &options.reading, progress)?;
     if options.against_log && verification.checks.iter().all(|check| check.name != AGAINST_WAL) {
-        verification.skip(AGAINST_WAL, "not compared: no WAL can be applied to the db");
+        verification.skip(
+            AGAINST_WAL,
+            "the db was not compared with a WAL because no usable WAL was found",
+        );
     }
     let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
     of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;
@@ -213,7 +216,7 @@ fn of_strays(
     match unread {
         None => verification.add(
             "strays",
-            "other files in the data dir may contain more writes".to_owned(),
+            "other files in the data dir may contain writes that are missing from the db and the WAL".to_owned(),
             strays,
         ),
         Some(_) => verification.add_findings(strays),
@@ -310,7 +313,7 @@ fn of_input(
     findings.extend(input.remarks().iter().filter(|it| it.code == Code::ArchiveEntry).cloned());
     let detail = match (has_loss, is_sound) {
         (true, _) => "part of the snapshot is lost",
-        (false, false) => "damaged, but the snapshot in it is complete",
+        (false, false) => "the file is damaged, but the snapshot in it is complete",
         (false, true) => "unpacked, all checksums match",
     };
     verification.add("archive", detail.to_owned(), findings);

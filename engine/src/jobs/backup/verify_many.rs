@@ -328,7 +328,7 @@ fn verify_part(
             Reached { next_chunk: (first + done) % all, has_passed_end: first + done >= all };
         let mut verification = Verification::default();
         let detail = format!(
-            "checksums only: {done} of {all} chunks (from chunk {first} onward), the index and the metadata"
+            "checked only the checksums of the index, the metadata and {done} of {all} chunks (from chunk {first} onward)"
         );
         verification.add("archive", detail, checked.findings);
         Ok(Some((verification, kind)))

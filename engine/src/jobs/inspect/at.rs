@@ -45,7 +45,7 @@ impl At {
         let Self { revision, certain, possible, .. } = *self;
         let uncertain = (certain != Some(possible)).then(|| {
             let first = certain.map_or(1, |certain| certain.saturating_add(1));
-            let message = format!("using revision {revision} for {time}, but revisions {first} to {possible} may have been written before or after that time");
+            let message = format!("using revision {revision} for {time}, but it is unknown whether revisions {first} to {possible} were written before or after that time");
             Finding::warning(Code::MomentUncertain, Place::File, message)
         });
         let short = self.next.is_none().then(|| {
@@ -146,7 +146,7 @@ pub(crate) fn choose(
 Wanted::Earliest => certain.unwrap_or(oldest).max(oldest),
         Wanted::Certain => certain.filter(|certain| *certain >= oldest).ok_or_else(|| {
             let message = format!(
-                "no revision in the file is known to have been written before {time}: revisions {oldest} to {possible} may be earlier or later. Review their changes and specify a revision number"
+                "no revision in the file is known to have been written before {time}: revisions {oldest} to {possible} may be earlier or later than that time. Review the changes in those revisions and specify a revision number"
             );
             refused(Cause::Option(message.into()))
         })?,

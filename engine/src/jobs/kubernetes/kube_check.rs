@@ -109,7 +109,7 @@ impl Judge<'_> {
         let keys = self.keys.filter(|_| !key.is_internal())?;
         let encrypted = Encrypted::parse(value);
         let storage = audit(Some(keys), (key.group, key.resource), etcd_key, encrypted.as_ref());
-        let plain = "not encrypted, but the encryption configuration has no identity provider";
+        let plain = "the object is not encrypted, and the API server cannot read it because the encryption configuration has no identity provider";
         (storage.state == Some(State::Closed))
             .then(|| Flawed::locked(stored, storage.reason.as_deref().unwrap_or(plain)))
     }

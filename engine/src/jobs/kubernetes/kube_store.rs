@@ -232,8 +232,7 @@ impl Store<'_> {
     pub(crate) fn require_objects(&self) -> Result<(), Error> {
         let path = &self.input.located().path;
         if self.input.is_wal_only() {
-            let message =
-                "no record in the db can be read, so only the WAL can contain Kubernetes objects";
+            let message = "no record in the db can be read, so Kubernetes objects can only be recovered from the WAL";
             return Err(Error::new(Cause::Option(message.into())).at(path).hint(Hint::Past));
         }
         self.layout.require_objects(path)

@@ -154,7 +154,7 @@ impl Chooser<'_> {
                     later.filter(|next| next.base.made == Made::Mismatch && reached.applied > 0)
                 {
                     let message = format!(
-                        "the keys in the continuous archive had diverged from the member's keys by {}, so this data may be wrong",
+                        "the keys in the continuous archive did not match the member's keys at {}, so the data read from the archive may be wrong",
                         next.base.time
                     );
                     remarks.push(warning(Code::ArchiveMismatch, message));
@@ -255,7 +255,7 @@ impl Chooser<'_> {
         let doubt = match (self.goal.moment, reached.last, reached.next) {
             _ if self.goal.index.is_some() => None,
             (Some(Moment::At(time)), Some(last), _) if last.1.since(time) > EXACT => Some(format!(
-                "the last entries may be later than {time}: they were written {}",
+                "the result may include writes made after {time}: the last applied WAL entries were written {}",
                 between(last)
             )),
             (Some(Moment::At(time) | Moment::Before(time)), _, next)
@@ -266,7 +266,7 @@ impl Chooser<'_> {
                         format!("the continuous archive ends at {current}, before {time}")
                     }
                     Some(next) => format!(
-                        "the next entries may be earlier than {time} too: they were written {}",
+                        "the result may be missing writes made before {time}: the first WAL entries that were not applied were written {}",
                         between(next)
                     ),
                     None => format!(
@@ -276,7 +276,7 @@ impl Chooser<'_> {
                 })
             }
             (None, ..) if self.runs.last() != Some(&start.run) => Some(format!(
-                "the newest archiver run has no base snapshot, so the data is only current as of {current}"
+                "the newest archiver run has no base snapshot, so changes made after {current} may be missing"
             )),
             _ => None,
         };

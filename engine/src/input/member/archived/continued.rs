@@ -65,8 +65,7 @@ impl Wal<'_> {
         match self {
             Self::None => {}
             Self::Needless => {
-                let message =
-                    "the continuous archive contains this point in time, so the WAL was not read";
+                let message = "the continuous archive already covers the requested point in time, so the WAL was not read";
                 opened.remarks.push(Finding::note(Code::ArchiveMoment, Place::File, message));
             }
             Self::Untimed(dir) => {

@@ -34,8 +34,10 @@ pub(super) fn histories(
         progress.go_on()?;
         let (what, is_contained) = match compared {
             Some(Ok(compared)) => compared,
-            Some(Err(error)) => (format!("cannot be compared with it ({error})"), false),
-            None => ("was not compared with this data".to_owned(), false),
+            Some(Err(error)) => {
+                (format!("cannot be compared with the selected timeline ({error})"), false)
+            }
+            None => ("was not compared with the selected timeline".to_owned(), false),
         };
         let run = start.as_ref().map_or(last, |start| &start.run);
         let way = match run.path.parent().and_then(|dir| options.unpacking.series_in(dir)) {

@@ -69,7 +69,7 @@ pub fn against_rest(
         && let Some((count, named)) = writes.changed(suspects(), &pins, &entries).or_else(early)
     {
         let message = format!(
-            "the WAL has a different value for {}: {named}. The difference is expected if etcd rejected those writes, which cannot be determined from the files",
+            "compared with the db, the WAL has a different value for {}: {named}. This is normal if etcd rejected those writes, but the files do not show whether it did",
             counted(count, "record", "records")
         );
         findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
@@ -472,7 +472,7 @@ impl Writes {
         });
         let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
         let message = format!(
-            "the db is missing a revision recorded in the WAL: entry {index} repeats a put request, but the db contains too few matching records"
+            "the db is missing a revision recorded in the WAL: the same put request occurs more times in the WAL than in the db (see entry {index})"
         );
         Some(Finding::damage(Code::WriteNotInDb, Place::File, message))
     }

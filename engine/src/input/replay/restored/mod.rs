@@ -49,7 +49,7 @@ pub(crate) struct Origin {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Unsure {
     #[error(
-        "the WAL's transactions depend on the revision bump used in the restore, and more than one bump value is possible"
+        "cannot determine which revision bump was used to restore the cluster, and the outcome of transactions in the WAL depends on that value"
     )]
     Bump,
     #[error("the WAL matches more than one backup")]
@@ -58,7 +58,7 @@ pub(crate) enum Unsure {
         counted(*.0 as u64, "transaction condition refers to a revision", "transaction conditions refer to revisions"))]
     Doubts(usize),
     #[error(
-        "the WAL shows that the cluster began at revision {0}, which does not match this backup and this revision bump"
+        "the WAL shows that the restored cluster began at revision {0}, but restoring this backup with this revision bump produces a different revision"
     )]
     Contradicted(i64),
 }

@@ -174,7 +174,7 @@ impl Keys {
                 Unopened::Kms(why) => Finding::warning(
                     Code::NodeKey,
                     Place::File,
-                    format!("the encryption key for {objects}, was not checked: {why}"),
+                    format!("did not check the encryption key for {objects}: {why}"),
                 ),
             }
         });

@@ -179,7 +179,7 @@ impl NodeFiles {
             return Err(refused(
                 path,
                 format!(
-                    "the SHA-256 checksum is {digest}, not the required one. Either the specified checksum is not for this backup's certificate and configuration bundle, or the bundle has been replaced"
+                    "the certificate and configuration bundle has SHA-256 checksum {digest}, not the required one. Either you specified the wrong checksum, or the bundle has been replaced"
                 ),
             ));
         }

@@ -31,7 +31,7 @@ pub(super) fn open(
     if own.is_some_and(|own| own.segments == log.segments && own.metadata == log.metadata) {
         Ok(opened)
     } else {
-        Err("the db does not belong to the listed WAL segments".to_owned())
+        Err("the listed WAL segments do not belong to this db".to_owned())
     }
 }
 

@@ -49,7 +49,7 @@ impl Since {
             warn(
                 Code::MomentUncertain,
                 format!(
-                    "changes are listed starting at revision {first}, and some may be earlier than {time}"
+                    "the list starts at revision {first} and may include changes made before {time}"
                 ),
             );
         }
@@ -90,7 +90,7 @@ impl Since {
         let earliest = past.written(first).not_before;
         if !input.is_wal_only() && earliest.is_none_or(|bound| time.since(bound.time) > EXACT) {
             let message = format!(
-                "changes are listed starting at revision {first}, and some may be earlier than {time}"
+                "the list starts at revision {first} and may include changes made before {time}"
             );
             findings.push(Finding::warning(Code::MomentUncertain, Place::File, message));
         }

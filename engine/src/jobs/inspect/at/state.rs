@@ -78,7 +78,7 @@ pub(crate) fn exactly(
     let Some(moment) = reading.moment else { return Ok(reading.clone()) };
     let refused = |why: String| {
         let message =
-            format!("a db contains only the newest leases, users, members and alarms, and {why}");
+            format!("a db keeps no history of leases, users, members or alarms, and {why}");
         Err(Error::new(Cause::Option(message.into())).at(path))
     };
     let entry = ask(path, reading, progress, |input| {
@@ -107,7 +107,7 @@ pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(
     if has_it || opened.archived.is_none() {
         return Ok(());
     }
-    let why = "when a continuous archive is combined with other inputs, only its newest data is used. To read older data, pass the continuous archive alone. If the archive ends too early, add the member's WAL dir";
+    let why = "when a continuous archive is combined with other inputs, only its newest data is used. To read older data, pass the continuous archive alone. If the archive ends before the point you need, also specify the member's WAL dir";
     Err(Error::new(Cause::Option(why.into()))
         .at(&opened.located().path)
         .while_doing("nothing was written"))

@@ -24,7 +24,7 @@ impl<'a> Past<'a> {
         }
         self.logged_value(key, revision).map_err(|reason| {
             let message = format!(
-                "the files do not prove the state of {} at revision {revision}: {reason}",
+                "cannot determine the state of {} at revision {revision}: {reason}",
                 visible(key)
             );
             Error::new(Cause::Option(message.into())).hint(Hint::PastVersions)

@@ -186,7 +186,7 @@ impl Account {
             let revisions = named("revision", &missing);
             let fate = if self.knows_compaction { "lost" } else { "lost or compacted" };
             self.warn(format!(
-                "the records from {revisions} are {fate}, so any older value may be outdated"
+                "the records from {revisions} are {fate}, so any key last written before then may show an outdated value"
             ));
         }
         missing.truncate(limits.max_findings);

@@ -66,7 +66,7 @@ fn salvaged(
     let Some(damage) = Damage::find(input, reading, progress)? else { return Ok(None) };
     let path = &input.located().path;
     if reading.to.is_some() {
-        let why = "a damaged db cannot be read up to a raft index: choose a revision instead";
+        let why = "cannot select data by raft index because the db is damaged: specify a revision instead";
         return Err(Error::new(Cause::Option(why.into())).at(path));
     }
     let is_member = input.located().member.is_some();
@@ -161,7 +161,8 @@ fn with_wal(
         // The WAL of another directory is only applied to a file that can be compared with it.
         let applied = salvage.input.report().cloned();
         if salvage.reading.wal_dir.is_some() && applied.is_none() {
-            account.not_applied("cannot verify that the WAL continues from the damaged file");
+            account
+                .not_applied("cannot verify that the WAL continues from where the damaged db ends");
         }
         return Ok(State { source: saved, report: applied });
     };

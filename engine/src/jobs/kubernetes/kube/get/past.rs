@@ -47,7 +47,7 @@ impl Question<'_> {
                     one.name.as_deref().unwrap_or_default()
                 );
                 let message = format!(
-                    "the files do not prove the state of {name:?} at revision {revision}: neither the db nor the WAL contains a version of the object"
+                    "cannot determine the state of {name:?} at revision {revision}: neither the db nor the WAL contains a version of the object"
                 );
                 return Err(Error::new(Cause::Option(message.into())));
             }
