@@ -212,7 +212,7 @@ fn describe(found: &Found, (word, fate): (&str, &str), time: Time) -> Vec<String
             Some(format!("{fate}: {} may also have been written before the requested time", after(revision)))
         }
         Some(certain) => Some(format!(
-            "uncertain: {} may have been written after the requested time, but revision {certain} was not",
+            "uncertain: {} may have been written after the requested time, but revision {certain} already existed at that time",
             after(certain)
         )),
         None => Some(format!(

@@ -72,7 +72,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     for path in &pruned.unverified {
         let path = escape(&path.display().to_string());
         say(&format!(
-            "warning: no backup in the series of {path} could be verified without its key, so the retained backups may be damaged"
+            "warning: the backup series that includes {path} could not be verified without the decryption key, so the retained backups may be damaged"
         ));
     }
     // A shelf that is never pruned fills its disk, so a timer must notice backups that cannot be read. But a bucket may

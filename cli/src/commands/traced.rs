@@ -68,8 +68,8 @@ pub fn say_backups<T>(context: &Context, traced: &Traced<T>) -> bool {
     let read = traced.backups.iter().filter(|it| it.gap.is_none()).count();
     let backups = counted(read as u64, "backup", "backups");
     context.warn(&match traced.final_states_only {
-        true => format!("note: compared the latest revision of {backups}, so changes that were undone or overwritten between two backups are not shown. Pass --past to include the old revisions in each backup"),
-        false => format!("note: compared {backups}, including their old revisions. Changes that were compacted between two backups are not shown"),
+        true => format!("note: compared {backups} with each other, using only the latest revision of each. Changes that were undone or overwritten between two backups are not shown. Pass --past to include the old revisions in each backup"),
+        false => format!("note: compared {backups} with each other, including their old revisions. Changes that were compacted between two backups are not shown"),
     });
     if let Some(clusters @ 2..) = traced.backups.iter().filter_map(|it| it.cluster).max() {
         context.warn(&format!("note: the backups come from {clusters} clusters that have no member in common, so each cluster is tracked separately"));

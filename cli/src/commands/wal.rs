@@ -53,17 +53,17 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     let listed = wal_with(&args.path, &context.unpacking, &options, render, begin)?;
     if any_record.get().is_none() && args.key_prefix.is_some() && args.tail != Some(0) {
         context.warn(
-            "note: no WAL entry matches. --key-prefix must match a key from its first character, such as /registry/pods/",
+            "note: no WAL entry matches. The --key-prefix value must start at the first character of the key, for example /registry/pods/",
         );
     }
     if listed.head.contradicts_db {
         say(
-            "warning: the db does not match this WAL, so some outcomes are unknown. Run `etcdsnap verify` to compare the two",
+            "warning: the db does not match this WAL, so the outcome of some WAL entries is unknown. Run `etcdsnap verify` to compare the db with the WAL",
         );
     }
     if let Some(reason) = &listed.head.unused_db {
         let warning = format!(
-            "warning: the WAL was not compared with its db, so outcomes may be unknown and the last entries may be missing: {reason}"
+            "warning: the WAL was not compared with its db, so the listing may not show the outcome of every entry and may be missing the last entries: {reason}"
         );
         say(&for_terminal(warning.as_bytes()));
     }

@@ -72,7 +72,7 @@ fn of_server(trust: &Trust, settings: &Settings, name: &str, refusal: &Error) ->
             format!("does not include {name} in its SANs: use one of its SANs as the endpoint's host")
         }
         _ if server.is_ca => {
-            "has CA:TRUE, so etcdsnap accepts it only if it is trusted directly: pass this certificate with --cacert, or reissue it with CA:FALSE".to_owned()
+            "has CA:TRUE, so etcdsnap rejects it unless you explicitly trust it: pass this certificate with --cacert, or reissue it with CA:FALSE".to_owned()
         }
         other => format!("was rejected ({}): `openssl verify` may give more detail", in_words(other)),
     });

@@ -93,7 +93,7 @@ impl Server {
                 progress,
             )
             .context(
-                "the test restore writes its data dir to TMPDIR, which you can point at a tmpfs",
+                "the test restore could not create a data dir in TMPDIR (you can set TMPDIR to a directory on a tmpfs)",
             )?;
         let mut command = enclosure.command(&self.path);
         let settings = Settings::with_token(admit_root(&mut command, enclosure.path())?);

@@ -167,7 +167,7 @@ impl Cluster<'_> {
         sender.leader_revision = sender.leader_revision.or(peers.leader_revision);
         for id in peers.unreachable.iter().filter(|id| sender.leader != Some(**id)) {
             self.context
-                .warn(&format!("note: member {id} did not respond, so it was not compared"));
+                .warn(&format!("note: member {id} did not respond, so it was skipped when the members' data was compared"));
         }
         let mut transfer = receiver.begin(sender)?;
         if let Some(disagreement) = peers.disagreement {

@@ -136,7 +136,7 @@ impl Run<'_> {
             );
         }
         if back.is_some() && request.has("--node-files") {
-            text += "the old data may require the previous files, which were renamed to .NAME.etcdsnap-old-TIME\n";
+            text += "if you roll back, you may also need the previous certificates and configuration files, which were renamed to .NAME.etcdsnap-old-TIME\n";
         }
         text += "check that the cluster works, and take a new backup\n";
         text + &match (back, self.aside()) {

@@ -57,7 +57,7 @@ impl<'c> Console<'c> {
         input.read_line(&mut answer)?;
         ensure!(
             ["y", "yes"].contains(&answer.trim().to_lowercase().as_str()),
-            "the answer was no, so the data was not changed"
+            "you did not confirm the plan, so the data was not changed"
         );
         Ok(())
     }

@@ -27,7 +27,7 @@ impl<'n> Staging<'n> {
                 |input: &PathBuf| input.canonicalize().is_ok_and(|it| it.starts_with(&staged));
             ensure!(
                 !inputs.iter().any(is_inside),
-                "etcdsnap needs {} for the new data, but an input is stored there: move the input elsewhere",
+                "etcdsnap writes the new data to {}, but that directory contains one of the inputs: move the input elsewhere",
                 staged.display()
             );
         }
@@ -79,7 +79,9 @@ pub struct DeletedDb(File);
 
 impl DeletedDb {
     pub fn open(node: &Node) -> Result<Self> {
-        let link = node.deleted_db().context("etcd no longer has its deleted db open")?;
+        let link = node
+            .deleted_db()
+            .context("cannot read the deleted db, because etcd has already closed the file")?;
         Ok(Self(File::open(&link).with_context(doing("open", &link))?))
     }
 

@@ -127,7 +127,11 @@ fn with_moved_manifest(error: Error) -> anyhow::Error {
     };
     let next = Request::of_process().without(&["--yes"]).with("--manifest", &file);
     Next {
-        message: format!("{}, but {} may be its manifest", error.cause(), file.display()),
+        message: format!(
+            "{}, but {} may be etcd's static pod manifest",
+            error.cause(),
+            file.display()
+        ),
         command: next.to_string(),
     }
     .into()

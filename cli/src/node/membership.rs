@@ -145,7 +145,10 @@ impl Host<'_> {
                     .downcast_ref()
                     .is_some_and(|it: &CallError| it.denial == Some(Denial::NeedsUser))
             };
-            match best.context("no other member has a leader").and_then(|cluster| work(&cluster)) {
+            match best
+                .context("none of the other members reports a leader")
+                .and_then(|cluster| work(&cluster))
+            {
                 Err(error) if waited > patience || needs_user(&error) => {
                     bail!(error)
                 }

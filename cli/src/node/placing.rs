@@ -7,7 +7,7 @@ use serde_json::json;
 use super::{Console, host, run, systemd};
 use crate::exit::Answer;
 
-pub(super) const INTENT: &str = "install the certificates and configuration (this keeps the replaced files and enables kubelet.service)";
+pub(super) const INTENT: &str = "install the certificates and configuration, keep a copy of each replaced file, and enable kubelet.service";
 
 pub(super) fn show(console: Console<'_>, placement: &Placement<'_>) {
     for step in placement.steps() {

@@ -116,8 +116,12 @@ pub struct Pods<'h> {
 
 impl<'h> Pods<'h> {
     pub fn connect(dialer: &'h Dialer, kubelet: &'h Kubelet) -> Result<Self> {
-        let silent =
-            || format!("start the container runtime, which does not answer at {}", kubelet.runtime);
+        let silent = || {
+            format!(
+                "the container runtime does not answer at {} (make sure that it is running)",
+                kubelet.runtime
+            )
+        };
         Ok(Self { runtime: dialer.socket(&kubelet.runtime).with_context(silent)?, kubelet })
     }
 

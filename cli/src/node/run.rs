@@ -94,7 +94,7 @@ impl<'h> Run<'h> {
             ),
             Action::MoveIn => format!("move the new data to {}", member.display()),
             Action::WithholdPods => {
-                "temporarily move the etcd client manifests elsewhere".to_owned()
+                "temporarily move away the manifests of the static pods that depend on etcd".to_owned()
             }
             Action::Start(unit) => format!("start {unit}.service"),
             Action::Promote => "promote the learner once it has received the data".to_owned(),
@@ -125,7 +125,7 @@ impl<'h> Run<'h> {
         listed(
             "remove",
             all.iter().map(String::as_str),
-            "skip member removal (the cluster has no member for this node)",
+            "skip member removal (this node is not in the cluster's member list)",
         )
     }
 
@@ -201,7 +201,7 @@ impl<'h> Run<'h> {
             files::require_unused(&self.host.node)?;
         }
         self.failed_hold.take().map_or(Ok(()), |it| {
-            Err(it.context("everything is stopped, but may start again after a reboot"))
+            Err(it.context("the services were stopped, but they may start again after a reboot"))
         })
     }
 
@@ -242,7 +242,7 @@ impl<'h> Run<'h> {
                 placing::place(
                     self.console,
                     self.placement
-                        .context("this command has no certificates or configuration to install")?,
+                        .context("there are no certificates or configuration files to install")?,
                 )?;
                 DONE.to_owned()
             }

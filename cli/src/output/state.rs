@@ -62,7 +62,7 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
         let what = if state.may_be_cut {
             "is incomplete. The file is smaller than etcd's preallocated size, so later writes may be missing"
         } else {
-            "was torn by the crash; it was never acknowledged"
+            "was left incomplete by the crash; it was never acknowledged"
         };
         lines.push(Message::note(format!("the last WAL record, at {at}, {what}")));
     }
@@ -117,15 +117,15 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
             ),
         };
         lines.push(Message::warning(format!(
-            "this WAL was created by a restore, so all data from before the restore is missing{dependent}"
+            "this WAL was created by a restore, so it does not contain any data from before the restore{dependent}"
         )));
     }
     lines.extend(report.notable.iter().map(|notable| Message::warning(notable.to_string())));
     if report.unsynced > 0 {
         let them = if report.unsynced == 1 { "it" } else { "them" };
         lines.push(Message::warning(format!(
-            "{} skipped because the WAL contains a zeroed sector before {them}. If a power failure caused this, the \
-             member never acknowledged {them}, but the cause cannot be determined from the WAL",
+            "{} skipped because the WAL contains a zeroed sector before {them}. The cause cannot be determined from the WAL. If the cause was a power failure, the \
+             member never acknowledged {them}",
             counted(report.unsynced, "entry is", "entries are")
         )));
     }

@@ -231,8 +231,7 @@ impl Call {
     /// Refuses a request that would change the store.
     pub fn refuse(self) -> Reply {
         let method = self.client.path.rsplit('/').next().unwrap_or_default();
-        let text =
-            format!("etcdsnap serves a file and never changes it, so {method} is not allowed");
+        let text = format!("etcdsnap serves this file read-only, so {method} is not allowed");
         self.client.refuse(Status::permission_denied(text))
     }
 

@@ -29,7 +29,7 @@ use tokio::{
 use super::{listing, refusal::Refusal};
 
 /// The warning for an upload that nothing kept from replacing an object.
-pub const UNGUARDED: &str = "warning: the object store cannot reject this upload if the name is already in use, so an overwrite could not be ruled out";
+pub const UNGUARDED: &str = "warning: the object store provides no overwrite protection for this upload, so an existing object with the same name could be replaced";
 
 /// How long a store may be silent, unless a variable such as `AWS_TIMEOUT` says otherwise.
 const SILENCE: Duration = Duration::from_secs(30);

@@ -158,7 +158,7 @@ impl Writing {
                 Err(error)
             }
             Err(_) if is_taken => Err(taken(
-                "; with these credentials, etcdsnap cannot tell whether its own retry created the object",
+                "; etcdsnap could not read the object with these credentials, so it cannot tell whether an earlier attempt of this upload created it",
             )),
             _ => Err(error),
         }

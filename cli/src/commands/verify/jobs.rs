@@ -121,7 +121,7 @@ impl Judged {
             (None, _) => match Suspect::of(&self.job.newest) {
                 Some(suspect) => {
                     format!(
-                        "{newest} is {}, and its backup series contains no better backup",
+                        "{newest} is {}, and its backup series contains no intact backup from a healthy member",
                         suspect.as_str()
                     )
                 }

@@ -260,5 +260,5 @@ fn cached_revision(host: &Host<'_>, server: &ApiServer) -> Result<i64> {
             return Ok(highest);
         }
     }
-    anyhow::bail!("no list request succeeded with the kubeconfigs in {HOME}")
+    anyhow::bail!("could not list objects from the API server using any kubeconfig in {HOME}")
 }

@@ -164,7 +164,7 @@ fn start_obstacles(host: &Host<'_>, seen: &Observation, running: &[&str]) -> Vec
             add(
                 FaultKind::Manifest,
                 format!(
-                    "the kubelet may run {one} or {other}, and these manifests differ: move all but one manifest out of that directory"
+                    "{one} and {other} define the same pod differently, and the kubelet may run either: keep only one of them in the manifest directory"
                 ),
                 None,
             );
@@ -215,7 +215,9 @@ fn kubelet_obstacle(kubelet: &Kubelet, is_held: bool) -> Option<String> {
             .ok()?;
         let said = String::from_utf8_lossy(&ran.stderr);
         let flag = said.split_once("unknown flag: ")?.1.split(['"', '\n']).next()?;
-        Some(format!("unknown flag: {flag}, in a file listed by `systemctl cat kubelet`"))
+        Some(format!(
+            "unknown flag: {flag} (set in one of the files that `systemctl cat kubelet` lists)"
+        ))
     };
     kubelet
         .start

@@ -330,7 +330,7 @@ impl Adviser<'_> {
                 self.recover(State::NoData, cause, vec![RESCUED.into()])
             } else {
                 let task = format!(
-                    "clients have written data since {RESCUED} was saved. Stop them, delete the file and rerun doctor"
+                    "clients have written data since {RESCUED} was saved. Stop the clients, delete that snapshot and rerun doctor"
                 );
                 Advice::new(State::NoData, cause, Step::Person(task))
             }
@@ -522,7 +522,7 @@ impl Adviser<'_> {
             );
         }
         if self.clusters().next().is_some() {
-            let task = "the other members serve that empty cluster too: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
+            let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
             return Advice::new(State::TwoClusters, cause, Step::Person(task.to_owned()));
         }
         if seen.peers.iter().any(|it| it.source == Source::Voter) {

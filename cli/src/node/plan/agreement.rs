@@ -70,7 +70,7 @@ impl Adviser<'_> {
             return Outcome::Failed(Advice::new(
                 State::Alarm,
                 format!(
-                    "this member has a different member list from {nodes}, so they do not form a single cluster"
+                    "the member list on this node differs from the list on {nodes}, so these nodes do not form a single cluster"
                 ),
                 Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
             ));
@@ -86,16 +86,16 @@ impl Adviser<'_> {
         Outcome::Failed(match right {
             Right::Quorum => self.replace(
                 State::Alarm,
-                &format!("this member's data differs from that of a quorum ({nodes}), and replication lag is not the cause"),
+                &format!("this member's data differs from the data on most members ({nodes}), and replication lag is not the cause"),
             ),
             Right::ThisMember => Advice::new(
                 State::Alarm,
-                format!("the data on {nodes} differs from that of a quorum, which includes this member"),
+                format!("the data on {nodes} differs from the data on most members, including this one"),
                 Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
             ),
             Right::Unknown => Advice::new(
                 State::Alarm,
-                format!("this member's data differs from the data on {nodes}, and there is no quorum to decide which is correct"),
+                format!("this member's data differs from the data on {nodes}, and too few members agree to determine which copy is correct"),
                 Step::Person(SAVE_EACH.to_owned()),
             ),
         })

@@ -21,7 +21,7 @@ impl Adviser<'_> {
         let is_compact = details.hash.is_some_and(|(compacted, _)| compacted >= local.revision - 3);
         if is_compact && details.used_bytes > self.seen.settings.quota_bytes / 10 * 9 {
             let task = format!(
-                "current keys alone fill the quota: delete keys, or raise --quota-backend-bytes on every member (on this node, in {})",
+                "the db is near or over its quota even after compaction: delete keys, or raise --quota-backend-bytes on every member (on this node, in {})",
                 self.seen.settings.manifest.display()
             );
             return Some(Advice::new(State::Alarm, cause, Step::Person(task)));
@@ -69,7 +69,7 @@ impl Adviser<'_> {
         }
         let task = match others.iter().find(|(_, it)| hash(it) != hash(local)).filter(|_| 2 * sharing(local) > voters) {
             Some((odd, _)) => format!("run `etcdsnap doctor` on {}, whose data differs", odd.name),
-            None => "some members do not respond, or no quorum agrees on the data: run `etcdsnap doctor` on the other nodes, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
+            None => "some members are not responding, or too few members have matching data: run `etcdsnap doctor` on the other nodes, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
         };
         Advice::new(State::Alarm, cause, Step::Person(task))
     }

@@ -23,7 +23,7 @@ pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
     let mut plan = exchange(seen, journal);
     plan.warnings.extend(repeated.map(|last| {
         format!(
-            "the same command was run at {} and already installed its data. This run will swap the data again",
+            "the same command was run at {} and has already replaced this node's data. This run will replace the data again",
             last.began
         )
     }));
@@ -31,7 +31,7 @@ pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
         plan.warnings.push("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead".to_owned());
     }
     if seen.settings.release.is_none() {
-        plan.warnings.push("no etcd version from 3.4 to 3.7 was detected in the settings, so it is unknown whether etcd will start with this data".to_owned());
+        plan.warnings.push("could not detect a supported etcd version (3.4 to 3.7) from this node's configuration, so etcd might not start with this data".to_owned());
     }
     Ok(plan)
 }
@@ -112,7 +112,7 @@ pub(super) fn require_word(
     let others = names(others);
     let message = if seen.has_lost_data() && seen.counting_dirs().next().is_none() {
         format!(
-            "{lister} lists other voting members ({others}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or is among the inputs"
+            "{lister} lists other voting members ({others}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
         )
     } else {
         format!(

@@ -47,7 +47,7 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "membership",
-        claim: "the cluster has not continued without this node",
+        claim: "the other members are not running a cluster that excludes this node",
         test: Test::Always(|it| it.of_other_cluster().into()),
     },
     Item {
@@ -72,7 +72,7 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "founded",
-        claim: "etcd has not restarted empty after losing its data",
+        claim: "etcd has not started a new, empty cluster after losing its data",
         test: Test::OfServing(|it, _| it.check_founding()),
     },
     Item {
@@ -102,7 +102,7 @@ const ITEMS: [Item; 15] = [
     },
     Item {
         name: "kubelet",
-        claim: "the kubelet was started after the last restore without a revision bump",
+        claim: "if etcd was restored without a revision bump, the kubelet has been restarted since then",
         test: Test::OfServing(|it, _| it.check_kubelet()),
     },
 ];
@@ -177,7 +177,7 @@ impl Adviser<'_> {
                     "etcd is using {used}, but after a restart it would use the configured data dir, {named}"
                 ),
                 format!(
-                    "do not restart etcd yet. Set its data dir back to {used} in its settings. To move the data, copy it again while etcd is stopped"
+                    "do not restart etcd yet. Change the configured data dir back to {used}. If you want to move the data dir, stop etcd first and then make a new copy"
                 ),
             )
         } else if seen.has_deleted_db {
@@ -193,7 +193,7 @@ impl Adviser<'_> {
         } else if data.cluster.is_some_and(|cluster| cluster != local.cluster) {
             (
                 State::Down,
-                format!("the responding etcd instance is not using {named}"),
+                format!("the etcd instance that responded is not using the data dir {named}"),
                 "another etcd is using the port, or this etcd is still running with earlier settings: stop that process if you do not need its data".to_owned(),
             )
         } else if data.is_running {

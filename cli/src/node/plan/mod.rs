@@ -175,7 +175,7 @@ fn resume(seen: &Observation, journal: &Journal) -> Result<Plan, Refusal> {
         seen.local.status().filter(|it| !is_exchanged && Some(it.cluster) != journal.cluster_id)
     {
         plan.warnings.push(format!(
-            "etcd is now serving revision {}, and that data will be moved to another directory",
+            "etcd is now serving revision {}, and this command will move etcd's current data to another directory",
             local.revision
         ));
     }

@@ -62,7 +62,7 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
     require_release(seen, cluster)?;
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
-            "etcd cannot add a member while another member is unreachable or is a learner. This applies to {}: run `etcdsnap doctor` there first. If that machine is permanently gone, run `{}` here",
+            "etcd cannot add a member while another member is unreachable or is a learner. First run `etcdsnap doctor` on {}. If that machine is permanently gone, run `{}` here",
             names(&Vec::from_iter(absent.iter().map(|it| it.describe()))),
             request.retyped().with("--replace", if let [only] = absent[..] { &only.name } else { "MEMBER" })
         )
@@ -246,7 +246,7 @@ fn present_losses(
     if (has_content || seen.data.has_log)
         && peer.comparison.known().is_some_and(|it| it.lacks_history)
     {
-        plan.warnings.push("this node's files contain no readable writes, so rejoin cannot tell whether the cluster is missing any writes from this node".to_owned());
+        plan.warnings.push("no write history could be read from this node's files, so etcdsnap cannot tell whether this node has writes that the cluster is missing".to_owned());
     }
     if seen.has_no_data() || seen.founding.iter().any(|it| !it.is_used) {
         return Ok(Vec::new());
@@ -277,7 +277,7 @@ fn present_losses(
         .filter(|_| seen.has_founded_by_itself() && !found.shares_writes && losses.is_empty())
     {
         losses.push(format!(
-            "clients have written to the cluster that etcd bootstrapped on this node: {}",
+            "clients have written to the new cluster that etcd bootstrapped on this node. The keys include: {}",
             founding.keys.join(" ")
         ));
     }
@@ -342,7 +342,7 @@ fn require_accepted(
     }
     if !losses.is_empty() && !request.accepts_loss {
         let message = format!(
-            "{}. As a result, this node may have the better data. It has {}. The other members serve {}. To keep only this node's \
+            "{}. As a result, this node may have the better data. This node has {}. The other members serve {}. To keep only this node's \
              data, stop the other members and recover on this node. To keep only the other members' data, run `{}`",
             losses.join(". Also, "),
             seen.describe(),

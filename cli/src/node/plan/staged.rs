@@ -11,7 +11,7 @@ use super::{
 };
 use crate::node::{DroppedDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
-pub const MISFIT: &str = "the node's CA or keys do not fit the data, so nothing was changed. Restore the correct files, or add --accept-loss. `restore --node-files` restores these files from a backup that includes them";
+pub const MISFIT: &str = "this node's CA or key files do not match the data being restored, so nothing was changed. Restore the matching files (with `restore --node-files`, if a backup includes them), or add --accept-loss";
 
 /// What the next data holds.
 #[derive(Clone, Debug, Default)]
@@ -126,7 +126,7 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
         lose(
             LossKind::Founded,
             format!(
-                "clients have written to the cluster that etcd bootstrapped automatically. That cluster's data will be moved to another directory: {}",
+                "clients have written to the cluster that etcd bootstrapped automatically. That cluster's data will be moved to another directory. Its keys include: {}",
                 founding.keys.join(" ")
             ),
         );
@@ -190,7 +190,7 @@ impl Verdict {
                 return Err(Refusal::new(Guard::Loss, message).then(with_dirs));
             }
             let message = if has(LossKind::NoKubernetes) {
-                "the new data would replace Kubernetes, so nothing was changed: choose the other etcd with --unit or --manifest, or add --accept-loss"
+                "this command would replace Kubernetes data with non-Kubernetes data, so nothing was changed: select a different etcd instance with --unit or --manifest, or add --accept-loss"
             } else if has(LossKind::Misfit) {
                 MISFIT
             } else if has(LossKind::ForkedDir) {

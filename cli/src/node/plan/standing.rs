@@ -74,7 +74,7 @@ impl<'o> Standing<'o> {
         };
         if !resumes && last.is_half_moved() && !matches!(verb, Verb::Stop | Verb::Doctor) {
             let message = format!(
-                "the command started at {} has swapped only part of the data: finish that command first",
+                "the command started at {} was interrupted while replacing this node's data: finish that command first",
                 last.began
             );
             return Err(

@@ -22,7 +22,7 @@ pub(super) fn stop(seen: &Observation, request: &NodeRequest) -> Result<Plan, Re
             "etcd is using a deleted db, so stopping etcd will destroy this copy of the data";
         if seen.is_alone() {
             let message = format!(
-                "{loss}, and no other member has one. Save a snapshot, and restore it with --apply"
+                "{loss}, and no other member has a copy. Save a snapshot, and restore it with --apply"
             );
             return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
         }
@@ -69,7 +69,7 @@ pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, R
         led.first().filter(|_| !led.iter().any(|(_, it)| it.has_member(data.cluster, data.member)))
     {
         let message = format!(
-            "{} serves a cluster without this member, so starting this member could give you two clusters. If the running cluster has the wrong data, stop it first",
+            "the cluster running at {} does not include this member, so starting this member could give you two clusters. If the running cluster has the wrong data, stop it first",
             other.url
         );
         return Err(
