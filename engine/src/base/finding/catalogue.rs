@@ -71,15 +71,15 @@ catalogue! {
     /// One of etcd's alarms is active.
     Alarm("alarm", Records, [Warning],
         "The file contains an active NOSPACE or CORRUPT alarm. No data is lost, but a cluster with this alarm refuses requests, even after a restore.",
-        "Find out why the alarm was raised, and fix the cause. Then disarm the alarm, or restore without alarms.", [DisarmAlarms, RestoreWithoutAlarms]),
+        "Find out why the alarm was raised, and fix the cause. Then disarm the alarm, or clear the alarms when you restore the data.", [DisarmAlarms, RestoreWithoutAlarms]),
     /// The freelist contains a page twice.
     AlreadyFreed("already-freed", Pages, [Damage],
         "The freelist (the list of free pages in the db) contains the same page twice. No keys are lost yet, but etcd could use that page for two different writes and destroy data.",
-        "Do not start etcd on this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
+        "Do not start etcd with this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
     /// A compressed file is truncated, or cannot be fully decompressed.
     ArchiveCut("archive-cut", Snapshot, [Damage],
         "A copy or an upload was interrupted, or the compressed data was modified. All data after the point of damage is lost.",
-        "Copy the file from its source again, or use another backup. If neither is possible, salvage the remaining data.", [Salvage]),
+        "Copy the file from its source again, or use another backup. If neither is possible, salvage the data that is still readable.", [Salvage]),
     /// Authentication is enabled in the restored data.
     AuthEnabled("auth-enabled", Restore, [Warning],
         "Clients of the restored cluster need the same user names and passwords as in the old cluster. No data is lost.",
@@ -87,15 +87,15 @@ catalogue! {
     /// The WAL of this member is behind that of another member.
     Behind("behind", Cluster, [Note],
         "This member is missing raft entries that were found on another member. This is normal if the member was slow or stopped earlier than the others. No data is lost as long as you keep the files of the other members.",
-        "Recover from the most up-to-date member. Start the lagging member only if these are its newest files and the running members have quorum. The member will then catch up.", [DiagnoseAll]),
+        "Recover from the most up-to-date member. Start the lagging member only if this data dir is its most recent one and the running members have quorum. The member will then catch up.", [DiagnoseAll]),
     /// The snapshot has extra bytes after its SHA-256 checksum.
     BehindDigest("behind-digest", Snapshot, [Note],
         "The snapshot is complete, but bytes were appended to it, for example when it was copied to a block device or a tape. No data is lost, but etcdutl rejects the file in this form.",
-        "To use the snapshot with etcdutl, save it to a new file. This removes the extra bytes.", [Save]),
+        "To use the snapshot with etcdutl, first save it to a new file with etcdsnap, which removes the extra bytes.", [Save]),
     /// The file was written on a big-endian machine.
     BigEndian("big-endian", Pages, [Damage],
         "bbolt files use the byte order of the machine that wrote them, and this file comes from an s390x or ppc64 machine. It may be intact, but only a big-endian machine can read it.",
-        "Take a snapshot on a machine with the same architecture, or copy the keys from an etcd instance running on such a machine.", [SnapshotFromServer]),
+        "Take a snapshot on a machine with the same architecture as the one that wrote the file, or copy the keys from an etcd instance running on such a machine.", [SnapshotFromServer]),
     /// etcd marked a file as broken.
     BrokenFile("broken-file", Member, [Note],
         "etcd could not use a file, so it renamed the file and continued without it.",
@@ -103,11 +103,11 @@ catalogue! {
     /// A bucket cannot be read.
     Bucket("bucket", Pages, [Damage],
         "The db should contain a bucket at this location, but the data is incomplete or is not a bucket. The records in that bucket cannot be read.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
     /// A bucket that etcd needs is missing.
     BucketMissing("bucket-missing", Records, [Damage, Note],
-        "If this is reported as damage, the db contains records, but the key bucket or the metadata bucket is missing. Either the file is not an etcd db, or parts of it are lost. If this is reported as a note, etcd creates the missing bucket when it starts, and no data is lost.",
-        "If this is reported as a note, no action is needed. Otherwise, run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose.", [Diagnose, Verify]),
+        "A bucket is missing from the db. If this is reported as damage, the db contains records but is missing the key bucket or the metadata bucket. Either the file is not an etcd db, or parts of it are lost. If this is reported as a note, etcd creates the missing bucket when it starts, and no data is lost.",
+        "If this is reported as a note, no action is needed. Otherwise, run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup.", [Diagnose, Verify]),
     /// An earlier restore bumped the revision.
     BumpedRevision("bumped-revision", History, [Note],
         "This record is intentionally empty. An earlier restore wrote it to raise the revision, so that clients would detect the restore. No data is lost.",
@@ -122,16 +122,16 @@ catalogue! {
         "Restrict access to the files and their copies, and change the passwords of these users.", [ShowUsers]),
     /// Clocks in the cluster are wrong.
     ClockSkew("clock-skew", History, [Warning],
-        "The timestamps in the file contradict each other or are impossible. Either someone set a clock back, or the clocks of the machines differ. The keys are intact, but their write times are less reliable.",
+        "The timestamps in the file contradict each other or are impossible. Either someone set a clock back, or the clocks of the machines differ. The keys are intact, but the estimates of when they were written are less reliable.",
         "Synchronise the clocks of all nodes. A wrong clock makes certificates and leases expire too early or too late.", [Info]),
     /// The last stored revision is lower than the compacted revision.
     CompactedEnd("compacted-end", History, [Note],
-        "The last changes were deletions, and a compaction removed their records. This is normal, and no data is lost.",
+        "The most recent changes in the db were deletions, and a compaction has since removed the records of those deletions. This is normal, and no data is lost.",
         "No action is needed.", []),
     /// The two records of the compacted revision contradict each other.
     CompactionMarks("compaction-marks", Records, [Damage],
         "The two db records that store the compaction revision are inconsistent, or one of them contains a value that etcd never writes. The keys may be intact, but the file has been modified.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it, and check that the result contains the expected data.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it, and check that the result contains the expected data.", [Diagnose, Verify, Salvage]),
     /// A compaction was started but not finished.
     CompactionPending("compaction-pending", Records, [Note],
         "etcd stopped while it was compacting the history. No data is lost, and etcd finishes the compaction when it starts.",
@@ -143,23 +143,23 @@ catalogue! {
     /// The db says that no raft entry was ever applied to it.
     ConsistentIndex("consistent-index", Records, [Warning],
         "The consistent index, which records the last raft entry that was applied to the db, is 0. etcd never writes this value. The keys can be read, but etcd could apply old WAL entries a second time.",
-        "Do not start etcd directly on this file. Restore from the file instead, and find out which program wrote it.", [Restore]),
+        "Do not start etcd directly with this file. Restore the file to a new data dir instead, and find out which program wrote it.", [Restore]),
     /// Members have different data after applying the same raft entries.
     ContentDiffers("content-differs", Cluster, [Damage],
         "Members that have applied the same entries must have the same revision, keys and values, but these members do not. At least one member has incorrect data, even though it passes a health check.",
-        "Save the data of each member that disagrees with a quorum of the members. Then replace that member.", [Diff, DiagnoseAll]),
+        "If a member's data differs from the data on a quorum of the members, back up that member's data and then replace the member.", [Diff, DiagnoseAll]),
     /// The members have different data, and no quorum agrees on one version.
     ContentUndecided("content-undecided", Cluster, [Damage],
-        "The members have different data, and no version has a quorum among the specified files. The correct version cannot be determined.",
-        "Do not replace any member yet. Take a snapshot of each member, and run doctor on all the snapshots together. If there is still no quorum for any version, compare the snapshots with a backup or with what your applications expect, and choose one snapshot.", [Diff, DiagnoseAll]),
+        "The members have different data, and the specified files do not show that a quorum of members agrees. etcdsnap therefore cannot determine which data is correct.",
+        "Do not replace any member yet. Take a snapshot of each member, and run doctor on all the snapshots together. If too few snapshots match to form a quorum, choose one by comparing them with a backup or with the data that your applications expect.", [Diff, DiagnoseAll]),
     /// The CORRUPT alarm is active, because the members have different data.
     Corrupt("corrupt", Member, [Warning],
         "The running cluster detected that its members have different data, so the cluster now rejects requests. At least one member has incorrect data.",
         "Compare the data dirs of all members, and recover from the members with correct data. Do not disarm the alarm until the recovery is complete.", [DiagnoseAll, DisarmAlarms]),
     /// The page tree contains a cycle, or is impossibly deep.
     Cycle("cycle", Pages, [Damage],
-        "A page refers back to one of its ancestors in the tree, or the tree has too many references to traverse. Below this page, real records cannot be distinguished from duplicates.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "A page refers back to one of its ancestors in the tree, or the tree has too many references to traverse. Records under this page may be read more than once, and etcdsnap cannot tell which ones are duplicates.",
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The WAL contains entries that are not in the db yet.
     DbBehind("db-behind", Member, [Note],
         "etcd writes to its WAL first and to the db later, so the db is almost always slightly behind. No data is lost. etcd applies the remaining entries when it starts, and every etcdsnap command applies them too.",
@@ -167,23 +167,23 @@ catalogue! {
     /// The db is empty or contains only zeros.
     DbBlank("db-blank", Member, [Damage],
         "The db file exists, but it is empty or contains only zeros. The usual cause is a power failure or a full disk. The data in the db is lost, unless the WAL still contains every entry starting from entry 1.",
-        "If the output reports that the data was rebuilt, save a snapshot of that data. Otherwise, run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose.", [Diagnose, Save]),
+        "If etcdsnap reports that it rebuilt the data from the WAL, save a snapshot of that data. Otherwise, run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup.", [Diagnose, Save]),
     /// The db is damaged, so the data is read from another source.
     DbDamaged("db-damaged", Member, [Damage],
-        "Pages or records in the db are damaged. Instead of this db, etcdsnap reads the db that the leader sent, or rebuilds the data from the complete WAL.",
-        "Do not start etcd on these files as they are. Check the disk. Then run doctor for recovery instructions.", [Diagnose, Verify, Save]),
+        "Pages or records in the db are damaged. etcdsnap therefore either reads a copy of the db that this member received from the leader, or rebuilds the data by replaying the complete WAL.",
+        "Do not start etcd until these files are repaired. Check the disk. Then run doctor for recovery instructions.", [Diagnose, Verify, Save]),
     /// The db file is missing.
     DbMissing("db-missing", Member, [Damage],
         "The data dir does not contain a db. The data in the db is lost, unless the file is somewhere else or the WAL still contains every entry starting from entry 1.",
-        "If the output reports that the data was rebuilt, save a snapshot of that data. Otherwise, look for the db file, and then run doctor on the data dirs and your backups.", [Diagnose, Save]),
+        "If etcdsnap reports that it rebuilt the data from the WAL, save a snapshot of that data. Otherwise, look for the db file, and then run doctor on the data dirs and your backups.", [Diagnose, Save]),
     /// The data dir has no WAL.
     DbOnly("db-only", Cluster, [Note],
-        "Only the db of this member was found. Writes that were only in its WAL are missing, so the member does not count as a voting member with complete data.",
+        "This member's db was found, but its WAL was not. Any writes stored only in the WAL are missing, so etcdsnap does not count the member as an intact voting member.",
         "If this member's WAL still exists, specify it as well. Otherwise, recover from a member that still has its WAL, if there is one.", [DiagnoseAll]),
     /// The db cannot be opened.
     DbUnreadable("db-unreadable", Member, [Damage],
         "The beginning of the db is damaged, so the data in the file cannot be located. The records may still be present.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging can find records without the damaged part.", [Diagnose, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging can find records even if the beginning of the file is damaged.", [Diagnose, Salvage]),
     /// The snapshot does not match its SHA-256 checksum.
     Digest("digest", Snapshot, [Damage],
         "The SHA-256 checksum at the end of the snapshot does not match the contents, so the file was modified after it was saved. If the db structure is intact, the change may be in a value, in free space or in the checksum itself.",
@@ -199,23 +199,23 @@ catalogue! {
     /// An element of a page lies outside the page.
     ElementBounds("element-bounds", Pages, [Damage],
         "A page points to a key or a value beyond the end of the page, or it lists more elements than the page can contain. Some or all of the records on that page cannot be read.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// An element of a page has unknown flags.
     ElementFlags("element-flags", Pages, [Damage],
         "bbolt marks each element as either a key-value pair or a bucket, but this element is marked as something else. The page was modified, so its other contents may also be incorrect.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The data dir contains no data.
     Empty("empty", Member, [Note],
         "The db contains no records and the WAL contains no entries, so the member never joined its cluster. There is no data to lose.",
-        "Remove the data dir and let the member join the cluster again, or look for the directory that actually contains the data.", []),
+        "Remove the data dir and let the member join the cluster again. If you expected to find data here, first check whether etcd uses a different data dir.", []),
     /// A branch page has no elements.
     EmptyBranch("empty-branch", Pages, [Damage],
         "This page should refer to child pages, but contains no references. The records below it are unreachable, and etcd crashes when it reads the page.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging also searches unreachable pages.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging also searches unreachable pages.", [Diagnose, Check, Salvage]),
     /// A key has a length of zero.
     EmptyKey("empty-key", Pages, [Damage],
         "bbolt never stores an empty key, so this page was modified. Its records may be incorrect.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The db or the WAL has a different owner than the member directory.
     FileOwner("file-owner", Member, [Warning],
         "etcd usually runs as a dedicated user. If someone copied or restored a file as root, etcd may not have permission to open it.",
@@ -227,26 +227,26 @@ catalogue! {
     /// The WAL belongs to another member.
     ForeignWal("foreign-wal", Member, [Damage],
         "The WAL was written by a member that is not listed in the db, so the files of two members were mixed. The db and the WAL may each be intact.",
-        "Find the WAL that belongs to this db. Until then, you can save a snapshot of the db alone. That snapshot does not contain the writes that were only in the correct WAL.", [SaveDbAlone, SaveLogAlone]),
+        "Find the WAL that belongs to this db. Until then, you can save a snapshot of the db alone. That snapshot will not include writes that are stored only in the missing WAL.", [SaveDbAlone, SaveLogAlone]),
     /// A frame that describes a compressed snapshot is damaged.
     FrameDamaged("frame-damaged", Snapshot, [Damage],
-        "The header, the key index, a checksum list, the metadata or the seek table was modified. These frames do not contain snapshot data, so you can still restore the snapshot if there are no other findings.",
+        "The compressed snapshot's header, key index, checksum list, metadata or seek table was modified. These parts of the file do not contain the db itself, so you can still restore the snapshot if there are no other findings.",
         "Save the snapshot to a new file, and find out what changed the original file.", [Save]),
     /// The freelist cannot be read.
     Freelist("freelist", Pages, [Damage],
         "The page that lists the free pages of the db is damaged. No keys are lost, because the list can be rebuilt, but etcd crashes when it opens the file.",
-        "Do not start etcd on this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Salvage]),
+        "Do not start etcd with this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Salvage]),
     /// The freelist contains a page that does not exist.
     FreelistEntry("freelist-entry", Pages, [Damage],
         "The freelist (the list of free pages in the db) contains a page beyond the end of the db, or one of the first two pages. No keys are lost yet, but etcd could overwrite data.",
-        "Do not start etcd on this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
+        "Do not start etcd with this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
     /// Two consecutive records of a key are inconsistent.
     Generation("generation", History, [Damage],
-        "The version of a key increases by one with each change, but this record breaks that sequence. A record of this key is therefore missing or was modified. The reported record can be read, but older values of the key may be lost.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging lists every key that may be incorrect.", [Diagnose, History, Salvage]),
+        "The version of a key increases by one with each change, but this record breaks that sequence. A record of this key is therefore missing or was modified. The record shown in the finding can be read, but older values of the key may be lost.",
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging lists every key that may be incorrect.", [Diagnose, History, Salvage]),
     /// An input contains writes that are not in the data chosen for recovery.
     HeldAlone("held-alone", Cluster, [Warning, Note],
-        "Some writes exist only in this input, and may have been acknowledged to clients. Recovering from the selected data discards these writes.",
+        "Some writes exist only in this input, and may have been acknowledged to clients. The data selected for recovery does not include these writes, so the recovered cluster will not have them.",
         "Review the keys listed in the finding. If you need them, copy them from this input manually after the recovery.", [Diff]),
     /// The db appears to have been copied while etcd was writing to it.
     HotCopy("hot-copy", Member, [Warning],
@@ -254,7 +254,7 @@ catalogue! {
         "Take a snapshot from the running etcd instead, or stop etcd and copy the files again.", [SnapshotFromServer]),
     /// A prefix that you passed does not match any key.
     IdlePrefix("idle-prefix", Restore, [Warning],
-        "A prefix to keep or drop did not match any keys, so it may contain a typo. The restore used the prefix exactly as specified.",
+        "A prefix that you specified for keeping or dropping keys did not match any key, so the prefix may contain a typo. The restore used the prefix exactly as specified.",
         "Compare the prefix with the keys in the backup. If you mistyped the prefix, run the restore again.", [Keys]),
     /// A defragmentation was interrupted.
     InterruptedDefrag("interrupted-defrag", Member, [Note],
@@ -263,94 +263,94 @@ catalogue! {
     /// Keys are out of order.
     KeyOrder("key-order", Pages, [Damage],
         "The keys on a page are not in ascending order, or they do not fit between the keys of the neighbouring pages. etcd may fail to find keys that exist, so reads and writes may give incorrect results.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging reads all records regardless of their order.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging reads all records regardless of their order.", [Diagnose, Check, Salvage]),
     /// The leaf pages of a bucket are at different depths.
     LeafDepth("leaf-depth", Pages, [Damage],
-        "bbolt keeps all leaf pages of a bucket at the same depth in the tree. Here, a reference skips a branch page, so the other records below that branch page are missing. etcd starts without those records.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "bbolt keeps all leaf pages of a bucket at the same depth in the tree. In this db, a page reference bypasses a branch page and points directly to a page below it, so the other records under that branch page are unreachable. etcd starts without those records.",
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// This member is a learner.
     Learner("learner", Member, [Note],
         "A learner receives the raft log, but it does not vote. It may be behind the voting members, which is normal.",
         "Recover from a voting member if there is one.", [DiagnoseAll]),
     /// The db and the WAL disagree on whether a member is a learner.
     LearnerFlag("learner-flag", Member, [Warning],
-        "The db and the WAL disagree about whether a member is a learner or a voting member. This happens because etcd 3.5.0 to 3.5.19 did not store the promotion of a learner in the db. No keys are lost, but etcd 3.6 and later do not start on these files.",
-        "Before you upgrade, repair the member list. You can also repair the list by restoring, or by starting the newest etcd 3.5 release.", [RepairMembership, Restore]),
+        "The db and the WAL disagree about whether a member is a learner or a voting member. This happens because etcd 3.5.0 to 3.5.19 did not store the promotion of a learner in the db. No keys are lost, but etcd 3.6 and later do not start with these files.",
+        "Repair the member list before you upgrade etcd. Restoring the data to a new data dir also corrects the list, as does starting the member with the latest etcd 3.5 release.", [RepairMembership, Restore]),
     /// A key is attached to a lease that does not exist.
     LeaseMissing("lease-missing", History, [Warning],
         "The key should be deleted when its lease expires, but the lease does not exist. etcd logs an error and keeps the key forever. The value is not lost.",
-        "Decide what should happen to these keys. A restore can drop them, or detach them from the lease.", [RestoreWithoutOrphans]),
+        "Decide whether you still need these keys. When you restore the data, you can either drop the keys or keep them without a lease.", [RestoreWithoutOrphans]),
     /// Leases restart with their full time to live.
     Leases("leases", Restore, [Note],
         "A restored member does not know how much time each lease had left, so every lease is reset to its full TTL. Keys that are attached to a lease therefore expire later than originally scheduled.",
-        "Usually no action is needed. If locks or registrations must expire earlier, revoke their leases.", [ShowLeases]),
+        "Usually no action is needed. If lock keys or service registration keys need to expire sooner, revoke their leases.", [ShowLeases]),
     /// The db differs from the result of replaying the WAL.
     LogDiffers("log-differs", Member, [Damage, Note],
-        "The WAL is complete back to entry 1, but replaying it produces keys that differ from those in the db. If this is reported as damage, something other than etcd modified the db, or the WAL belongs to another db. The cause could also be an entry that etcd can apply in more than one way, but replaying the WAL did not confirm this. If this is reported as a note, a replay has confirmed that such an entry explains the difference, and etcd uses the db.",
-        "Compare the db with the replayed WAL key by key before you choose one of them.", [CompareWithLog, SaveLogAlone]),
+        "The WAL is complete back to entry 1, but replaying it produces keys that differ from those in the db. If this is reported as damage, something other than etcd modified the db, or the WAL belongs to another db. It is also possible, but unconfirmed, that etcd and etcdsnap applied an ambiguous WAL entry differently. If this is reported as a note, etcdsnap has confirmed that an ambiguous entry caused the difference, and etcd will use the keys in the db.",
+        "Compare the keys in the db with the keys rebuilt from the WAL before you decide which data to keep.", [CompareWithLog, SaveLogAlone]),
     /// There is a WAL, but no db that belongs to it.
     LogOnly("log-only", Member, [Note],
         "Only a WAL was found. Its entries can be read, but keys written before the first entry are missing.",
         "Look for the db that belongs to this WAL. If the db is gone, save a snapshot of the data that can be rebuilt from the WAL alone.", [ShowLog, SaveLogAlone]),
     /// The metadata or the key index does not match the compressed snapshot.
     ManifestDiffers("manifest-differs", Snapshot, [Damage],
-        "The checksums are correct, so the file was already inconsistent when it was written. Commands that read only the metadata and key index return incorrect results.",
+        "The metadata or key index does not match the data in the snapshot. The checksums are correct, so the mismatch already existed when the file was written. Commands that read only the metadata and key index return incorrect results.",
         "Find out which program wrote the file. Save the snapshot to a new file to regenerate the metadata and key index.", [Save]),
     /// The record at the revision of an unfinished compaction is missing.
     MarkRecord("mark-record", Records, [Damage, Warning],
-        "While a compaction is unfinished, the record at the compaction revision should still exist. If this is reported as damage, records are lost, because etcd never leaves a db in this state. If it is reported as a warning, the db was either left in this state by certain older etcd releases or copied while in use.",
-        "Compare the key count against another member or a backup. If the counts differ, use that member or backup instead.", [Info, DiagnoseAll]),
+        "The db has an unfinished compaction, so it should still contain the record at the compaction revision, but that record is missing. If this is reported as damage, etcd cannot have removed the record, so data has been lost. If it is reported as a warning, either an older etcd release removed the record, or the db was copied while in use.",
+        "Compare the number of keys in this db with the number in another member or a backup. If the counts differ, use that member or backup instead.", [Info, DiagnoseAll]),
     /// The db and the WAL disagree on the name or the URLs of a member.
     MemberAttributes("member-attributes", Member, [Warning, Note],
         "The db and the WAL contain different names or addresses for the same member. The keys are not affected. If this is reported as a warning, the peer URLs differ, and etcd 3.6 and later use the URLs in the db.",
-        "Compare both sets of addresses with the member's actual addresses, and update any that are incorrect.", [ShowMembers]),
+        "Compare the addresses in the db and in the WAL with the member's actual addresses, and update any that are incorrect.", [ShowMembers]),
     /// The last membership change is possibly uncommitted.
     MembershipPending("membership-pending", Cluster, [Warning],
-        "A WAL contains the last membership change, but no WAL confirms that the cluster committed it. This affects which members are needed for quorum, because etcd starts with the voting members from before the change.",
+        "The most recent membership change was written to a WAL, but none of the WALs show whether the cluster committed the change. This affects which members are needed for quorum, because etcd starts with the voting members from before the change.",
         "Find out whether the change took effect. Then run doctor again on the data dirs of all members, both old and new.", [DiagnoseAll]),
     /// Both meta pages are damaged.
     Meta("meta", Pages, [Damage],
         "The first two pages of the db, called meta pages, record where the data starts. Both are damaged, so no program can open the file normally, but the records may still be present.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging can find records without the meta pages.", [Diagnose, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging can find records without the meta pages.", [Diagnose, Salvage]),
     /// The header of a meta page is wrong.
     MetaHeader("meta-header", Pages, [Damage, Warning],
         "The header of one of the first two pages differs from what bbolt writes. No data is lost, because etcd ignores these bytes and overwrites them. If this is reported as damage, bbolt check and etcdutl snapshot status reject the file. If it is reported as a warning, both tools accept the file.",
-        "You can start the member without changes. You can also save a snapshot, which will have correct headers.", [Save]),
+        "You can start the member without repairing the db. To get a copy of the db with correct page headers, save a snapshot.", [Save]),
     /// A raft member is missing from the member list in the db.
     MissingMember("missing-member", Member, [Warning],
-        "The WAL contains a member that is missing from the member list in the db. No keys are lost, but the cluster may count a member that does not appear in its member list.",
-        "Recover the data into a new cluster to create a new member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
+        "The WAL refers to a member that is missing from the member list in the db. No keys are lost, but the cluster may still include the unlisted member when it calculates quorum.",
+        "Recover the data into a new cluster, which rebuilds the member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
     /// The end of the file is missing.
     MissingTail("missing-tail", Pages, [Damage],
         "The file is shorter than the db size recorded in its meta page. A copy was interrupted, the disk was full, or the file was truncated. The records on the missing pages are lost from this copy.",
         "Copy the file from its source again, and compare the file sizes. If the source is gone, run doctor on the data dirs and your backups, or salvage the remaining data.", [Diagnose, Check, Salvage]),
     /// The data dir contains files that do not belong together.
     MixedHistories("mixed-histories", Member, [Damage],
-        "Some files do not match the beginning of the WAL. Either a data dir was copied over a non-empty data dir, or the files were copied while etcd was writing to them. etcd refuses to start on such files, or reads the wrong ones. The files that belong together may be intact.",
+        "Some files in the data dir are inconsistent with the first part of the WAL. Either a data dir was copied over a non-empty data dir, or the files were copied while etcd was writing to them. etcd refuses to start with mixed files, or reads the wrong ones. The remaining files may be intact.",
         "Move the files listed in the finding to another directory, but do not delete them yet. Then run doctor again.", [Diagnose]),
     /// A record is stored under a different revision than it contains.
     ModRevision("mod-revision", History, [Damage],
         "The revision inside the record differs from the revision under which the record is stored. One of these revisions was modified, so the record may be incorrect.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
     /// There are more findings than are listed.
     MoreFindings("more-findings", Pages, [Damage, Warning, Note],
         "The list of findings was truncated because it was too long. None of the omitted findings is more severe than this one.",
         "Address the listed findings. A file with this many findings is rarely worth repairing, so run doctor on the data dirs and your backups.", [Diagnose, Verify, Salvage]),
     /// Two places in the file refer to the same page.
     MultipleReferences("multiple-references", Pages, [Damage],
-        "Every page should be referenced exactly once in the tree, but this page is referenced more than once. One reference therefore points to the wrong data, and the original data is unreachable. Starting etcd on this file makes the damage worse.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Every page should be referenced exactly once in the tree, but this page is referenced more than once. One reference therefore points to the wrong data, and the original data is unreachable. Starting etcd with this file makes the damage worse.",
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The WAL segment that follows a full segment is missing.
     NextSegmentMissing("next-segment-missing", Member, [Warning],
         "The last WAL segment is full. When that happens, etcd continues in a new segment, but that segment was not found. All writes in the new segment are missing.",
-        "Look for the next segment in the sequence. If these files are a copy, look in the original data dir. If you cannot find the segment, use another member.", [DiagnoseAll]),
+        "Look for the next segment in the sequence. If these files are a copy, look in the original data dir. If you cannot find the segment, recover from another member.", [DiagnoseAll]),
     /// Too few voting members were found to form a quorum.
     NoMajority("no-majority", Cluster, [Warning, Note],
         "Raft requires a quorum (more than half of the voting members), but too few intact members were found. If this is reported as a note, the most up-to-date WAL still contains every acknowledged write. If it is reported as a warning, writes stored only on the missing members are lost unless you find those members.",
         "First look for the data dirs of the missing members. If they are gone, recover from the most up-to-date member.", [DiagnoseAll]),
     /// The file has no SHA-256 checksum.
     NoTrailer("no-trailer", Snapshot, [Note],
-        "A snapshot saved by etcd ends with a SHA-256 checksum, but this file does not. Either it is a db file, or its checksum was cut off. The file structure was checked, but a modified value can be detected only with a WAL.",
+        "A snapshot saved by etcd ends with a SHA-256 checksum, but this file does not. Either it is a db file, or its checksum was cut off. The file structure was checked, but etcdsnap can detect modified values only by comparing the db with the member's WAL.",
         "If this is a db file, no action is needed. If it is a snapshot, copy it from its source again.", []),
     /// The NOSPACE alarm is active, because the db reached its quota.
     Nospace("nospace", Member, [Warning],
@@ -366,36 +366,36 @@ catalogue! {
         "Copy the file from its source again, and compare the sizes and checksums of both copies. If there is no other copy, restore this one without verifying the checksum.", [RestoreUnchecked]),
     /// Another data dir of the same member is newer, or may be newer.
     OlderCopy("older-copy", Cluster, [Warning, Note],
-        "Two data dirs belong to the same member, and this one is ignored. If this is reported as a note, the other data dir is at least as new. If it is reported as a warning, the other data dir is damaged, and either copy may be newer.",
-        "Omit the older copy and recover from the newer one. Never start etcd on both copies.", [DiagnoseAll]),
+        "Two data dirs belong to the same member, and this one is ignored. If this is reported as a note, the other data dir is at least as up to date as this one. If it is reported as a warning, the other data dir is damaged, and either copy may be newer.",
+        "Specify only the newer copy of the data dir for the recovery. Never run etcd from both copies.", [DiagnoseAll]),
     /// A page refers to a page that does not exist in the db.
     OutOfBounds("out-of-bounds", Pages, [Damage],
         "A page refers to a page number beyond the end of the db, or to one of the first two pages. The records that should be on that page are unreachable.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// A page extends beyond the end of the db.
     Overflow("overflow", Pages, [Damage],
         "A page header indicates that the page continues on overflow pages, but the db does not contain those pages. The records on the page cannot be read.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// A later leader discarded the last entries of this member.
     Overruled("overruled", Cluster, [Note],
-        "The WAL of this member ends with entries that the cluster discarded after it elected a new leader. These entries were never acknowledged to a client, unless a member lost its data or was started on an older copy before that election.",
-        "If no member lost data, no action is needed, because a running cluster replaces these entries. Otherwise, compare the keys listed in the finding with what your clients wrote.", []),
+        "The WAL of this member ends with entries that the cluster discarded after it elected a new leader. These entries were never acknowledged to a client, unless a member lost its data or was started from an outdated copy of its data dir before that election.",
+        "If no member lost data, no action is needed, because a running cluster overwrites the discarded WAL entries automatically. Otherwise, compare the keys listed in the finding with what your clients wrote.", []),
     /// A WAL record is larger than etcd 3.4 accepts.
     OversizedRecord("oversized-record", Member, [Warning],
-        "The WAL contains a record of 10 MiB or more. No data is lost, and later etcd releases can read the record, but etcd 3.4 does not start on this WAL.",
-        "Start a later etcd release on this data dir, or save a snapshot and restore from it.", [Save, Restore]),
+        "The WAL contains a record of 10 MiB or more. No data is lost, and later etcd releases can read the record, but etcd 3.4 does not start with this WAL.",
+        "Start the member with etcd 3.5 or later, or save a snapshot and restore from it.", [Save, Restore]),
     /// A page contains the wrong page number.
     PageId("page-id", Pages, [Damage],
         "Every page stores its own page number, but the number in this page is incorrect. Typical causes are a failing disk, or copying the db while it is in use. Do not trust the records on this page or on the pages below it.",
-        "Check the disk. Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Check the disk. Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// A meta page has an invalid page size.
     PageSize("page-size", Pages, [Damage],
         "The page size must be a power of two and at least 512 bytes, but the file specifies an invalid value. Without the page size, no page can be located.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging detects the page size automatically.", [Diagnose, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging detects the page size automatically.", [Diagnose, Salvage]),
     /// A page has the wrong type.
     PageType("page-type", Pages, [Damage],
         "A branch or leaf page was expected at this position in the tree, but the page has a different type. This can happen when the db is copied while it is in use. The records on this page and on all pages below it are unreachable.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// An interrupted operation left an unfinished file behind.
     PartialFile("partial-file", Member, [Note],
         "etcd was stopped while it was writing a new file, and the unfinished file is still there. etcd ignores the file, and no data is lost.",
@@ -403,22 +403,22 @@ catalogue! {
     /// The freelist contains a page that is in use.
     ReachableFreed("reachable-freed", Pages, [Damage],
         "A page that contains data is also in the freelist, which is the list of free pages in the db. The data can still be read, but etcd would overwrite it.",
-        "Do not start etcd on this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
+        "Do not start etcd with this file. Salvage it instead to create a new file that contains all keys and no freelist.", [Check, Salvage]),
     /// The data dir contains a db that the leader sent.
     ReceivedDb("received-db", Member, [Warning, Note],
         "When a member is far behind, the leader sends it a complete db. This data dir contains such a db, which etcd uses if the WAL refers to it. If this is reported as a warning, the received db is newer than the rest of the member's data, but is ignored by etcd because the WAL does not refer to it.",
-        "As long as other members are intact, no action is needed, because the leader sends the db again. Otherwise, recover from the received db.", [Save]),
+        "As long as other members are intact, no action is needed, because the leader sends the db again. Otherwise, recover the cluster from the db that this member received from the leader.", [Save]),
     /// The record of a key has values that etcd never writes.
     Record("record", History, [Damage],
         "The record has no key, or its revisions or version are invalid. The record was modified and may be incorrect. Other records are not affected.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
     /// When etcd starts, it applies a transaction that it had refused.
     RefusedTxn("refused-transaction", Member, [Warning],
-        "A client sent a transaction containing a disallowed read. In etcd 3.6 and earlier, only the member that received the transaction rejects it. The other members apply its writes, and so does every member that replays its WAL.",
-        "Save the values of the affected keys before you start etcd. If the values are different after etcd starts, write them again. etcd 3.7 does not apply such a transaction.", [ShowLog]),
+        "A client sent a transaction that contains both writes and a read operation that is not allowed. In etcd 3.6 and earlier, only the member that received the transaction rejects it. The other members apply its writes, and so does every member that replays its WAL.",
+        "Save the values of the affected keys before you start etcd. If the values are different after etcd starts, write the saved values back. etcd 3.7 is not affected, because it does not apply rejected transactions.", [ShowLog]),
     /// Some etcd releases do not start on the restored data.
     RefusingServers("refusing-servers", Restore, [Note],
-        "The data prevents the listed etcd releases from starting. No data is lost.",
+        "The etcd releases listed in the finding cannot start with this data. No data is lost.",
         "Start an etcd release that is compatible with the data. The finding lists the compatible releases, if any.", []),
     /// The member was removed from its cluster.
     Removed("removed", Member, [Warning],
@@ -427,43 +427,43 @@ catalogue! {
     /// The WAL could not be applied to the db.
     Replay("replay", Member, [Damage, Warning],
         "The finding explains why the WAL could not be applied. The db can be read on its own, but it does not contain the writes that are only in the WAL.",
-        "Use another member if there is one. Otherwise, save a snapshot of the db alone, and look for the missing writes in the WAL.", [SaveDbAlone, ShowLog]),
+        "Recover from another member if there is one. Otherwise, save a snapshot of the db alone, and look for the missing writes in the WAL.", [SaveDbAlone, ShowLog]),
     /// The db was restored, but the WAL is from before the restore.
     RestoredDb("restored-db", Member, [Damage],
         "The db and the WAL next to it have diverged, for example because the db was restored and the old WAL was kept. The db and the WAL may each be intact.",
-        "Decide whether to use the db or the WAL. The db alone contains the data that was restored. The WAL alone contains the data from before the restore.", [SaveDbAlone, SaveLogAlone]),
+        "Decide whether to use the db or the WAL. The db contains the restored data, whereas the WAL contains the data from before the restore.", [SaveDbAlone, SaveLogAlone]),
     /// The WAL comes from a restored member whose db is missing or too old.
     RestoredLog("restored-log", Member, [Damage],
         "This WAL was created by a restore, so it contains only the writes since that restore. All earlier data was in the db, which is missing or was replaced by an older one. The WAL alone does not contain the complete data.",
-        "Find the db, or recover from this WAL together with the backup that the member was restored from. If you have neither the db nor that backup, you can still save the post-restore writes from the WAL.", [Recover, SaveLogAlone]),
+        "Look for the member's db, or run a recovery that combines this WAL with the backup that the member was restored from. If you have neither the db nor that backup, you can still save the post-restore writes from the WAL.", [Recover, SaveLogAlone]),
     /// A record has an impossible revision.
     Revision("revision", History, [Damage],
         "Revisions start at 1, but this record has a lower revision. The record was modified and may be incorrect.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
     /// Revisions are missing between two records.
     RevisionGap("revision-gap", History, [Damage],
         "Every write is assigned the next revision number, but some numbers are missing here. The records of those revisions are lost from this file, and it is unknown which keys they changed.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging searches the whole file for the missing records.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging searches the whole file for the missing records.", [Diagnose, Verify, Salvage]),
     /// The restored revision is lower than the old one.
     RevisionLower("revision-lower", Restore, [Warning],
         "After the restore, the revision is lower than it was in the old cluster. Clients that have seen a higher revision, such as API servers and watchers, would silently miss changes.",
         "Restart all such clients after the restore, or restore again and bump the revision.", [RestoreHigherRevision]),
     /// The db is missing the last revisions that the WAL contains.
     RevisionsLost("revisions-lost", Member, [Damage],
-        "The db records these WAL entries as applied, but their revisions are missing. Either the disk lost a write, or the files were copied while etcd was writing to them. etcd starts without these revisions, but the WAL still contains them.",
-        "Recover this member. The recovery takes the values from the WAL. Also check the disk.", [Recover, SaveLogAlone]),
+        "According to the db, these WAL entries were applied, but the revisions that they created are missing from the db. Either the disk lost a write, or the files were copied while etcd was writing to them. etcd starts without these revisions, but the WAL still contains them.",
+        "Run recover on this member's data dir to rebuild the missing revisions from the WAL. Also check the disk for errors.", [Recover, SaveLogAlone]),
     /// A user has a role that does not exist.
     RoleMissing("role-missing", Records, [Warning],
         "A user still has a role that was deleted, so the user does not have the permissions of that role. The keys are not affected.",
         "List the users and roles. Then revoke the role from the user, or create the role again.", [ShowUsers]),
     /// A member lost entries that the cluster had committed.
     RolledBack("rolled-back", Cluster, [Damage],
-        "A quorum had these entries when they were committed, but this member no longer has them. Either its data dir is an older copy, or the end of its WAL is lost. If you start this member, it can help to elect a leader that is missing acknowledged writes.",
+        "This member no longer has raft entries that were committed by a quorum of the cluster. Either its data dir is an older copy, or the end of its WAL is lost. If you start this member, it can help to elect a leader that is missing acknowledged writes.",
         "Do not start this member. Recover from the most up-to-date member, and let this member join the cluster as a new member.", [DiagnoseAll]),
     /// etcd is running on these files.
     Running("running", Member, [Warning],
         "etcd has the files open and is writing to them, so the data that was read may come from different points in time. This is not a problem with the files themselves.",
-        "Take a snapshot from the running etcd, or stop etcd before you read its files. If the cluster has no leader, stop etcd, because a snapshot would be missing acknowledged writes.", [SnapshotFromServer]),
+        "Take a snapshot from the running etcd, or stop etcd before you read its files. If the cluster has no leader, stop etcd and use its files, because a snapshot taken without a leader would be missing acknowledged writes.", [SnapshotFromServer]),
     /// The new cluster has the same ID as the old one.
     SameClusterId("same-cluster-id", Restore, [Warning],
         "The member names, the URLs and the cluster token are the same as in the old cluster. An old member that is still running would accept the new members as part of its own cluster, and the data of the two clusters could be mixed.",
@@ -478,19 +478,19 @@ catalogue! {
         "Run doctor separately for the members of each cluster.", [DiagnoseAll]),
     /// Entries are missing between the db and the WAL.
     SnapDbMissing("snap-db-missing", Member, [Damage],
-        "The leader sent this member a complete db, but that file is missing, or the db was replaced by an older one. The entries between the end of the db and the start of the WAL are therefore missing from both the db and the WAL.",
-        "Use another member. If there is none, save a snapshot of the db alone, which contains older data, and look for later writes in the WAL.", [DiagnoseAll, SaveDbAlone, ShowLog]),
+        "The leader sent this member a complete db, but that file is missing, or the db was replaced by an older one. As a result, the entries between the last one applied to the db and the first one in the WAL are missing.",
+        "Recover from another member. If there is none, save a snapshot of the outdated db without applying the WAL. Then inspect the WAL for writes that the snapshot is missing.", [DiagnoseAll, SaveDbAlone, ShowLog]),
     /// A raft snapshot cannot be read.
     SnapfileDamaged("snapfile-damaged", Member, [Warning],
         "A raft snapshot is a small .snap file that contains the raft state. One of these files is damaged. etcd 3.6 and earlier then start from an older raft snapshot, or from the beginning of the WAL.",
         "If there are no other findings, no action is needed.", []),
     /// The newest raft snapshot is ahead of the db.
     SnapshotAhead("snapshot-ahead", Member, [Warning],
-        "According to this member's raft files, the db should contain more entries than it does, so etcd does not start on these files. No data is lost, because the WAL contains all required entries.",
+        "This member's newest raft snapshot is ahead of the last entry applied to its db, so etcd does not start with these files. No data is lost, because the WAL contains all required entries.",
         "Move the files listed in the finding to another directory, or save a snapshot and restore from it.", [Save, Restore]),
     /// The snapshot and the member have diverged.
     SnapshotDiffers("snapshot-differs", Cluster, [Damage],
-        "At the same revision, the snapshot has different keys than the member. The snapshot comes from another cluster, a restore took place between the two, or one of them is damaged. Each may contain writes that the other does not.",
+        "At the same revision, the snapshot has different keys than the member. Either they come from different clusters, or their histories diverged when the cluster was restored, or one of them is damaged. Each may contain writes that the other does not.",
         "Find out where the snapshot came from. Compare the snapshot with the member's data before using either.", [Diff]),
     /// The snapshot is newer than the member's files.
     SnapshotNewer("snapshot-newer", Cluster, [Warning],
@@ -502,11 +502,11 @@ catalogue! {
         "Recover from the member.", [DiagnoseAll]),
     /// It is unknown whether the snapshot and the member have diverged.
     SnapshotUnrelated("snapshot-unrelated", Cluster, [Damage, Warning],
-        "The snapshot and the data dir have no member in common, or the cluster was restored in between. Any revisions that they had in common have been compacted and cannot be compared. The revision numbers therefore do not show which of the two is newer, and each may contain keys that the other does not.",
+        "Either the snapshot and the data dir list entirely different members, or one was written before a cluster restore and the other after it. Any revisions that they had in common have been compacted and cannot be compared. The revision numbers therefore do not show which of the two is newer, and each may contain keys that the other does not.",
         "Find out where the snapshot and the data dir came from. Compare them key by key before using either.", [Diff]),
     /// A db without a WAL belongs to another cluster.
     Stranger("stranger", Cluster, [Damage],
-        "The db does not list any of the members of the other data dirs, so it belongs to another cluster. etcdsnap does not compare it with the other data dirs.",
+        "This db belongs to a different cluster, because its member list includes none of the members found in the other data dirs. etcdsnap does not compare it with the other data dirs.",
         "Check that you specified the correct path. Run doctor on this directory separately.", [Diagnose]),
     /// An unused file contains data that the member does not have.
     StrayData("stray-data", Member, [Damage, Warning],
@@ -514,19 +514,19 @@ catalogue! {
         "Do not remove the file. Make a copy of the data dir, and give the file its original name in that copy. Then run doctor on the copy.", [Diagnose]),
     /// There are extra bytes between the db and its SHA-256 checksum.
     Surplus("surplus", Snapshot, [Note],
-        "The checksum is correct, but it is preceded by bytes that do not belong to any db page. The data is not affected.",
+        "The snapshot's checksum is correct, but the file contains extra bytes between the last db page and the checksum. The data is not affected.",
         "No action is needed. If you save the snapshot to a new file, the extra bytes are removed.", [Save]),
     /// A deletion record contains more than its key.
     Tombstone("tombstone", History, [Damage],
         "A deletion record should contain only the key, but this record contains additional data, so it was modified. It is unknown whether the key was really deleted.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Verify, Salvage]),
     /// The file is too small to be a db.
     TooSmall("too-small", Pages, [Damage],
         "A db requires at least two pages, but this file is smaller. The file contains no data.",
         "Check that you specified the correct file. If so, copy the file from its source again.", []),
     /// One meta page is invalid, and the other one is used.
     TornMeta("torn-meta", Pages, [Warning],
-        "bbolt keeps two meta pages, so that a crash can damage only one of them. The file is read using the intact meta page. At most the last commit before the crash is missing from the db, and the member's WAL still contains that commit.",
+        "bbolt keeps two meta pages, so that a crash can damage only one of them. The file is read using the intact meta page. Only the last transaction before the crash can be missing from the db, and its writes are still in the member's WAL.",
         "After a crash, no action is needed, because etcd continues from the intact meta page. If there was no crash, check the disk.", [Verify]),
     /// The last WAL record is incomplete after a crash.
     TornWal("torn-wal", Member, [Warning, Note],
@@ -534,20 +534,20 @@ catalogue! {
         "If the files are a copy, compare their sizes with those of the originals. Otherwise, no action is needed, because etcd removes the incomplete record when it starts.", []),
     /// Members of one cluster have diverged.
     TwoHistories("two-histories", Cluster, [Damage, Warning],
-        "The histories of these members have diverged. This happens after a new cluster was forced, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side has no writes of its own, so you lose nothing by choosing the other side.",
-        "Keep copies of all data dirs. Decide which side you want to continue with, and run doctor only on the members on that side. Copy any keys that you need from the other side manually.", [Diff, DiagnoseAll]),
+        "The histories of these members have diverged. This happens after etcd is started with its force-new-cluster flag, or after a restore with the old cluster token. Each side has data that the other side does not have. If this is reported as a warning, one side has no writes of its own, so you lose nothing by choosing the other side.",
+        "Keep copies of all data dirs. Decide which of the diverged timelines to keep, and run doctor only on the members that share that timeline. Manually copy any keys that you need from the other members.", [Diff, DiagnoseAll]),
     /// The WAL contains possibly uncommitted entries.
     Uncommitted("uncommitted", Member, [Note],
-        "This member's files do not prove that the last entries in its WAL were committed. These entries may have been acknowledged to clients, so etcdsnap includes them.",
+        "etcdsnap cannot determine from this member's files whether the last WAL entries were committed. It applies these entries anyway, because they may have been acknowledged to clients.",
         "In a single-member cluster, no action is needed. In a larger cluster, run doctor on all data dirs together.", [DiagnoseAll]),
     /// A possibly uncommitted entry changes members, users or settings.
     UncommittedChange("uncommitted-change", Member, [Note],
-        "One of the possibly uncommitted entries changes members, users or other settings rather than just keys. etcdsnap includes this entry.",
+        "A WAL entry that may not have been committed changes the membership, users or other settings, rather than just keys. etcdsnap applies this entry anyway.",
         "Check that the change was intended. If there are several data dirs, run doctor on all of them together.", [DiagnoseAll]),
     /// A record cannot be decoded.
     Undecodable("undecodable", Records, [Damage],
         "A record is not in etcd's format, so its content cannot be read. Other records are not affected.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage it. Salvaging looks for older copies of the record.", [Diagnose, Verify, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage it. Salvaging looks for older copies of the record.", [Diagnose, Verify, Salvage]),
     /// The db contains an unknown bucket.
     UnknownBucket("unknown-bucket", Records, [Note],
         "The db contains a bucket that etcd is not known to use. It was written either by another program or by an etcd release that is newer than this version of etcdsnap. etcd ignores unknown buckets.",
@@ -559,14 +559,14 @@ catalogue! {
     /// Elements of a page overlap.
     Unpacked("unpacked", Pages, [Damage],
         "Every key and value should occupy a separate part of the page, but here some of them overlap or are in the wrong place. At least one record contains bytes that belong to another record.",
-        "Run doctor on the data dirs and your backups. Recovery can preserve recent writes that a restore would lose. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
+        "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// A page is neither in use nor free.
     UnreachableUnfreed("unreachable-unfreed", Pages, [Damage],
         "This page is not part of the tree, and it is not in the list of free pages either. By itself, this only wastes space. If there is other damage too, the page may contain unreachable data.",
         "Review the other findings first. If there are none, salvage the file. Salvaging also searches unreachable pages for records.", [Check, Salvage]),
     /// Part of the input could not be read.
     Unreadable("unreadable", Snapshot, [Damage],
-        "An input, or a part of it, could not be checked. The finding gives the reason. The state of the unreadable part is unknown.",
+        "An input, or a part of it, could not be checked. The finding gives the reason. The data that was not checked may or may not be intact.",
         "Fix the problem described in the finding. If the file itself is damaged, run doctor on the data dirs and your backups.", [Diagnose, Salvage]),
     /// Only part of the last write to the WAL reached the disk.
     UnsyncedWal("unsynced-wal", Member, [Warning],
@@ -574,8 +574,8 @@ catalogue! {
         "After a power failure, no action is needed, because etcd removes these entries. If there was no power failure, check the disk, and compare the data with another member or a backup before you start etcd.", [ShowLog]),
     /// The member has keys of the v2 API, which are not in the db.
     V2Data("v2-data", Member, [Warning],
-        "etcd 3.5 and earlier store legacy v2 API keys outside the db. Snapshots and restores do not include these keys, and etcd 3.6 does not start on these files.",
-        "If the v2 keys are still needed, export them first.", [ExportV2]),
+        "etcd 3.5 and earlier store legacy v2 API keys outside the db. Snapshots and restores do not include these keys, and etcd 3.6 does not start with these files.",
+        "If the v2 keys are still needed, export them before you restore the data or upgrade etcd.", [ExportV2]),
     /// The v2 store cannot be read.
     V2Unreadable("v2-unreadable", Member, [Warning],
         "The raft snapshot (.snap file) contains legacy v2 API keys in an unreadable format. The v3 keys are not affected, but etcd 3.6 and earlier do not start from such a raft snapshot.",
@@ -583,15 +583,15 @@ catalogue! {
     /// A record in the db differs from the write in the WAL.
     ValueChanged("value-changed", Member, [Damage],
         "The WAL is complete back to entry 1, but a key or value in the db does not match the WAL. The db was modified by a disk fault or by a program other than etcd. The WAL contains the correct data.",
-        "Recover this member. The recovery takes the values from the WAL. Also check the disk.", [Recover, SaveLogAlone]),
+        "Run recover on this member's data dir to replace the incorrect values with those in the WAL. Also check the disk for errors.", [Recover, SaveLogAlone]),
     /// The WAL ends before the db does.
     WalBehind("wal-behind", Member, [Damage],
-        "The db contains committed entries that are not in the WAL. Either the end of the WAL is missing, or the WAL belongs to another db. The db may contain more data than the WAL.",
-        "Look for the rest of the WAL. If you cannot find it, save a snapshot of the db alone, or use another member.", [SaveDbAlone, DiagnoseAll]),
+        "The db contains changes from committed entries that are missing from the WAL. Either the end of the WAL is missing, or the WAL belongs to another db. The db may contain more data than the WAL.",
+        "Look for the rest of the WAL. If you cannot find it, save a snapshot of the db alone, or recover from another member.", [SaveDbAlone, DiagnoseAll]),
     /// The WAL is damaged before its end.
     WalDamaged("wal-damaged", Member, [Damage],
         "A record in the WAL is damaged, and the records after it cannot be trusted. Writes that are only in that part of the WAL are lost from this member.",
-        "Use another member that has these writes. If there is none, save a snapshot of the intact part, up to the entry shown in the finding.", [DiagnoseAll, SaveUpTo, ShowLog]),
+        "Recover from another member that has these writes. If there is none, save a snapshot that includes the WAL entries up to the entry shown in the finding.", [DiagnoseAll, SaveUpTo, ShowLog]),
     /// The WAL is missing.
     WalMissing("wal-missing", Member, [Damage, Warning, Note],
         "The db was found, but its WAL was not. The WAL may be in a separate directory. The newest writes may exist only in the WAL.",
@@ -599,19 +599,19 @@ catalogue! {
     /// Part of the WAL is missing.
     WalPurged("wal-purged", Member, [Damage],
         "Either a WAL segment or the raft snapshot that precedes the WAL is missing. etcd does not start if it needs the missing file. Writes that were only in the missing part are lost from this member.",
-        "Use another member. If the finding reports that the db and the WAL together contain all entries, you can save a snapshot of their data and restore from it. Otherwise, save a snapshot of the db alone.", [Save, SaveDbAlone]),
+        "Recover from another member. If the finding reports that the db and the WAL together contain all entries, you can save a snapshot of their data and restore from it. Otherwise, save a snapshot of the db alone.", [Save, SaveDbAlone]),
     /// A write in the WAL is missing from the db.
     WriteNotInDb("write-not-in-db", Member, [Damage, Note],
-        "The WAL or an older db contains a write that is missing from this db or has a different value here. The cause is a disk fault, a bug in etcd, or an external change to the file. If etcd may have rejected the write, this is reported only as a note.",
-        "Compare all members and the last backup, and use a member that does not have this finding. If there is none, recover this member. The recovery takes every value that can be verified against the WAL and lists the remaining values. Also check the disk.", [DiagnoseAll, Recover, ShowLog]),
+        "A write recorded in the WAL or in an older copy of the db is missing from this db, or is stored with a different value. The cause is a disk fault, a bug in etcd, or an external change to the file. If etcd may have rejected the write, this is reported only as a note.",
+        "Compare all members and the last backup, and use a member that does not have this finding. If there is none, recover this member. The recovery uses the WAL to verify as many values as possible, and lists the values that it cannot verify. Also check the disk.", [DiagnoseAll, Recover, ShowLog]),
     /// One of two diverged timelines was written more recently.
     WrittenLast("written-last", Cluster, [Note],
-        "According to the file modification times, this timeline was written last. Copying files can change these times, so this is not necessarily the correct timeline.",
+        "According to the file modification times, this is the most recently written of the diverged timelines. Copying files can change these times, so this is not necessarily the correct timeline.",
         "Use this finding as a hint when you decide which timeline to continue with.", []),
     /// The db lists a member that the cluster does not have.
     ZombieMember("zombie-member", Records, [Warning],
         "The db lists a member that was removed, or that is not in the raft configuration. Restores with etcd 3.4 and some 3.5 releases leave such members behind. No keys are lost.",
-        "Recover the data into a new cluster to create a new member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
+        "Recover the data into a new cluster, which rebuilds the member list. Do this before you upgrade, because etcd 3.6 and later read their members from the list in the db.", [ShowMembers, Recover]),
     /// The disk of a member is full, or was full when etcd exited.
     DiskFull("disk-full", Member, [Warning],
         "etcd allocates 64 MB for each WAL segment and exits if the allocation fails. No data is lost, because etcd never acknowledges a write that it could not store.",
@@ -623,22 +623,22 @@ catalogue! {
     /// The new cluster has fewer members than the old one.
     MembersDropped("members-dropped", Restore, [Warning],
         "If you restore without the full member list, each node that restores the snapshot becomes a separate cluster. Each of these clusters looks healthy, but its writes never reach the others.",
-        "Specify the full member list, or run a recovery instead, which can keep the old members. If only one member is lost, do not restore. Remove that member from the running cluster, and add it again.", [Recover]),
+        "Specify the full member list, or use the recover command instead, which can reuse the old member list. If only one member is lost, do not restore. Remove that member from the running cluster, and add it again.", [Recover]),
     /// The data does not fit within the quota.
     OverQuota("over-quota", Restore, [Warning],
-        "Even without history and free pages, the db size is near or above the quota. A cluster that starts on this db raises the NOSPACE alarm at its first write.",
-        "Start the members with a larger quota, or exclude the keys that you do not need.", [ShowSpace]),
+        "Even after compaction and defragmentation, the db size is near or above the quota. A cluster that starts with this db raises the NOSPACE alarm at its first write.",
+        "Start the members with a larger quota, or exclude unneeded keys from the restore.", [ShowSpace]),
     /// The WAL of a restored cluster does not say how it was restored.
     RestoreUnknown("restore-unknown", Cluster, [Damage, Warning],
-        "This WAL continues from the backup that the cluster was restored from, but does not identify the backup or the revision bump. The only evidence is the revisions referenced by its transactions and compactions. If this is reported as damage, that evidence is ambiguous. With the wrong backup or bump, a transaction that originally succeeded may fail when it is replayed. If this is reported as a warning, the WAL was applied.",
+        "This WAL was created by a restore, but it does not record which backup or revision bump was used. etcdsnap can only infer them from the revisions that the WAL's transactions and compactions refer to. If this is reported as damage, those revisions are not enough to identify the backup and the bump. With the wrong backup or bump, a transaction that originally succeeded may fail when it is replayed. If this is reported as a warning, the WAL was applied.",
         "Specify only the backup that the cluster was restored from. Also specify the revision bump used for that restore, or 0 if the revision was not bumped.", [RecoverWithBump]),
     /// The backup was read from a tar or zip file.
     ArchiveEntry("archive-entry", Snapshot, [Note],
-        "The tar or zip file contains exactly one snapshot, db or data dir, or you selected one explicitly. The remaining files are neither checked nor restored.",
+        "etcdsnap reads one snapshot, db or data dir from the tar or zip file: either the only one present or the one that you selected. The other files are neither checked nor restored.",
         "No action is needed. If you need certificates or configuration from the file, extract them with tar or unzip.", []),
     /// A delta snapshot of etcd-backup-restore is missing or damaged.
     DeltaLost("delta-lost", Snapshot, [Damage],
-        "There is a gap in the revisions of the delta snapshots, or one of them does not match its SHA-256 checksum. The data ends before that point, because the later deltas cannot be applied without the missing one.",
+        "There is a gap in the revisions of the delta snapshots, or one of them does not match its SHA-256 checksum. etcdsnap stops applying deltas at that point, because the later deltas cannot be applied without the missing one.",
         "Copy the delta snapshot from its bucket again. If it is lost, restore the data up to the revision shown in the finding.", [Verify]),
     /// Delta snapshots of etcd-backup-restore were applied to a full snapshot.
     DeltasApplied("deltas-applied", Snapshot, [Warning, Note],
@@ -647,55 +647,55 @@ catalogue! {
     /// A full snapshot of etcd-backup-restore was read without its deltas.
     DeltasLeftOut("deltas-left-out", Snapshot, [Warning],
         "Delta snapshots with newer writes were found next to the full snapshot. The data that was read does not include these writes.",
-        "Specify the last delta of this snapshot instead. Alternatively, specify the directory to select the newest full snapshot with its deltas.", []),
+        "To include the newer writes, specify the last delta snapshot instead of the full snapshot. If you specify the directory, etcdsnap reads the newest full snapshot and its deltas.", []),
     /// The file was changed in transit by a terminal or a shell, or was split.
     Transit("transit", Snapshot, [Damage, Warning],
         "The file has converted line endings, starts with unrelated text, or is only one part of a split file. The etcd tools reject such a file. No data is lost if the finding reports that the repaired file matches the SHA-256 checksum.",
         "Write the repaired snapshot to a new file. In future, copy files with a tool that does not use a terminal, such as kubectl cp or scp.", [Convert]),
     /// A continuous archive is missing some entries, or their exact times.
     ArchiveGap("archive-gap", Snapshot, [Warning],
-        "The archiver was not running, its member was not up to date, or the cluster was restored. Entries that were still in the WAL afterwards are in the continuous archive, but only with approximate timestamps. The other entries are missing.",
-        "Select the data by revision, or by a time outside the gap. Set up an alert on archiver lag.", [Info, History]),
+        "The continuous archive has a gap because the archiver was not running, the archived member was lagging, or the cluster was restored. Entries that were still in the WAL when archiving resumed were archived with approximate timestamps. Any other entries from that period are missing.",
+        "Specify a revision, or a time that is outside the gap in the continuous archive. Set up an alert on archiver lag.", [Info, History]),
     /// A file of a continuous archive is damaged or missing.
     ArchiveLost("archive-lost", Snapshot, [Damage, Warning],
         "If a WAL chunk is lost, you cannot restore to any point in time between that chunk and the next base snapshot. If a base snapshot is lost, no data is lost, as long as an earlier base snapshot and all WAL chunks after that snapshot are intact.",
         "Copy the file from a replica of the backup storage, or restore to a point in time before the lost file.", [Verify]),
     /// The HashKV of a continuous archive differs from that of its member.
     ArchiveMismatch("archive-mismatch", Snapshot, [Damage, Warning],
-        "Either the member's db is corrupt, or the member applied an entry differently than etcdsnap does. The archiver then took a new base snapshot from the member, so later points in time contain the same keys as the member.",
-        "Compare the HashKV of all members. To see which keys differ, compare the data before and after that base snapshot.", [Diff]),
+        "The keys rebuilt from the continuous archive did not match the member's keys. Either the member's db is corrupt, or etcd and etcdsnap applied an entry differently. The archiver then took a new base snapshot, so the data archived since then matches the member.",
+        "Compare the HashKV results of all members. To see which keys differ, compare the archived data from before and after the new base snapshot.", [Diff]),
     /// One point in time of a continuous archive was read.
     ArchiveMoment("archive-moment", Snapshot, [Note],
-        "The data consists of a base snapshot and the committed entries up to that point in time. It includes leases and users.",
-        "Check that the last entry was written before the mistake that you want to undo.", [Info]),
+        "etcdsnap rebuilt the data by applying committed entries to a base snapshot, up to the selected point in time. The result includes leases and users.",
+        "Check that the last applied entry was written before the mistake that you want to undo.", [Info]),
     /// A continuous archive also contains an earlier, diverged timeline.
     ArchiveHistory("archive-history", Snapshot, [Warning, Note],
-        "The cluster was restored, or it lost its data and started empty, so the continuous archive contains a timeline older than the one that was read. If this is reported as a warning, the earlier timeline was not compared, or it ends with keys that are missing or outdated in the data that was read.",
-        "If the rollback was unintentional, specify the directory shown in the finding, or a time before the new timeline began.", [Info, Diff]),
+        "The cluster was restored, or it lost its data and started empty, so the continuous archive contains a timeline older than the one that was read. If this is reported as a warning, either etcdsnap did not compare the two timelines, or the older one contains keys that are missing or outdated in the newer one.",
+        "If the cluster was rolled back by mistake, read the earlier timeline. To do so, specify the directory shown in the finding, or a time before the rollback.", [Info, Diff]),
     /// A part of the input may contain data, but was not applied.
     PartLeftOut("part-left-out", Snapshot, [Warning],
         "The directory, tar file or zip file contains other data besides the backup that was read. Writes in that other data may be missing from the result.",
-        "Read the other data separately and compare it with the backup, or recover from both together.", [Diff, Recover]),
+        "Read the other data separately and compare it with the backup, or specify both as inputs to the recovery.", [Diff, Recover]),
     /// The input does not reach the point in time that you asked for.
     MomentNotReached("moment-not-reached", Snapshot, [Warning],
-        "etcdsnap used the nearest point in time available in the input. It is unknown whether the data was the same at the requested time.",
-        "Specify a newer backup or a member's WAL, or select the data by revision.", [Info, History]),
+        "The input does not cover the exact point in time that you requested, so etcdsnap used the nearest one available. The data may have been different at the requested time.",
+        "Specify a newer backup or a member's WAL, or request a revision instead of a time.", [Info, History]),
     /// Some revisions may be before or after the time that you asked for.
     MomentUncertain("moment-uncertain", Snapshot, [Warning],
-        "etcd does not record when a revision was written, so the time of each revision can only be estimated as an interval. The finding lists the revisions whose intervals include the requested time.",
-        "Review the changes in these revisions, and select a revision by number.", [History]),
+        "etcd does not record when a revision was written, so etcdsnap can only estimate the time. The finding lists the revisions that may have been written either before or after the requested time.",
+        "Review the changes in these revisions, and then specify the revision that you want instead of a time.", [History]),
     /// The object tags that etcd-backup-restore uses were not read.
     TagsUnread("tags-unread", Snapshot, [Warning],
         "etcd-backup-restore skips an object if its x-etcd-snapshot-exclude tag is true. etcdsnap did not read the tags, so it treats such an object like any other.",
-        "If an object has the exclude tag, do not specify the prefix. Specify the last delta or full snapshot before that object instead.", []),
+        "If an object has the exclude tag, specify the last delta or full snapshot that precedes that object, rather than the whole bucket prefix.", []),
     /// It is unknown whether the recovered data includes an input's writes.
     Unaccounted("unaccounted", Cluster, [Warning, Note],
-        "The input is damaged, or it has too little in common with the recovered data to rule out a diverged timeline. The input may contain writes that are missing from the recovered data. If this is reported as a note, the note explains why no action is needed.",
+        "Either this input is damaged, or it shares too little history with the recovered data for etcdsnap to rule out a diverged timeline. The input may contain writes that are missing from the recovered data. If this is reported as a note, the note explains why no action is needed.",
         "Keep the input, and compare it with the recovered data. If the input is damaged, salvage it first. If you know that the input is older than the recovered data, omit it.", [Diff, Salvage]),
     /// An old member is not in the new cluster, or has a different address.
     MembersChanged("members-changed", Restore, [Warning],
-        "The new cluster includes only the voting members that have run before, without duplicates. If a node's configuration differs from the stored addresses, the configuration is used. No data is lost.",
-        "If you still need an omitted member, add it once the cluster is running. Alternatively, specify the full member list for the new cluster.", [Recover]),
+        "The new member list omits learners, duplicate entries and members that were never started. If the addresses in a node's configuration differ from those in the old member list, etcdsnap uses the configured addresses. No data is lost.",
+        "If you still need a member that was left out of the new cluster, add it once the cluster is running. Alternatively, specify the full member list for the new cluster.", [Recover]),
     /// The old member kept its WAL outside its data dir.
     OldWalDir("old-wal-dir", Restore, [Warning],
         "If etcd starts with the new data dir and the old WAL dir, it applies the old WAL again and serves wrong values.",
@@ -706,23 +706,23 @@ catalogue! {
         "Before clients connect, set a new password for root and enable authentication again.", [ShowUsers]),
     /// The times in a continuous archive may be wrong.
     ArchiveClock("archive-clock", Snapshot, [Warning],
-        "An archiver's clock jumped, two archivers had unsynchronised clocks, or an archiver restarted its run numbering. No entry is lost, but a time in the range shown in the finding may select earlier or later data than you expect.",
-        "Select the data by revision. Synchronise the clocks before the archivers start.", [History, Info]),
+        "An archiver's clock jumped, two archivers had unsynchronised clocks, or an archiver restarted its run numbering. No entry is lost, but if you specify a time within the range shown in the finding, you may get older or newer data than you expect.",
+        "Specify a revision instead of a time. Synchronise the clocks on the archiver hosts before you start the archivers.", [History, Info]),
     /// A process other than etcd has locked the db.
     DbLocked("db-locked", Member, [Warning],
         "Tools that open a db in place, such as bbolt and etcdutl, lock the file. When etcd starts, it waits for this lock. No data is lost.",
-        "Let that process finish, or stop it. If etcd is waiting for the lock, it will then continue. Do not remove any files.", []),
+        "Wait for the process that locked the db to finish, or stop that process. If etcd is waiting for the lock, it will then continue. Do not remove any files.", []),
     /// The etcd release that you want to run does not start on this data dir.
     RefusingRelease("refusing-release", Member, [Warning],
-        "This etcd release cannot start because of the versions or members in the db, or because of a request in the WAL. Unless you specify a release, etcdsnap checks the release that last wrote to the data dir. No data is lost.",
-        "Use one of the compatible releases listed in the finding. Alternatively, recover the data into a new cluster for the release that you need.", [Info, Recover]),
+        "This etcd release cannot start because it rejects the version information or member list in the db, or a request in the WAL. By default, etcdsnap checks compatibility with the release that last wrote to the data dir. No data is lost.",
+        "Use one of the compatible releases listed in the finding. Alternatively, recover the data into a new cluster that runs the release that you need.", [Info, Recover]),
     /// No input has an intact copy of some records or entries.
     NoIntactCopy("no-intact-copy", Cluster, [Damage, Warning],
-        "etcdsnap combined the damaged copies, but the same part is missing from all of them. In the newest data, keys may be missing, values may be outdated, and deleted keys may still be present.",
-        "Specify more data dirs, backups or continuous archives. Even an old or damaged copy can fill the gap. Otherwise, choose between older data that is consistent and the newest data, which is incomplete.", [DiagnoseAll, Recover]),
+        "etcdsnap combined the damaged copies, but the same part is missing from all of them. If you recover the newest data, keys may be missing, values may be outdated, and deleted keys may still be present.",
+        "Specify more data dirs, backups or continuous archives. Even an old or damaged copy may contain the missing data. Otherwise, you must recover either an older, consistent revision or the newest revision with some data missing.", [DiagnoseAll, Recover]),
     /// The copies do not show which version of a record is correct.
     NotSettled("not-settled", Cluster, [Damage, Warning],
-        "There are three possible causes. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key is only in a WAL, and no WAL records the version and create revision of that key.",
+        "Some keys could not be verified, for one of three reasons. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key was found only in a WAL, which does not record the version and create revision of that key.",
         "Specify the data dirs of more members. If there are none, check the listed keys after the recovery. Kubernetes does not use the version or the create revision of a key.", [DiagnoseAll]),
     /// The Kubernetes cluster was bootstrapped within a day of its last write.
     NewlyFounded("newly-founded", Member, [Warning],
@@ -730,7 +730,7 @@ catalogue! {
         "If the cluster really is new, no action is needed. Otherwise, let this node rejoin the other members. If there are no other members, restore a backup.", [DiagnoseAll]),
     /// One backup in a directory was chosen as the input.
     BackupChosen("backup-chosen", Snapshot, [Warning, Note],
-        "etcdsnap selected the intact backup that contains this cluster's most recent data. Later backups were compared with the result, and earlier backups were not read.",
+        "etcdsnap selected the intact backup that contains this cluster's most recent data. Any later backups were compared with the recovered data. Earlier backups were not read.",
         "To use another backup, specify its path. If the finding lists damaged backups, check the process that creates your backups.", [Verify]),
     /// The backup contains encrypted objects, but not their encryption key.
     KeyNotKept("key-not-kept", Snapshot, [Note],
@@ -738,7 +738,7 @@ catalogue! {
         "Save the certificates and configuration with each backup, or keep the encryption configuration and the PKI in another safe place.", []),
     /// The certificate and configuration bundle is missing, damaged or unsafe.
     NodeFiles("node-files", Snapshot, [Damage, Warning],
-        "The tar file next to the backup cannot be used to rebuild a lost machine. This finding does not apply to the snapshot itself, which you can still restore on a node that has its own certificates and configuration.",
+        "The tar file of certificates and configuration that accompanies this backup cannot be used to rebuild a lost machine. This finding does not apply to the snapshot itself, which you can still restore on a node that has its own certificates and configuration.",
         "Take a new backup that includes the certificates and configuration. If the tar file contains unsafe paths, find out who else can write to its location.", []),
     /// The CA of the node is not known to match the CA in the snapshot.
     NodeAuthority("node-authority", Snapshot, [Damage, Warning],
@@ -747,29 +747,29 @@ catalogue! {
     /// The encryption keys of the node may not decrypt every object.
     NodeKey("node-key", Snapshot, [Damage, Warning],
         "An API server cannot list a resource if it cannot decrypt one of the resource's objects. If this is reported as a warning, the encryption key is in a KMS, so no backup contains the key.",
-        "Add the key shown in the finding back to the encryption configuration, or delete the objects that require that key. If you use a KMS, make sure that it survives the loss of the cluster.", []),
+        "Add the key shown in the finding back to the encryption configuration, or delete the objects that require that key. If you use a KMS, make sure that the KMS remains available even if the cluster is lost.", []),
     /// A certificate in the certificate and configuration bundle has expired.
     NodeCertificate("node-certificate", Snapshot, [Warning],
         "The control plane does not work with these files until the certificate is renewed. You can also renew the certificate after a restore, using the CA key.",
         "Renew the certificates with kubeadm, and take a new backup.", []),
     /// The intermediate SHA-256 values in the metadata are wrong.
     DigestStates("digest-states", Snapshot, [Note],
-        "A compressed snapshot stores these values only so that several threads can verify its checksum in parallel. The checksum was verified by a single thread instead, so no data is lost.",
-        "No action is needed. If you save the snapshot to a new file, the values are regenerated.", [Save]),
+        "A compressed snapshot stores intermediate hash values so that its checksum can be verified in parallel. These values could not be used, so etcdsnap verified the checksum sequentially instead. No data is lost.",
+        "No action is needed. If you save the snapshot to a new file, the intermediate hash values are regenerated.", [Save]),
     /// The data was written by an etcd release newer than any tested one.
     UntestedRelease("untested-release", Member, [Note],
-        "etcdsnap checked the files using the rules of the newest etcd release that it was tested with. It is unknown whether the newer release starts on these files, and that release may store data that these rules do not cover.",
+        "These files were written by an etcd release that etcdsnap has not been tested with, so they were checked using the rules of the latest tested release. It is unknown whether the newer release starts with these files, and that release may store data that these rules do not cover.",
         "Start the member with the etcd release that wrote its data. Use a newer version of etcdsnap if one is available.", [Info]),
     /// The output comes from what is left of a damaged input.
     Salvaged("salvaged", Member, [Damage, Warning],
-        "The finding reported as damage describes the cause. Each warning describes something that may be missing or wrong in the output. If a key, an object or a change is not shown, it may still have existed. The files were not changed.",
-        "Run the same command on another member or on a backup. To recover the cluster, run doctor on the data dirs and your backups.", [Diagnose, Verify]),
+        "The input is damaged, so etcdsnap shows the data that it could salvage. The finding reported as damage explains what is wrong with the input, and the warnings describe what may be missing or incorrect. The output may omit keys, objects or changes that did exist. The files were not changed.",
+        "Run the same command on another member's data dir or on a backup. To recover the cluster, run doctor on the data dirs and your backups.", [Diagnose, Verify]),
     /// The member that sent the snapshot and another member have diverged.
     SenderDiverged("sender-diverged", Snapshot, [Warning],
         "Two members have applied the same raft entries, but they have different revisions. This is not replication lag and will not resolve itself. The snapshot is intact, but its data is correct only if a quorum agrees with the member that sent the snapshot.",
         "Keep your older backups. Take a snapshot of each member, and use the member name as the file name. Then run doctor on all the snapshots together.", [DiagnoseAll]),
     /// etcd lost its WAL, and started a new one next to its db.
     NewWal("new-wal", Member, [Warning],
-        "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. The member then serves the data in the db, which may be missing the last writes made before the WAL was lost. The new WAL cannot replace that db, and cannot be compared with it.",
+        "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. The member then serves the data in the db, which may be missing the last writes made before the WAL was lost. The new WAL cannot be used to rebuild or verify the db.",
         "Take a new backup. Find out who or what removed the WAL.", [Save]),
 }
