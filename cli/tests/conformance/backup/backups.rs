@@ -167,8 +167,8 @@ fn told_apart(dir: &Path) -> Result<()> {
         let refused = desk.run(&format!("etcdsnap save s.db x.age {flag} $(tail -1 key)"))?;
         ensure!(refused.code == Some(2) && !refused.stderr_text().contains("SECRET"), "{refused}");
     }
-    desk.expect("etcdsnap convert good.age key --identity key", 2, &["never changes"])?;
-    desk.expect("etcdsnap save s.db new.db --metrics good.age", 2, &["something else"])?;
+    desk.expect("etcdsnap convert good.age key --identity key", 2, &["never modifies"])?;
+    desk.expect("etcdsnap save s.db new.db --metrics good.age", 2, &["unrelated data"])?;
     desk.expect("etcdsnap save s.db $(find . -path '*/snap/db')", 2, &["belongs to a member"])?;
     desk.expect("rm word.age; etcdsnap prune . --keep-last 9", 2, &["no identity"])?;
     desk.expect(
@@ -204,8 +204,8 @@ fn salvaged(desk: &Desk) -> Result<()> {
     desk.ok("rm saved.db; age -R public big.db > raw.age")?;
     desk.flip("raw.age", |len| len / 2)?;
     desk.expect("etcdsnap salvage raw.age --identity key --output saved.db", 1, &["tampered"])?;
-    desk.expect("etcdsnap salvage good.age --identity key --output key", 2, &["never changes"])?;
-    desk.expect("etcdsnap redact good.age key --identity key", 2, &["never changes"]).map(drop)
+    desk.expect("etcdsnap salvage good.age --identity key --output key", 2, &["never modifies"])?;
+    desk.expect("etcdsnap redact good.age key --identity key", 2, &["never modifies"]).map(drop)
 }
 
 /// The node exporter drops a series that two files have.

@@ -193,7 +193,7 @@ fn transit(dir: &Path) -> Result<()> {
         desk.expect(
             &format!("etcdsnap verify in/{file}"),
             1,
-            &["confirms every byte", "etcdsnap convert"],
+            &["result matches its SHA-256", "etcdsnap convert"],
         )?;
         desk.ok(&format!("etcdsnap convert in/{file} - | cmp - s.db"))?;
     }

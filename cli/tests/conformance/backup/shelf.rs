@@ -34,7 +34,7 @@ fn by_file_time(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap prune b --keep-last 1 --by-file-time",
         1,
-        &["secret-4.age could be verified", "kept: damaged"],
+        &["secret-4.age could not be verified", "kept: damaged"],
     )?;
     // plain-5.db is the only backup of another cluster.
     let gone: Vec<_> =

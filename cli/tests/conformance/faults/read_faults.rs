@@ -213,7 +213,7 @@ impl<'c> Case<'c> {
         let explanations: &[_] = match fault.effect {
             "EIO" => &[("Input/output error", "`dmesg`")],
             "shrink" | "replace" => {
-                &[("changed while it was read", "stop"), ("cut short", "`dmesg`")]
+                &[("changed while it was read", "stop"), ("was truncated", "`dmesg`")]
             }
             _ => &[("the disk failed", "`dmesg`")],
         };

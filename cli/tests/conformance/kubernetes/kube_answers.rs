@@ -148,7 +148,7 @@ fn signer(dir: &Path) -> Result<()> {
     )?;
     let map = json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "ca"}, "data": {"ca.crt": pem}});
     let desk = store(dir, &[("/registry/configmaps/default/ca", map.to_string())])?;
-    desk.expect("etcdsnap kube certs data", 0, &["signed by: itself", "not checked"])?;
+    desk.expect("etcdsnap kube certs data", 0, &["signed by: itself", "not verified"])?;
     let found = &desk.json("kube certs data")?["certificates"][0];
     ensure!(
         found["signedBy"].is_null() && found["uncheckedSigner"] == found["fingerprint"],

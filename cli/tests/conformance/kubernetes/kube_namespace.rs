@@ -92,7 +92,7 @@ fn bring_back(cluster: &Cluster, desk: &Desk, (command, output): (&str, &str)) -
     ensure!(printed.code == Some(0), "{printed}");
     let notes = printed.stderr_text();
     let (_, release) =
-        notes.split_once("If it is Released, run: ").context("no note on volumes")?;
+        notes.split_once("If the volume is Released, run: ").context("no note on volumes")?;
     let release = release.lines().next().unwrap_or_default();
     let kubectl = cluster.kubectl_function();
     desk.ok(&format!("{kubectl}; kubectl apply --server-side -R -f {output}; {release}"))?;

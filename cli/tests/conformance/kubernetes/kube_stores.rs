@@ -127,8 +127,11 @@ fn shared(dir: &Path) -> Result<()> {
             ("/saved/web", object("v1", "Pod", "default", "web")),
         ],
     )?;
-    let said =
-        ["mixes the clusters below /registry, /second", "1 object is left out", "/saved/web"];
+    let said = [
+        "combines the clusters under the prefixes /registry, /second",
+        "1 object is omitted",
+        "/saved/web",
+    ];
     let names = desk.expect("etcdsnap kube get data -A -o name", 0, &said)?;
     let expected = "namespace/default\nnamespace/default\ncat.a.io/tom\ndog.b.io/rex\n";
     ensure!(names == expected, "{names}");

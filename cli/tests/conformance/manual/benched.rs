@@ -120,7 +120,7 @@ fn forms(dir: &Path) -> Result<()> {
     }
     ensure!(desk.ok(digests)? == before, "a program changed the input");
     let refused = "etcdsnap bench in.age --identity key --job status --no-plaintext-temp";
-    desk.expect(refused, 2, &["in clear"]).map(drop)
+    desk.expect(refused, 2, &["decrypted copy"]).map(drop)
 }
 
 fn failing(dir: &Path) -> Result<()> {

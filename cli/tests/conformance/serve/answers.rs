@@ -588,7 +588,10 @@ fn writes(set: &Dataset, dir: &Path) -> Result<()> {
             let ran = ask(client, &serving.url, args)?;
             ensure!(ran.code != Some(0), "{ran}");
             let text = ran.stderr_text() + &ran.stdout_text();
-            ensure!(text.contains("PermissionDenied") || text.contains("never changes"), "{ran}");
+            ensure!(
+                text.contains("PermissionDenied") || text.contains("this file read-only"),
+                "{ran}"
+            );
         }
     }
     serving.stop(Signal::TERM)?;

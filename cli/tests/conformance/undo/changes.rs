@@ -69,7 +69,7 @@ fn numbered_anew(dir: &Path) -> Result<()> {
     let mut desk = case("archive-late-mount", dir)?;
     desk.expect("etcdsnap get archive /k --rev 22", 0, &["later 19"])?;
     desk.expect("etcdsnap history archive /k --values", 0, &["day 1", "later 19"])?;
-    desk.expect("etcdsnap verify archive", 0, &["late mount"])?;
+    desk.expect("etcdsnap verify archive", 0, &["mounted late"])?;
     let member = restored(&mut desk, "archive")?;
     ensure!(put(&member.gateway(), "new", "restored")? == 23);
     let archiver = Archiver::start(&desk, "data archive $E")?;

@@ -78,7 +78,7 @@ fn breaks(dir: &Path) -> Result<()> {
     desk.expect(
         &format!("etcdsnap get a gone --before {paused}"),
         0,
-        &["first", "may be earlier", "an interval of"],
+        &["first", "may be missing writes made before", "an interval of"],
     )?;
     desk.expect(&format!("etcdsnap get a gone --at {paused}"), 0, &["second"])?;
     desk.expect(
@@ -209,7 +209,7 @@ fn cut_off(dir: &Path) -> Result<()> {
     lag("> 16")?;
     let end = Time::parse(&text(&spans(&desk, "a")?[0]["to"]));
     ensure!(end.is_some_and(|end| end <= cut), "{end:?} is after {cut}");
-    archiver.says("cannot prove that it is up to date")?;
+    archiver.says("cannot confirm that its data is up to date")?;
     fleet.start_again(&[1])?;
     lag("< 3")?;
     archiver.stop().map(drop)

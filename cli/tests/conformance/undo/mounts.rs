@@ -40,7 +40,7 @@ pub fn trials(suite: &mut Suite) {
             true,
             "new",
             "rm -r wal data/member; mv new/member/wal .; mv new/member data",
-            "it is gone",
+            "the WAL no longer exists",
         ),
     ] {
         let name = format!("undo::archivers_on_an_old_mount_exit::{name}");

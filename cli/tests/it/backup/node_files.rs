@@ -263,7 +263,7 @@ fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
         (
             ENCRYPTION,
             Some(keys.replace("key1", "key2")),
-            "\"key1\", which the encryption configuration does not have",
+            "\"key1\", which is missing from the encryption configuration",
         ),
         (
             ENCRYPTION,
@@ -358,7 +358,7 @@ fn a_kms_is_named_as_unchecked() {
         }
     }
     fs::write(site.at("kms.db"), db).unwrap();
-    has(&site.save("kms.db b.age", 2), "does not have for this resource");
+    has(&site.save("kms.db b.age", 2), "is not listed for this resource");
     let mut keys: Value =
         serde_json::from_slice(&fs::read(site.at("encryption.json")).unwrap()).unwrap();
     keys["resources"][0]["providers"][0] =

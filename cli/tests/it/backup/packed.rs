@@ -100,7 +100,8 @@ fn the_line_ends_of_a_terminal_are_named_and_undone() {
     {
         let told = shown(dir, line, code);
         assert!(
-            told.contains("passed through a terminal") && told.contains("confirms every byte"),
+            told.contains("passed through a terminal")
+                && told.contains("result matches its SHA-256"),
             "{told}"
         );
     }

@@ -88,7 +88,7 @@ fn a_path_that_is_one_level_off_gets_a_corrected_command() {
     let flag = format!("--data-dir={}", text(&snapshots));
     let (code, told) = said(&etcdsnap(&["save", &flag, text(&dir.path().join("out.db"))]));
     assert_eq!(code, Some(2), "{told}");
-    assert!(told.contains("it contains the snapshot or db file"), "{told}");
+    assert!(told.contains("the directory contains the snapshot or db file"), "{told}");
     assert!(
         told.contains("next: etcdsnap save ") && told.contains("out.db --data-dir '"),
         "{told}"
@@ -214,10 +214,14 @@ fn commands<'a>(path: &'a str, out: &'a str) -> Vec<Vec<&'a str>> {
 #[test]
 fn only_pages_and_buckets_are_shown_for_other_programs_files() {
     let cases = [
-        ("plain-bbolt", "raft.db", "it has the buckets \"conf\", \"logs\""),
-        ("influx-like", "influx-like.db", "it has the buckets \"bucketsv1\", \"organizationsv1\""),
-        ("deep-buckets", "deep.db", "it has the bucket \"d\""),
-        ("page-size-512", "ps512.db", "it has the bucket \"v1\""),
+        ("plain-bbolt", "raft.db", "it contains the buckets \"conf\", \"logs\""),
+        (
+            "influx-like",
+            "influx-like.db",
+            "it contains the buckets \"bucketsv1\", \"organizationsv1\"",
+        ),
+        ("deep-buckets", "deep.db", "it contains the bucket \"d\""),
+        ("page-size-512", "ps512.db", "it contains the bucket \"v1\""),
     ];
     for (name, file, buckets) in cases {
         let dir = case(name);
@@ -440,7 +444,7 @@ fn pages_are_shown_without_a_valid_meta_and_with_a_warning() {
         let (code, said) = said(&shown);
         assert_eq!(code, Some(1), "{said}");
         assert!(said.contains("both meta pages are damaged: meta 0: checksum error"), "{said}");
-        assert!(said.contains("4096 bytes, which fits most headers"), "{said}");
+        assert!(said.contains("4096 bytes, because most page headers are consistent"), "{said}");
         let shown: serde_json::Value = serde_json::from_slice(&shown.stdout).unwrap();
         assert_eq!(
             (&shown["type"], shown["hex"].as_str().unwrap().len()),

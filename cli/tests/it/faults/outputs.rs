@@ -204,11 +204,11 @@ fn a_link_is_followed_and_its_target_is_replaced() {
     let before = state(&data);
     for writer in writers(text(&data)) {
         if !["bench", "salvage"].contains(&writer[0].as_str()) {
-            refused(&writer, &[text(&at("inside.db"))], "which etcdsnap never changes");
+            refused(&writer, &[text(&at("inside.db"))], "which etcdsnap never modifies");
         }
     }
     let restore = ["restore", text(&data), "--data-dir"].map(str::to_owned);
-    refused(&restore, &[text(&at("new-dir"))], "which etcdsnap never changes");
+    refused(&restore, &[text(&at("new-dir"))], "which etcdsnap never modifies");
     assert_eq!(state(&data), before);
 }
 
@@ -581,7 +581,7 @@ fn an_unused_prefix_and_a_too_high_revision_are_refused() {
         refused(
             &restore,
             &words(by).iter().map(String::as_str).collect::<Vec<_>>(),
-            "at least 10^12 revisions must remain below 2^63",
+            "at least 10^12 revisions must remain below the limit of 2^63",
         );
     }
     assert!(!new.exists());

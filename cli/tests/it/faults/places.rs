@@ -22,7 +22,7 @@ fn outputs_inside_the_input_are_refused() {
     let before = state(dir.path());
     let inside = |path: &str| text(&data.join(path)).to_owned();
     let (data, snapshot, link) = (text(&data), text(&snapshot), text(&link));
-    let why = "which etcdsnap never changes";
+    let why = "which etcdsnap never modifies";
     for out in [inside("backup.db"), inside("member/snap/db"), inside("member/snap/b.db")] {
         refused(&["save", "--data-dir", data, &out], why);
         refused(&["compact", data, &out], why);

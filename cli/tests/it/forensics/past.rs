@@ -25,12 +25,14 @@ fn without_the_flag_each_command_says_where_its_history_begins() {
     ] {
         let text = shown(dir.path(), line, 0);
         assert!(
-            text.contains("compacted to revision 572") && text.contains("--past adds"),
+            text.contains("compacted to revision 572") && text.contains("--past to include"),
             "{text}"
         );
         assert!(!text.contains("support"), "{text}");
     }
-    assert!(shown(dir.path(), &format!("history data {PAYMENTS}"), 0).contains("--past adds"));
+    assert!(
+        shown(dir.path(), &format!("history data {PAYMENTS}"), 0).contains("--past to include")
+    );
     assert!(!shown(dir.path(), &format!("history data {PAYMENTS} --no-wal"), 0).contains("--past"));
     assert!(shown(dir.path(), &format!("get data {PAYMENTS} --rev 518"), 2).contains("--past"));
     // The previous version in the WAL proves the client, but is no row.
@@ -84,7 +86,10 @@ fn a_state_that_the_files_do_not_prove_is_refused() {
     for line in [format!("get data {PAYMENTS}"), "kube get data cm/payments -n shop".to_owned()] {
         let output = run(dir.path(), &format!("{line} --past --rev 516"));
         assert_eq!((output.status.code(), output.stdout.len()), (Some(2), 0), "{output:?}");
-        assert!(String::from_utf8_lossy(&output.stderr).contains("do not prove"), "{output:?}");
+        assert!(
+            String::from_utf8_lossy(&output.stderr).contains("cannot determine the state"),
+            "{output:?}"
+        );
     }
     let deleted = shown(dir.path(), "kube get data clusterrolebinding/support --past --rev 530", 1);
     assert!(deleted.contains("support not found"), "{deleted}");

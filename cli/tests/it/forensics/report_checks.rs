@@ -70,7 +70,10 @@ fn a_damaged_wal_does_not_hide_an_edit_that_its_intact_part_shows() {
         "printf damage | dd of=$(ls data/member/wal/*.wal) bs=1 seek=1300000 conv=notrunc status=none",
     );
     let told = shown(dir, "verify data", 1);
-    assert!(told.contains("cannot confirm all values") && !told.contains("against-wal"), "{told}");
+    assert!(
+        told.contains("some values in the db cannot be checked") && !told.contains("against-wal"),
+        "{told}"
+    );
     sh(dir, "LC_ALL=C sed -i s/alice/alicf/g data/member/snap/db");
     assert_eq!(results(dir, "data", 1)["against-wal"], "failed");
     shown(dir, "recover data --output recovered.db", 0);

@@ -157,7 +157,7 @@ fn a_db_alone_names_its_missing_revisions_and_keeps_the_earlier_ones() {
     assert_eq!(answer["losses"][0]["complete"], false);
     assert_eq!(answer["inputFindings"][0]["code"], "salvaged");
     let text = shown(dir, &format!("keys {DB} --salvage --quiet"), 1);
-    assert!(text.contains("the records of revisions 577 to 578 are lost"), "{text}");
+    assert!(text.contains("the records from revisions 577 to 578 are lost"), "{text}");
 }
 
 #[test]
@@ -196,10 +196,10 @@ fn nothing_is_said_to_be_absent_from_a_db_with_holes() {
     let dir = dir.path();
     zero(dir.join(DB), &[page::OLD_LEAF]);
     for (line, words) in [
-        ("history data /none", "no record of this key in what could be read"),
-        ("kube get data cm/none", "not found in what could be read"),
-        ("kube history data cm/none", "found in what could be read"),
-        ("kube certs data -n none", "(the input is damaged, and at most a part of it can be read)"),
+        ("history data /none", "no record of this key in the readable data"),
+        ("kube get data cm/none", "not found in the readable data"),
+        ("kube history data cm/none", "found in the readable data"),
+        ("kube certs data -n none", "(the input is damaged, and at most part of it can be read)"),
         ("get data /none", ABSENT),
     ] {
         let text = shown(dir, &format!("{line} --salvage"), 1);
@@ -222,7 +222,7 @@ fn the_wal_of_a_damaged_member_shows_a_change_from_before_the_compaction() {
     let text = shown(dir, &line, 1);
     assert!(
         text.contains("entry 522: configmaps shop/payments changed (outcome unknown)")
-            && text.contains("no record of the db"),
+            && text.contains("no record in the db"),
         "{text}"
     );
 }

@@ -110,7 +110,7 @@ fn a_plain_restore_says_that_a_running_etcd_is_unchanged() {
         [("--data-dir new", true), ("--dry-run", false), ("--data-dir other -w json", false)]
     {
         let told = shown(dir.path(), &format!("restore snapshot.db {flags}"), 0);
-        assert_eq!(told.contains("a running etcd is unchanged"), is_said, "{told}");
+        assert_eq!(told.contains("does not affect a running etcd"), is_said, "{told}");
         assert_eq!(told.contains("--apply"), is_said, "{told}");
     }
 }

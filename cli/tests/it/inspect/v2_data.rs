@@ -39,7 +39,7 @@ fn keys_of_the_v2_api_are_reported_and_exported() {
     for command in ["doctor", "verify"] {
         let said = finding(&[command, data, "-w", "json"]).unwrap();
         assert!(
-            said.starts_with("3 keys and 1 directory of the v2 API are in the raft snapshot"),
+            said.starts_with("3 keys and 1 directory from the v2 API are in the raft snapshot"),
             "{said}"
         );
     }
@@ -58,7 +58,7 @@ fn keys_of_the_v2_api_are_reported_and_exported() {
     assert_eq!(of_36.unwrap()["starts"], false);
     let output = etcdsnap(&["info", data]);
     let said = String::from_utf8(output.stderr).unwrap();
-    assert!(said.contains("etcd 3.6.16 does not start on these files"), "{said}");
+    assert!(said.contains("etcd 3.6.16 will not start with this data dir"), "{said}");
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn save_and_restore_report_omitted_v2_keys() {
         assert_eq!(output.status.code(), Some(0), "{output:?}");
         String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
     };
-    let left = "left out: 3 keys and 1 directory of the v2 API; etcdsnap export-v2 lists them";
+    let left = "left out: 3 keys and 1 directory from the v2 API; etcdsnap export-v2 lists them";
     assert!(said(&["save", text(&data), text(&snapshot)]).contains(left));
     assert!(said(&["save", text(&data), text(&at("t.db")), "-w", "table"]).contains(left));
     assert!(said(&["restore", text(&data), "--data-dir", text(&at("r"))]).contains(left));

@@ -57,7 +57,7 @@ fn can_i_has_exit_code_0_for_yes_and_no() {
     assert_eq!(code, Some(0));
     assert!(subjects.iter().any(|one| one["name"] == "namespace-controller"), "{found}");
     let (_, _, stderr) = kube(&["can-i", "snapshot.db", "ann", "get", "secretz"], dir.path());
-    assert_eq!(stderr, "warning: the input has no resource called secretz\n");
+    assert_eq!(stderr, "warning: the input contains no resource named secretz\n");
     let (code, stdout, _) = kube(&["can-i", "snapshot.db", "ann", "--list"], dir.path());
     assert!(code == Some(0) && stdout.contains("/healthz"), "{stdout}");
 }
@@ -163,7 +163,7 @@ fn an_export_has_a_file_for_each_object_and_replaces_nothing() {
 
     std::fs::create_dir(dir.path().join("wal")).unwrap();
     let (code, _, stderr) = export(&["wal/tree", "--wal-dir", "wal"]);
-    assert!(code == Some(2) && stderr.contains("which etcdsnap never changes"), "{stderr}");
+    assert!(code == Some(2) && stderr.contains("which etcdsnap never modifies"), "{stderr}");
 
     let (code, _, stderr) = export(&["tree"]);
     assert_eq!(code, Some(2));

@@ -144,7 +144,7 @@ fn a_value_that_was_edited_in_the_db_is_not_attributed_in_silence() {
     let history =
         |input| kube(&["history", input, "deploy/shop-app0", "-n", "shop", "-w", "json"], dir);
     let (code, answer, stderr) = history("data");
-    assert!(code == Some(0) && !stderr.contains("not compared"), "{stderr}");
+    assert!(code == Some(0) && !stderr.contains("Without this check"), "{stderr}");
     assert_eq!(json(&answer)["comparedWithWal"], "all");
     let (_, events, stderr) = ask("audit", "data");
     assert!(events.lines().all(|event| event.contains("etcdsnap/time-estimated")));

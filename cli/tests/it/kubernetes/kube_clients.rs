@@ -99,7 +99,8 @@ fn a_jump_in_the_version_of_a_key_is_reported_and_credited_to_nobody() {
     ] {
         let text = shown(dir, &line, 0);
         assert_eq!(
-            text.matches("at least 1 version is missing before this one").count(),
+            text.matches("at least 1 version is missing from the history before this change")
+                .count(),
             1,
             "{text}"
         );

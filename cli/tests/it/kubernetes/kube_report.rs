@@ -45,7 +45,7 @@ fn counts_of_objects_deletions_and_certificates_are_those_of_the_lists() {
         events.len()
     );
     let writes = since.iter().filter(|one| one["type"] == "put").count();
-    assert!(shown.contains(&format!("{writes} writes of objects")), "{writes}: {shown}");
+    assert!(shown.contains(&format!("{writes} writes to objects")), "{writes}: {shown}");
 
     let certificates = json(&["kube", "certs", text(&snapshot), "-w", "json"]);
     let count = certificates["certificates"].as_array().unwrap().len();

@@ -97,7 +97,7 @@ fn check_prints_bbolts_lines_unchanged_and_lists_the_codes_at_the_end() {
     let theirs =
         "assertion failed: Page expected to be: 0, but self identifies as 7\n1 errors found\n";
     assert_eq!((exit, stdout.as_str()), (Some(1), theirs));
-    assert!(stderr.starts_with("codes of these findings: meta-header; "), "{stderr}");
+    assert!(stderr.starts_with("finding codes: meta-header; "), "{stderr}");
     assert_eq!(said(&["check", "-q", text(&path)]).2, "");
     let (_, table, _) = said(&["check", "-w", "table", text(&path)]);
     assert!(table.contains("meta-header"), "{table}");

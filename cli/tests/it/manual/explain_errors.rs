@@ -124,7 +124,7 @@ fn a_rotated_log_is_unpacked_from_a_file_or_a_pipe() {
         let program = env!("CARGO_BIN_EXE_etcdsnap");
         sh(dir, &format!("cat {name} | {program:?} explain - | grep -q 'message: crc mismatch'"));
     }
-    assert!(shown(dir, "explain cut.gz", 2).contains("cannot be read to its end"));
+    assert!(shown(dir, "explain cut.gz", 2).contains("failed to read the input to the end"));
 }
 
 #[test]

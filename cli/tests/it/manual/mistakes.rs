@@ -70,12 +70,12 @@ const CORRECTED: &[(&str, &str)] = &[
 /// What was typed, and a part of the fix.
 const EXPLAINED: &[(&str, &str)] = &[
     ("info snapshot.bd", "did you mean snapshot.db?"),
-    ("get data /a --limit ten", "write a whole number"),
+    ("get data /a --limit ten", "specify a whole number"),
     ("get /a", "usage: etcdsnap get FILE-OR-DATA-DIR /a\n"),
     ("kube get pods -n shop", "usage: etcdsnap kube get FILE-OR-DATA-DIR pods -n shop\n"),
     ("get snapshot.db", "KEY is missing: the key, such as /app/config\nexample: etcdsnap get "),
     ("recover data", "pass --output FILE for a snapshot"),
-    ("recover --data-dir data", "--data-dir is the data dir to create"),
+    ("recover --data-dir data", "--data-dir sets the output data dir"),
     ("restore snapshot.db --yes", "only works with --apply"),
     ("save data out.db --encrypt", "public key"),
     ("info data -o out.txt", "redirect"),

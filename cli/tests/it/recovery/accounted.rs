@@ -251,7 +251,7 @@ fn the_first_line_and_the_exit_code_agree_with_the_rest() {
     let dir = dir.path();
     assert!(
         shown(dir, "doctor n1/member/snap/db", 1)
-            .starts_with("RECOVERABLE-WITH-POSSIBLE-LOSS: there may be later writes")
+            .starts_with("RECOVERABLE-WITH-POSSIBLE-LOSS: later writes may be missing")
     );
     assert!(
         shown(dir, "recover n1 --rev 5 --data-dir past", 0)

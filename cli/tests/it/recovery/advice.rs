@@ -148,7 +148,7 @@ fn an_emptied_member_is_replaced() {
     shown(dir, "save etcd1 last.db", 0);
     let (_, found) = doctor(dir, "etcd3 last.db", 1);
     in_order(&found["next"], &[remove, "recover"]);
-    assert!(step(&found["next"], "recover")["onlyIf"].to_string().contains("no quorum"));
+    assert!(step(&found["next"], "recover")["onlyIf"].to_string().contains("to form a quorum"));
 }
 
 #[test]

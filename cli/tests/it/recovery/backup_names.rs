@@ -83,7 +83,7 @@ fn dates_in_folder_names_order_a_copy_without_times() {
     sh(dir, "cd once-restored; mv 28-* sat; mv 29-* sun; mv 30-* mon; mv 01-* tue; mv 02-* wed");
     let answer = said(dir, "recover once-restored --dry-run --output o.db", 1);
     assert_eq!(state(&answer).0, 34);
-    assert!(answer.to_string().contains("it may be from after a restore"), "{answer}");
+    assert!(answer.to_string().contains("backup may postdate a restore"), "{answer}");
 }
 
 #[test]

@@ -545,7 +545,7 @@ fn if_one_dir_is_an_older_copy_the_others_may_be_too() {
     assert_eq!((exit, &found["quorum"]["intact"]), (Some(1), &2.into()), "{found}");
     assert_eq!(found["members"][0]["verdict"], "recoverable-with-loss", "{found}");
     let why = found["next"][0]["why"].as_str().unwrap();
-    assert!(why.contains("only if no other data dir is an older copy"), "{why}");
+    assert!(why.contains("provided that the other data dirs are current"), "{why}");
 }
 
 /// Every restore begins with the same entries, so a log fits each restored db.
@@ -675,7 +675,7 @@ fn a_member_with_a_wrong_meta_page_header_is_healthy() {
     let (exit, found) = doctor(&[&n1]);
     assert_eq!((exit, &found["verdict"]), (Some(1), &"recoverable".into()), "{found}");
     assert_eq!(codes(&found).iter().filter(|code| **code == "meta-header").count(), 1, "{found}");
-    assert!(found.to_string().contains("etcd starts on this file"), "{found}");
+    assert!(found.to_string().contains("etcd can start with this file"), "{found}");
     assert_eq!(found["quorum"]["intact"], 1);
     let (_work, root) = recovered(&found);
     let snapshot = root.join("n1");

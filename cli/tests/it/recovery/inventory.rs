@@ -156,8 +156,8 @@ fn what_cannot_be_read_is_named() {
         ("recover data --output o.db", 1, "data/member/wal.bak: it cannot be read"),
         ("verify data", 1, "data/member/wal.bak: it cannot be read"),
         ("verify intact", 2, "intact/old: read: Permission denied"),
-        ("recover chain/Full-*51-* --output p.db", 1, "chain: the directory cannot be searched"),
-        ("status chain/Full-*51-*", 0, "chain: the directory cannot be searched"),
+        ("recover chain/Full-*51-* --output p.db", 1, "chain: cannot search the directory"),
+        ("status chain/Full-*51-*", 0, "chain: cannot search the directory"),
     ] {
         let script = format!("{as_user} ./etcdsnap {line} 2>&1");
         let output = Command::new("sh").args(["-c", &script]).current_dir(dir).output().unwrap();

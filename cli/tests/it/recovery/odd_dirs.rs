@@ -131,7 +131,7 @@ fn the_log_of_a_restored_member_does_not_replace_its_db() {
     assert_eq!(code(&["save", "--data-dir", text(&restored), "--from-wal", text(&saved)]), Some(0));
     let next = next(&restored);
     assert_eq!(next.len(), 1, "{next:?}");
-    assert!(next[0].0.contains("pass the backup that it was restored from too"), "{next:?}");
+    assert!(next[0].0.contains("specify that backup as an additional input"), "{next:?}");
     let command = format!("etcdsnap save --data-dir {} --from-wal ", text(&restored));
     assert!(next[0].1.starts_with(&command), "{next:?}");
 }

@@ -188,8 +188,11 @@ fn two_of_five_members_are_no_majority() {
         (&found["verdict"], &found["quorum"]["majority"]),
         (&"recoverable".into(), &false.into())
     );
-    assert!(shown(dir, "doctor cp2 cp3", 0).lines().next().unwrap().contains("no quorum"));
-    assert!(shown(dir, "report cp2 cp3 -o -", 0).contains("There is no quorum in these files"));
+    assert!(shown(dir, "doctor cp2 cp3", 0).lines().next().unwrap().contains("to form a quorum"));
+    assert!(
+        shown(dir, "report cp2 cp3 -o -", 0)
+            .contains("These files are not enough to form a quorum")
+    );
     let written = said(dir, "recover cp2 cp3 --all-members new", 0);
     assert_eq!((&written["sourceRevision"], &written["keys"]), (&591.into(), &590.into()));
     assert_eq!(

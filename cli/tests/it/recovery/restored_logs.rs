@@ -140,7 +140,7 @@ fn a_wrong_backup_is_refused_and_the_right_one_is_found() {
 fn a_given_bump_that_fits_worse_is_not_settled() {
     let dir = night(BUMP, &[put("a", "1"), swap("a", BACKUP + BUMP + 1, "2")]);
     let told = shown(dir.path(), "recover m lastweek.db --restored-with-bump 0 --output s.db", 1);
-    assert!(told.contains("fit a bump of 1000000000 better"), "{told}");
+    assert!(told.contains("suggest a revision bump of 1000000000 instead"), "{told}");
 }
 
 #[test]

@@ -117,7 +117,7 @@ fn flags_win_over_the_manifest_and_the_contradiction_is_said() {
     let said = String::from_utf8(ran.stdout).unwrap();
     assert_eq!(ran.status.code(), Some(0), "{said}");
     let lines = [
-        "--name is cp9 as requested, but both the old and the new manifest have cp1",
+        "cp9 for --name as requested, but the old and new manifests still specify cp1",
         url,
         "What is left to do:",
     ];
@@ -230,7 +230,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
         (plain.replace("    - --data-dir=/var/lib/etcd\n", ""), "--data-dir is missing"),
         (
             plain.replace("--data-dir=/var/lib/etcd", "--data-dir=/data"),
-            "no volume is mounted there",
+            "no volume is mounted at this path",
         ),
         (
             plain.replace("    name: etcd-data\nstatus", "    name: other\nstatus"),
@@ -238,7 +238,7 @@ fn a_manifest_that_does_not_say_enough_is_refused_with_the_reason() {
         ),
         (
             plain.replace(certificates, "mountPath: /etc/kubernetes\n      name: etcd-data"),
-            "also contains the file of --",
+            "also contains the file specified by --",
         ),
         (
             plain

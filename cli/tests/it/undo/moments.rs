@@ -175,9 +175,7 @@ fn what_has_no_revisions_needs_a_log_to_go_back() {
             );
         }
         for input in ["whole.db --rev 52", &format!("data --at {TIME}")] {
-            assert!(
-                shown(dir, &format!("{command} {input}"), 2).contains("only the newest leases")
-            );
+            assert!(shown(dir, &format!("{command} {input}"), 2).contains("no history of leases"));
         }
     }
 }

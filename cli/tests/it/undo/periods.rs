@@ -93,7 +93,10 @@ fn a_period_that_the_input_does_not_cover_is_named_in_json() {
 
     let dir = case("put-back-learner");
     let timeless = &lines(dir.path(), "log backup.db --since 2026-12-29T00:00:00Z")[0];
-    assert!(told(timeless, "moment-uncertain").contains("may be earlier"), "{timeless}");
+    assert!(
+        told(timeless, "moment-uncertain").contains("may include changes made before"),
+        "{timeless}"
+    );
 }
 
 #[test]

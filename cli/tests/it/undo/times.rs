@@ -85,12 +85,16 @@ fn a_time_ago_counts_from_now() {
 #[test]
 fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
     for (zone, time, reason) in [
-        ("UTC", "2026-11-31T04:44:20Z", "no day 31 in November 2026, which has 30 days"),
-        ("UTC", "2026-02-29 04:44", "no day 29 in February 2026"),
+        (
+            "UTC",
+            "2026-11-31T04:44:20Z",
+            "day 31 is out of range for November 2026, which has 30 days",
+        ),
+        ("UTC", "2026-02-29 04:44", "day 29 is out of range for February 2026"),
         ("UTC", "2026-28-11 04:44", "no month 28"),
-        ("UTC", "2026-11-28T25:61:00Z", "no time 25:61:00"),
-        ("UTC", "2026-11-28T04:44:60Z", "no time 04:44:60"),
-        ("UTC", "2026-11-28 13:44 PM", "from 1 to 12"),
+        ("UTC", "2026-11-28T25:61:00Z", "25:61:00 is not a valid time"),
+        ("UTC", "2026-11-28T04:44:60Z", "04:44:60 is not a valid time"),
+        ("UTC", "2026-11-28 13:44 PM", "between 1 and 12"),
         ("UTC", "2026-11-28T04:44:20+09:75", "cannot understand"),
         ("UTC", "2026-11-28 04:44:20 +0900 UTC", "cannot understand \"UTC\""),
         ("UTC", "2026-11-28 04:44:20 +0900 yesterday", "not a time zone"),
@@ -104,10 +108,10 @@ fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
         ("Asia/Kolkata", "2026-11-28 04:44 IST", "+05:30 in Asia/"),
         ("UTC", "2026-07-28 04:44 PST", "PST is ambiguous"),
         ("UTC", "2026-07-28 04:44 BST", "+06:00 in Bangladesh"),
-        ("UTC", "2026-11-28 04:44 Mars/Olympus", "does not know the time zone \"Mars/Olympus\""),
+        ("UTC", "2026-11-28 04:44 Mars/Olympus", "time zone \"Mars/Olympus\" is not recognised"),
         ("Mars/Olympus", "2026-11-28 04:44", "the variable TZ"),
         ("Europe/Berlin", "2026-03-29 02:30", "skipped 2026-03-29 02:30:00"),
-        ("Europe/Berlin", "2026-10-25 02:30", "add the offset, +02:00 or +01:00"),
+        ("Europe/Berlin", "2026-10-25 02:30", "specify the UTC offset (+02:00 or +01:00)"),
     ] {
         let (code, said) = at(Path::new("unread.db"), zone, time);
         assert!(code == Some(2) && said.contains(reason), "{time}: {said}");

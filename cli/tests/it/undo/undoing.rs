@@ -97,9 +97,10 @@ fn a_namespace_comes_back_as_it_was_when_its_deletion_began() {
     for words in ["deleted a -n team", "deleted a all -n team", "deleted a"] {
         let (objects, _, notes) = clean(dir, words, 0);
         assert_eq!(objects, then, "{words}");
-        assert!(notes.contains("team began to terminate at 2026-12-28T04:24:38Z"), "{notes}");
+        assert!(notes.contains("team started terminating at 2026-12-28T04:24:38Z"), "{notes}");
         assert!(
-            notes.contains("before that: rolebindings.rbac.authorization.k8s.io/contractor"),
+            notes
+                .contains("started terminating: rolebindings.rbac.authorization.k8s.io/contractor"),
             "{notes}"
         );
     }
