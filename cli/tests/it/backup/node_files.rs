@@ -188,9 +188,7 @@ fn a_blank_machine_gets_the_configuration_but_no_log_or_data() {
         "all.yaml one.yaml keys.json kubelet.conf etcd.yaml kube-apiserver.yaml ca.crt ca.key config.yaml 2020.pem current.pem new.pem"
     );
     assert!(
-        !["the secret", "BwgJ", "does not contain", "not checked"]
-            .iter()
-            .any(|it| told.contains(it)),
+        !["the secret", "BwgJ", "does not contain", "not check"].iter().any(|it| told.contains(it)),
         "{told}"
     );
     let digest = told.lines().find_map(|line| line.strip_prefix("bundle checksum: ")).unwrap();
