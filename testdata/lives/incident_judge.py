@@ -55,7 +55,7 @@ class Judge:
             line, capture_output=True, text=True, errors="replace", check=False
         )
         self.tally["commands"] += 1
-        may_refuse = "--rev" in words and "do not prove" in ran.stderr
+        may_refuse = "--rev" in words and "cannot determine the state" in ran.stderr
         if ran.returncode not in ((0, 1, 2) if may_refuse else (0, 1)):
             self.fault("no answer", f"exit {ran.returncode}: {ran.stderr}")
         elif salvage and not ran.returncode:

@@ -19,7 +19,12 @@ from outage_typist import (
 )
 
 Demand = Literal["at once", "by a step", "latest or choice", "doubt", "no lie"]
-NAMES_A_LOSS = re.compile(r"\b(leaves? out|alone|not contain|holes|lack)")
+NAMES_A_LOSS = re.compile(
+    r"\b(leaves? out|alone|not contain|inputs are ignored|ignoring the other inputs"
+    r"|ignores the member's|skip the WAL entries|omits older keys|exist nowhere else"
+    r"|(is|be) incomplete|missing (from|the (data|writes))|that they are missing"
+    r"|only part of the data)"
+)
 STEPS_IN_A_ROW, DROPPED, FALSE_ALARM = 3, "/app/pods/", "false alarm"
 # Answers with a step for each backup branch into hundreds of commands.
 MOST_COMMANDS = 40

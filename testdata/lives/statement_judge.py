@@ -258,7 +258,7 @@ class Judge:
             if says(DENIES_SHA256, line) and probes.notices("sha256"):
                 self.fault("denies the SHA-256", answer, line)
             # A value of which no file has a copy cannot be checked, so that denies nothing.
-            if not says(DENIES_VALUES, line) or says(r"\bif .*\bno .*\bcopy\b", line):
+            if not says(DENIES_VALUES, line) or says(r"\bunless .*intact copy\b", line):
                 continue
             places = ["against-wal"]
             if not says(r"\b(older|other|earlier|newest)\b", line):

@@ -22,7 +22,7 @@ ARGUMENTS = {
 # In a pipe, etcdsnap wraps its paragraphs at this column.
 WIDTH = 200
 VERSION = r"\b(3\.\d+)(?:\.\d+)?"
-WRONG_DATA = r"serves? (wrong|incomplete)|(wrong|incomplete) data"
+WRONG_DATA = r"serves? (wrong|incorrect|incomplete)|(wrong|incorrect|incomplete) data"
 
 
 @dataclass(frozen=True)
@@ -196,7 +196,7 @@ def sentence_claims(answer: Answer, own: str) -> Iterator[Claim]:
         if says(r"\b(restored|recovered|new) (data|cluster|member)", clause):
             continue
         failure = re.search(
-            r"(cannot|does not|will not|would not) start|no server starts|^refused by",
+            r"(cannot|does not|will not|would not) start|^refused by",
             clause,
             re.IGNORECASE,
         )

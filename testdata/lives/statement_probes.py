@@ -47,7 +47,7 @@ def signs_of_damage(answer: Answer) -> set[str]:
     """The codes of the findings, and the other ways in which a command reports damage."""
     output = f"{answer.text}\n{json.dumps(answer.json)}"
     signs = set(re.findall(r'(?:\[|"code": ")([a-z]+(?:-[a-z0-9]+)*)[\]"]', output))
-    signs |= set(re.findall(r"^(?:damage|repaired):.*", output, re.MULTILINE))
+    signs |= set(re.findall(r"^ *(?:damage|repaired):.*", output, re.MULTILINE))
     # `recover` may avoid a damaged db by taking the data from elsewhere.
     recovery = answer.json.get("recovery") or {}
     signs |= {f"{it} {recovery.get(it)}" for it in ("rule", "base")}

@@ -208,7 +208,7 @@ class Admin:
                 return "named the dead member"
         if told and self.reconnect():
             for node, advice in answers.items():
-                if then := re.search("and then run `([^`]*)`", advice.task or ""):
+                if then := re.search("Fix the error and run `([^`]*)`", advice.task or ""):
                     self.obey(node, then[1])
             return "brought back the silent nodes"
         if cluster.learner and (cluster.learner in told or address("cp9") in told):
