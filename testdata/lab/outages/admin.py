@@ -208,7 +208,8 @@ class Admin:
                 return "named the dead member"
         if told and self.reconnect():
             for node, advice in answers.items():
-                if then := re.search("Fix the error and run `([^`]*)`", advice.task or ""):
+                retry = "attempt failed: .* Fix the error and run `([^`]*)`"
+                if then := re.search(retry, advice.task or "", re.DOTALL):
                     self.obey(node, then[1])
             return "brought back the silent nodes"
         if cluster.learner and (cluster.learner in told or address("cp9") in told):
