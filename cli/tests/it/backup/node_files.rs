@@ -363,7 +363,7 @@ fn a_kms_is_named_as_unchecked() {
         json!({"kms": {"apiVersion": "v2", "name": "myvault", "endpoint": "unix:///none"}});
     site.write(ENCRYPTION, keys.to_string());
     for told in [site.save("kms.db b.age", 0), site.verify("b.age", 0)] {
-        has(&told, "not checked: encrypted by KMS v2 plugin \"myvault\"");
+        has(&told, ": encrypted by KMS v2 plugin \"myvault\", key id");
     }
 }
 
