@@ -157,6 +157,9 @@ impl fmt::Display for Time {
         let (month, day) = (civil.month(), civil.day());
         let (hour, minute, second) = (civil.hour(), civil.minute(), civil.second());
         write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")?;
+        if f.precision() == Some(0) {
+            return f.write_str("Z");
+        }
         let nanos = format!("{:09}", self.nanos);
         let digits = f
             .precision()

@@ -122,14 +122,8 @@ pub fn log<T: Send, S: Sink<T>>(
                 ..Change::of_merged(merged, (true, !options.no_values), committed, &clock)
             })
         };
-        let mut push = |waiting: &mut VecDeque<Row<'_, '_>>| {
-            for batch in waiting.make_contiguous().chunks(BATCH) {
-                let made: Vec<T> = parallel::map(batch, convert);
-                made.into_iter().try_for_each(|made| sink.push(made)).map_err(full)?;
-            }
-            waiting.clear();
-            Ok::<_, Error>(())
-        };
+        let mut push =
+            |made: Vec<T>| made.into_iter().try_for_each(|made| sink.push(made)).map_err(full);
         let mut merge = Merge::new(&past);
         changes(
             &space,
@@ -140,12 +134,17 @@ pub fn log<T: Send, S: Sink<T>>(
                 records.filter(|record| record.as_ref().map_or(true, is_wanted)).collect()
             },
             |records: Vec<Record<'_>>| {
-                rows.add(merge.with(records));
-                if options.tail.is_some() { Ok(()) } else { push(&mut rows.waiting) }
+                // Only one thread can follow the versions, so the others convert the previous rows meanwhile.
+                let ready = rows.take_ready();
+                let add = || rows.add(merge.with(records));
+                let ((), made) = parallel::join(add, || parallel::map(&ready, convert));
+                push(made)
             },
         )?;
         rows.add(merge.rest());
-        push(&mut rows.waiting)?;
+        for batch in rows.waiting.make_contiguous().chunks(BATCH) {
+            push(parallel::map(batch, convert))?;
+        }
         Ok((Long { head, sink }, since))
     })
     .map(Since::noted)
@@ -174,6 +173,11 @@ struct Rows<'p, 'a> {
 }
 
 impl<'p, 'a> Rows<'p, 'a> {
+    /// Removes the rows that are certain to be listed. With `tail`, that is only known after the last change.
+    fn take_ready(&mut self) -> Vec<Row<'p, 'a>> {
+        if self.tail.is_some() { Vec::new() } else { std::mem::take(&mut self.waiting).into() }
+    }
+
     fn add(&mut self, changes: Vec<Merged<'p, 'a>>) {
         for change in changes {
             let is_listed = self.listed.has(&change);
