@@ -58,7 +58,7 @@ impl Followed {
     ) -> Result<Self, Error> {
         let mut keys = SimulatedKeys {
             old,
-            index: KeyIndex::build(old.space.bucket(), old_revision, progress)?,
+            old_keys: KeyIndex::build(old.space.bucket(), old_revision, progress)?,
             changed: BTreeMap::new(),
             ordered: None,
             attached: BTreeMap::new(),
@@ -66,7 +66,7 @@ impl Followed {
             revision: start_revision,
             is_certain: !old.may_refuse && !new.may_refuse,
         };
-        keys.index.for_each_leased(|record| {
+        keys.old_keys.for_each_leased(|record| {
             keys.attached.entry(record.kv.lease).or_default().push(record.kv.key.to_vec())
         })?;
         for request in entries.iter().filter_map(request) {
@@ -99,7 +99,7 @@ impl Followed {
         // Without a compaction between them, the comparison of their records covers the other keys.
         if new.compacted > old_revision {
             // A key that no entry has touched must be unchanged.
-            each_live(&keys.index, |record| {
+            each_live(&keys.old_keys, |record| {
                 if !keys.changed.contains_key(record.kv.key) {
                     compare(record.kv.key, Some((KeyMetadata::of(&record.kv), None)))?;
                 }
@@ -129,6 +129,7 @@ struct KeyMetadata {
 }
 
 impl KeyMetadata {
+    /// The revisions, the version and the lease of `kv`, without its key and value.
     fn of(kv: &KeyValueRef<'_>) -> Self {
         Self {
             created: kv.create_revision,
@@ -145,7 +146,7 @@ type LiveKey = (KeyMetadata, Option<u32>);
 /// The keys and leases of the db `old`, with the changes of the WAL entries that were simulated so far.
 struct SimulatedKeys<'k, 'a> {
     old: &'k Stored<'a>,
-    index: KeyIndex<'a>,
+    old_keys: KeyIndex<'a>,
     changed: BTreeMap<Vec<u8>, Option<LiveKey>>,
     /// The live keys, from the first deletion of a range on.
     ordered: Option<BTreeSet<Vec<u8>>>,
@@ -164,14 +165,14 @@ impl SimulatedKeys<'_, '_> {
         if let Some(changed) = self.changed.get(key) {
             return Ok(*changed);
         }
-        Ok(self.index.get(key)?.map(|it| (KeyMetadata::of(&it.kv), None)))
+        Ok(self.old_keys.get(key)?.map(|it| (KeyMetadata::of(&it.kv), None)))
     }
 
     /// The metadata of `key` at this point of the simulation, with the checksum of its value, or `None` if it does not exist. If no
     /// simulated entry wrote the value, it is read from the old db. Only a transaction that compares values needs that.
     fn get_with_checksum(&self, key: &[u8]) -> Result<Option<LiveKey>, Error> {
         let Some((numbers, None)) = self.get(key)? else { return self.get(key) };
-        let stored = self.index.get(key)?;
+        let stored = self.old_keys.get(key)?;
         Ok(Some((numbers, stored.and_then(|it| self.old.space.form().value(it.kv.value).crc32c()))))
     }
 
@@ -291,7 +292,7 @@ impl SimulatedKeys<'_, '_> {
     fn delete(&mut self, delete: &DeleteRangeRequest, revision: i64) -> Result<(), Error> {
         if self.ordered.is_none() && !delete.range_end.is_empty() {
             let unchanged_keys = self
-                .index
+                .old_keys
                 .sorted_keys()?
                 .into_iter()
                 .filter(|key| !self.changed.contains_key(*key));

@@ -57,10 +57,13 @@ impl Ledger {
         Ok(())
     }
 
-    /// A continuous archive has one run for each time that its writer started. This checks whether the recovered state has the writes
-    /// of `run`, which is not the run that was read from the archive in `nearby`, and reports the result.
+    /// A continuous archive is a backup that consists of runs: folders with base snapshots and the raft entries that follow
+    /// them without a gap. One run of the archive `nearby.main_input` was read for the recovery. This reports whether the
+    /// recovered state also has the writes of another `run`.
     ///
-    /// A run from before a deliberate restore is only noted. A run after which the revision falls without a restore raises a doubt.
+    /// A run from before a deliberate restore is only noted. If the revision goes backwards after it without a restore, that is
+    /// a possible loss. `run.history` numbers the cluster's timelines, and `log.promised` is the last raft index in the run's
+    /// file names.
     fn add_other_run(&mut self, nearby: &NearbyFiles<'_>, run: &Run) -> Result<(), Error> {
         let NearbyFiles { proof, main_input: archive, options, .. } = *nearby;
         let first_line = self.lines.len();
@@ -102,9 +105,12 @@ impl Ledger {
         Ok(())
     }
 
-    /// Reports `part`, a delta or another file that was found in an input but not applied to it, for a recovered state that ends at
-    /// `revision`. It is a loss if its name promises later revisions, and otherwise a doubt, unless the user has chosen another file
-    /// instead.
+    /// Reports `part`, an incremental backup (a delta) or another file that was found in an input but not used for the
+    /// recovered state, which ends at `revision`.
+    ///
+    /// It is a loss if its name shows later revisions. Otherwise it is a possible loss, unless the user chose another file
+    /// instead (`Declined`). Its last revision is noted, or marked as unknown, because a new cluster must begin above all
+    /// earlier revisions.
     fn add_unapplied_part(&mut self, part: &Unapplied, revision: i64) {
         let cause = part.why.clone();
         let line = match part.last_revision {
@@ -218,8 +224,11 @@ fn later_entries_made(
     Ok(false)
 }
 
-/// Whether the file or folder at `path`, which lies in `main_input`, was read by the other `input`: as that input itself, as one of its
-/// deltas, or within a run of its continuous archive.
+/// Whether another `input` of the recovery covers `path`, which was found in `main_input` but not used there. It then need not
+/// be reported as unused.
+///
+/// The path may be that input itself, be one of the incremental backups (`deltas`) that were applied to it, or, if that input
+/// is a continuous backup, lie in one of its folders (`runs`).
 fn has_read_part(input: &Input<'_>, path: &Path, main_input: &Opened) -> bool {
     let Ok(other) = input.opened else { return false };
     let mut runs = other.archived.iter().flat_map(|archived| archived.runs.iter());

@@ -44,8 +44,8 @@ pub fn index_in(item: &Item<'_>) -> Option<u64> {
     meta_number(item, meta::CONSISTENT_INDEX).map(u64::from_be_bytes)
 }
 
-/// The revision of the last compaction, if `item` is the bucket `meta` in a root. Of its two marks, the lower one counts, so that
-/// damage to one cannot raise the result.
+/// The revision of the last compaction, if `item`, an element of a bbolt leaf page, is etcd's inline bucket `meta`. etcd stores
+/// both the scheduled and the finished compaction there. The lower one counts, so that damage to one cannot raise the result.
 pub fn compaction_in(item: &Item<'_>) -> Option<i64> {
     let mark = |name| meta_number(item, name).map(i64::from_be_bytes);
     mark(meta::SCHEDULED_COMPACT).min(mark(meta::FINISHED_COMPACT))

@@ -26,7 +26,8 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// The name of this kind in the JSON.
+    /// The name by which the JSON report says which part of an input was checked for lost writes. `Log` is a WAL, `History` a
+    /// timeline in a continuous backup, and `Delta` an incremental backup.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Db => "db",
@@ -189,8 +190,11 @@ impl LedgerLine {
         self.set_cause(Reason::Diverged(Box::new(self.cause.clone())));
     }
 
-    /// Adapts this result of an earlier recovery for reuse in a recovery of the cluster that the earlier one created. There it belongs to
-    /// the input with the index `place`. That cluster began a new raft log, so the reported file no longer shares entries with it.
+    /// This line says whether a recovery kept the writes of some file. If the cluster which that recovery created must be
+    /// recovered in turn, the line is carried over into the new report, so that an old loss stays visible.
+    ///
+    /// This assigns it to the input at position `place` of the new recovery. That cluster began a new raft log, so the file no
+    /// longer shares entries with it; whether the file has diverged stays as it was.
     pub(crate) fn move_to_recovered_cluster(&mut self, place: usize) {
         self.place = place;
         self.history = History::new(false, self.is_forked());

@@ -112,10 +112,12 @@ impl Proof<'_, '_> {
     fn search_writes(&self, log: &LogEntries<'_>) -> Result<Option<ContainedLog>, Error> {
         let entries = log.up_to(self.state.index);
         // A client can repeat the values of the backup, so the log of a restored cluster needs a state from after a restore.
+        // A state whose raft log can have begun at revision 1 shows no restore.
         if log.restore_index.is_some() && self.state.lowest_start_revision() == 1 {
             return Ok(None);
         }
         let Some(last) = entries.last() else { return Ok(None) };
+        // The raft index of the newest entry whose write is found in the state, and the revision that it made there.
         let Some((found_index, revision)) = locate(self.state, entries)? else { return Ok(None) };
         // A match among partly compacted revisions is weak. Reject it if clients of this WAL named a higher revision than the state
         // has.
@@ -178,6 +180,7 @@ impl Proof<'_, '_> {
         has_other_revisions: bool,
     ) -> Result<LedgerLine, Error> {
         let before_first = log.entries.first().map_or(0, |first| first.index.saturating_sub(1));
+        // The entries after this raft index are in question. Those that a snapshot restore wrote only add members.
         let after = match contained {
             Some(contained) => contained.index,
             None => before_first.max(log.restore_index.unwrap_or_default()),

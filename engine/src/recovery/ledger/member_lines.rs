@@ -23,8 +23,12 @@ pub(super) struct EarlierResults {
 }
 
 impl Ledger {
-    /// Reports whether the recovered state has the writes in the db and in the WAL of `input`, the db first. `earlier_results`
-    /// has the results of the earlier passes about this input. Returns whether the state has all that this member ever applied.
+    /// Adds lines to this report that say whether the recovered state, which `proof` has, contains the writes in the db and in
+    /// the WAL of `input`, the db first. Returns whether it is proven to have the whole WAL, and so all that this member ever
+    /// applied.
+    ///
+    /// `earlier_results` has what is already known: the verdict on an intact db, up to which entry the state has the WAL, and a
+    /// warning (`replay_doubt`) if the WAL was replayed onto a db that it may not belong to.
     pub(super) fn add_db_and_log(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -48,6 +52,9 @@ impl Ledger {
     ///
     /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It then goes into the db's line in
     /// `earlier_results`.
+    ///
+    /// `earlier_results` has what is already known of this input: the verdict on its db (`db_line`), and up to which entry the
+    /// state has its WAL (`contained_log`). Entries that `--force-new-cluster` has `overridden` get lines of their own.
     fn judge_log(
         &mut self,
         proof: &Proof<'_, '_>,
@@ -116,6 +123,9 @@ impl Ledger {
 
     /// Reports whether the recovered state has the writes of `input`, a member or a backup that was found near the paths that the user
     /// gave. Unlike those, it is no evidence for other inputs. Returns whether the state has all that its member ever applied.
+    ///
+    /// `proof` has the state and the evidence from the given inputs. If `input` is a continuous backup, `archived_log` has its
+    /// raft entries, which stand in for a WAL.
     pub(super) fn add_nearby_input(
         &mut self,
         proof: &Proof<'_, '_>,

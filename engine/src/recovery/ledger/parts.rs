@@ -63,8 +63,9 @@ pub struct DbAndLog<'a> {
 }
 
 impl<'a> DbAndLog<'a> {
-    /// Splits `input`, which is the one at the index `place`, into its db and its WAL. If it is a continuous archive, the entries in
-    /// `archived_log` take the place of a WAL.
+    /// Reads the db and the WAL of `input`, so that each can be checked for writes that a recovery would lose. `place` is its
+    /// position in the list of inputs. A continuous backup stores raft entries in files of its own; these are passed as
+    /// `archived_log`, and stand in for a WAL.
     pub fn of(
         place: usize,
         input: &Input<'a>,
@@ -72,6 +73,7 @@ impl<'a> DbAndLog<'a> {
     ) -> Result<Self, Error> {
         let mut parts = Self { place, path: input.path.to_owned(), ..Self::default() };
         if let Some(run) = archived_log {
+            // `promised` is the last raft index that the names of those files show, even if that entry cannot be read.
             let (entries, promised) = (run.entries(), run.promised);
             parts.log = Some(LogEntries {
                 entries,

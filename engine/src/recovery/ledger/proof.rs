@@ -202,6 +202,8 @@ impl<'p, 'a> Proof<'p, 'a> {
         let is_committed_in_log = self
             .copies_of_own_log()
             .any(|(log, contained)| log.commit_index.min(contained.index) >= index);
+        // `contained_dbs` lists the inputs whose dbs the state contains, the newest first. All that a db has applied is
+        // committed, unless a WAL replay went beyond the commit index; `committed` then marks the last committed entry.
         let committed_in_newest_db = self.contained_dbs.first().and_then(|input| {
             input.committed.map(|point| point.index).or(input.db.as_ref().map(|db| db.index))
         });

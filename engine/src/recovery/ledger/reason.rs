@@ -182,7 +182,14 @@ pub enum Reason {
 }
 
 impl Reason {
-    /// Whether the recovered state has the writes of a db, WAL or other file for which this reason was found.
+    /// Classifies this reason by what it means for the writes in the db, WAL or other file for which it was found.
+    ///
+    /// Two outcomes are possible losses: `LeftOut` if there is evidence of writes that the recovered state lacks, and `Unknown`
+    /// if the evidence decides nothing.
+    ///
+    /// The others count as no loss. `Contained`: the state is shown to have all the writes. `Companion`: the file has no etcd
+    /// data. `AsAsked`: the user chose other data. `Overruled`: a later raft leader replaced the entries before they were
+    /// committed. `Skipped`: the file is passed over without proof, for example as an older backup or one of another cluster.
     pub fn status(&self) -> LedgerStatus {
         use Reason::*;
         match self {

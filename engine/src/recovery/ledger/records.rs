@@ -77,6 +77,7 @@ impl<'a> Compared<'a> {
             Some(self.first_difference.map_or(revision, |first| first.min(revision)));
         self.is_forked |=
             other.is_none_or(|other| KeyValueRef { value: other.value, ..record.kv } != other);
+        // Keep the first few differing records, to look up later which version the other dbs have.
         if self.disputed.len() < MAX_LISTED {
             self.disputed.insert((bucket::KEY, record.key.encode()));
         }
@@ -166,6 +167,7 @@ impl<'a> Compared<'a> {
                     && it.version < kv.version
             };
             if earlier.is_some_and(is_earlier_version) {
+                // Both dbs agree on when this key was created. `creations` counts such keys as evidence of a common history.
                 (self.creations, self.newest_shared_revision) =
                     (self.creations + 1, self.newest_shared_revision.max(kv.create_revision));
             } else if earlier.map(|it| old.space.form().comparable(it))

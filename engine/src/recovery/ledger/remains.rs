@@ -43,12 +43,12 @@ pub struct Remains<'a> {
     /// What the tree says, if its ends and its small buckets can be read.
     tree: Option<Stored<'a>>,
     /// The consistent index and the term in its tree, if they can be read.
-    index: Option<u64>,
+    consistent_index: Option<u64>,
     term: Option<u64>,
     /// Whether both meta pages are intact, so that no later commit can be hidden.
     has_both_metas: bool,
     /// The highest consistent index in any root page, also in a free one. It may be from before a restore.
-    highest_index: Option<u64>,
+    highest_index_in_any_root: Option<u64>,
     /// The highest revision of a compaction in any root page, also in a free one.
     pub compacted: Option<i64>,
 }
@@ -70,7 +70,8 @@ impl<'a> Remains<'a> {
             let mut previous_revision: Option<i64> = None;
             for item in leaf.open(&pages).items() {
                 let Ok(key) = Record::key_of(&item) else {
-                    remains.highest_index = remains.highest_index.max(index_in(&item));
+                    remains.highest_index_in_any_root =
+                        remains.highest_index_in_any_root.max(index_in(&item));
                     remains.compacted = remains.compacted.max(compaction_in(&item));
                     continue;
                 };
@@ -99,7 +100,7 @@ impl<'a> Remains<'a> {
         let mut remains = Self::default();
         let Ok(db) = Image::split(bytes).db(Limits::default()) else { return remains };
         if let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) {
-            (remains.index, remains.term) = (meta.consistent_index, meta.term);
+            (remains.consistent_index, remains.term) = (meta.consistent_index, meta.term);
             remains.highest_revision =
                 Some(meta.compact_revision()).filter(|revision| *revision > 0);
         }
@@ -178,8 +179,11 @@ impl<'a> Remains<'a> {
         }))
     }
 
-    /// The keys for which this damaged db and the recovered state have different records at one revision, and the state's record
-    /// may be the wrong one. A record is cleared of that doubt if the members' dbs vote for it, or if a WAL has its put.
+    /// The keys whose value in the recovered state may be corrupt, because this damaged db has another record at the same
+    /// revision. `disputed` has both versions of such records.
+    ///
+    /// `proof` gives access to all dbs and WALs of the recovery. The state's version is trusted if at least two members have it
+    /// and fewer have the other one, or if a WAL, which has checksums, has its put.
     fn unsettled_keys(&self, proof: &Proof<'_, '_>) -> Result<BTreeSet<&'a [u8]>, Error> {
         let mut keys = BTreeSet::new();
         // The checksums of the log then cover every value of the state.
@@ -198,6 +202,8 @@ impl<'a> Remains<'a> {
 
     /// Whether this damaged db is shown to end with the same raft entry as the recovered `state`, and to have no other keys, leases or
     /// users. Then it has no write of its own.
+    ///
+    /// `tree` is what an ordinary bbolt read of the file still gives, and its `subjects` are its leases, users and roles.
     fn ends_with_same_entry(&self, state: &Stored<'_>) -> bool {
         // etcd 3.4, which stores no term, changes its leases without a new index.
         let has_same_leases_and_users = match &self.tree {
@@ -208,15 +214,15 @@ impl<'a> Remains<'a> {
             None => state.term.is_some(),
         };
         // A free root page with a higher index shows that the active root is stale, unless a restore has reset the index.
-        let has_stale_root =
-            self.highest_index > Some(state.index) && state.lowest_start_revision() == 1;
+        let has_stale_root = self.highest_index_in_any_root > Some(state.index)
+            && state.lowest_start_revision() == 1;
         // At least one equal record must show that both have one history.
         self.has_both_metas
             && !has_stale_root
             && has_same_leases_and_users
             && self.newest_shared_revision > 0
             && self.revisions_with_other_key.is_empty()
-            && (self.index, self.term) == (Some(state.index), state.term)
+            && (self.consistent_index, self.term) == (Some(state.index), state.term)
     }
 
     /// Whether this damaged db is just an earlier version of the recovered `state`, so that its unreadable pages hide no lost
@@ -247,12 +253,14 @@ impl<'a> Remains<'a> {
         self.later_revisions.is_some()
     }
 
-    /// The raft index of the last entry in this file, if that can be read. If a meta page is lost, a free root page may have a later one.
+    /// The raft index of the last entry that this damaged db has applied, if that can be read. Normally that is its consistent
+    /// index. But a lost bbolt meta page may have pointed to a later commit, so then every root page in the file counts, also a
+    /// free one.
     pub fn last_index(&self) -> Option<u64> {
-        if self.has_both_metas && self.index.is_some() {
-            self.index
+        if self.has_both_metas && self.consistent_index.is_some() {
+            self.consistent_index
         } else {
-            self.index.max(self.highest_index)
+            self.consistent_index.max(self.highest_index_in_any_root)
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::input::{
 };
 
 impl NearbyFiles<'_> {
-    /// Checks whether the recovered state has the writes of `sibling`, a file in a folder of backups from which another one was taken, and
+    /// Checks whether the recovered state has the writes of `sibling`, a file in a folder of backups from which another was chosen, and
     /// reports the result in `ledger`.
     ///
     /// Two things then change that result. An unreadable file is no loss if the members' WALs have every write anyway. And if the revision
@@ -48,8 +48,12 @@ impl NearbyFiles<'_> {
         Ok(())
     }
 
-    /// Reports in `ledger` on `sibling`, a backup that was not taken from its folder. Its role says why, and so how much of it must be
-    /// compared with the recovered state: nothing, a sample, or all of it.
+    /// When the user gives a folder of backups, one is chosen for the recovery, and each other file is a `sibling`. This
+    /// reports in `ledger` whether the recovered state has the writes of that file.
+    ///
+    /// Its role says why it was passed over, and so how much of it is compared with the state: nothing if it is irrelevant
+    /// (`Skipped`), a sample if it is `Earlier`, and all of it if the file times give no order (`Unordered`) or it may be
+    /// `Later`. A damaged one (`Unusable`) is searched unless the state is past the revision that it claims.
     fn add_by_role(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
         let Sibling { entry, role } = sibling;
         let line = match role {
@@ -80,9 +84,11 @@ impl NearbyFiles<'_> {
         Ok(())
     }
 
-    /// The result for the backup `entry`, which has the facts `own`, and was taken before the backup `next`.
+    /// Checks that an old backup, the file `entry`, belongs to the history of the recovered state, and returns the line to
+    /// report for it, if any. `own` has its metadata, such as its revision, and `next` has that of the following backup in its
+    /// folder.
     ///
-    /// Reading every backup would lengthen the outage, so only a sample of its records is compared with the recovered state. If the
+    /// Reading every backup would lengthen the outage, so only a sample of its records is compared with the state. If the
     /// sample differs while that of `next` does not, the history changed between the two, and the backup is compared in full.
     fn line_of_earlier_backup(
         &self,
@@ -92,6 +98,7 @@ impl NearbyFiles<'_> {
     ) -> Result<Option<LedgerLine>, Error> {
         let sample_matches = self.has_sampled_puts_of_state(own)?;
         if sample_matches == Some(false) && self.has_sampled_puts_of_state(next)? != Some(false) {
+            // Treat it as if the cluster's revision had gone backwards between the two backups, and then caught up.
             let nearby = self.beside_fall(FallCause::Unknown);
             return nearby.line_of_lower_backup(entry, Reason::LaterBackupsHaveOtherHistory);
         }
@@ -168,14 +175,15 @@ impl NearbyFiles<'_> {
     /// records nor a WAL that could show whether both have one history.
     fn may_follow_hidden_restore(&self, lower: &BackupFacts) -> bool {
         let state = self.proof.state;
-        lower.follows_restore(&[])
+        let earlier_backups = &[];
+        lower.follows_restore(earlier_backups)
             && state.lowest_start_revision() == 1
             && lower.revision <= Some(state.compacted)
             && !self.proof.has_wal_of_state()
     }
 
     /// Whether a damaged `backup` can have no write that the recovered state lacks. By its name or its manifest, it lies between the
-    /// backup that was taken in its place and the end of the state, so the WALs that were applied cover it.
+    /// backup that was chosen instead and the end of the state, so the WALs that were applied cover it.
     fn has_state_passed(&self, backup: &BackupFacts) -> bool {
         let state = self.proof.state;
         let Some(revision) = backup.revision else { return false };
@@ -191,6 +199,8 @@ impl NearbyFiles<'_> {
     /// Whether `sibling`, an unreadable file in a folder of backups, cannot hold writes that the recovered state lacks, because the
     /// state has the complete WALs of the members. That does not hold if the file suggests that these WALs are old copies, or if a
     /// decryption key or a permission would open it.
+    ///
+    /// `role` says why the file was not chosen for the recovery, and `entry.bytes` is its size.
     fn is_covered_by_logs(&self, sibling: &Sibling) -> bool {
         let Sibling { entry, role } = sibling;
         let may_be_newer_than_logs = match role {
@@ -211,9 +221,11 @@ impl NearbyFiles<'_> {
         self.proof.has_complete_logs() && !may_be_newer_than_logs && !entry.is_inaccessible_backup()
     }
 
-    /// Whether `backup` was written clearly after the last write to the WAL of any member that the user gave. Returns `false` if the
-    /// times cannot be trusted: if the main input, which is the backup that these WALs continue, looks later than they are too, then a
-    /// copy has set the times.
+    /// Whether `backup` was written clearly after the last WAL write of all members that the user gave. Those WALs may then be
+    /// outdated copies.
+    ///
+    /// `main_input` is the backup that was chosen for the recovery. The WALs continue it, so it must be older than they are. If
+    /// it looks later too, copying has reset the file times, and the result is `false`.
     fn is_later_than_logs(&self, backup: &BackupFacts) -> bool {
         let members =
             self.given.iter().flat_map(|input| input.opened).filter(|it| it.files().is_some());

@@ -69,6 +69,7 @@ impl<'a> Stored<'a> {
             voters: listed.iter().filter(|one| !one.is_learner).map(|one| one.id).collect_set(),
             members: listed.iter().map(|one| one.id).collect_set(),
             removed: members::removed(&store)?.records.into_iter().collect_set(),
+            // With authentication or an alarm, etcd may have refused a write although it is in the WAL.
             may_refuse: auth::enabled(&store)? || !small::alarms(&store)?.records.is_empty(),
         })
     }
@@ -91,6 +92,8 @@ impl<'a> Stored<'a> {
 
     /// Whether one raft log can have led from this db, at `point`, to the `later` one. Each entry makes at most one revision, terms
     /// never fall, and the later db must know one of the members, at least as a removed one.
+    ///
+    /// `point` is the raft index and the revision of this db from which to start.
     pub fn may_lead_to(&self, point: Point, later: &Self) -> bool {
         let entries = later.index.checked_sub(point.index);
         // A restore forgets the removed members.
@@ -103,6 +106,8 @@ impl<'a> Stored<'a> {
     /// Whether one raft log may have led from this db, at `point`, to the db `later` without a start with `--force-new-cluster`,
     /// which can drop entries. Such a start removes all voters but one, so at least two of this db's voters must not have been
     /// removed. A single voter passes, because its membership would not show such a start.
+    ///
+    /// `point` is the raft index and the revision of this db from which to start.
     pub fn may_lead_unforced_to(&self, point: Point, later: &Self) -> bool {
         self.may_lead_to(point, later)
             && (self.voters.len() <= 1 || self.voters.difference(&later.removed).count() > 1)

@@ -45,7 +45,10 @@ pub(super) struct NearbyFiles<'s> {
 }
 
 impl<'s> NearbyFiles<'s> {
-    /// Prepares to judge the files near `input`, which is one of the inputs that the user has `given`, and was opened as `main_input`.
+    /// Prepares to search the extra files in or beside `input`, a data dir or a backup, for writes that the recovered state
+    /// lacks. `main_input` is `input` after opening, `given` lists all inputs that the user named, and `proof` has the state
+    /// and the evidence of what it contains. `has_all_writes_of_main_input` says whether the state has all that this member
+    /// ever applied.
     pub fn of(
         proof: &'s Proof<'s, 's>,
         input: &Input<'s>,
@@ -62,7 +65,9 @@ impl<'s> NearbyFiles<'s> {
             has_all_writes_of_main_input,
             given,
             options,
+            // The number of tar or zip files around the input.
             depth: 0,
+            // Only set while checking two backups between which the revision goes backwards.
             fall: None,
         }
     }
@@ -73,9 +78,10 @@ impl<'s> NearbyFiles<'s> {
         Self { fall: Some(cause), ..*self }
     }
 
-    /// Checks whether the recovered state has the writes of each file near the main input, and reports the results in `ledger`. These are
-    /// the files in its data dir that etcd does not read, and, if it was taken from a folder of backups, the other files there
-    /// (`siblings`). Files that are checked with another input are left out.
+    /// Checks whether the recovered state has the writes of each file near `main_input`, a data dir or a backup, and reports
+    /// the results in `ledger`. These are the files in a data dir that etcd does not read (`Stray`), and, for a backup that was
+    /// chosen from a folder, the other files there (`siblings`). Files that are checked with another input of the recovery are
+    /// left out.
     pub fn add_lines(&self, ledger: &mut Ledger) -> Result<(), Error> {
         let extra_files =
             self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
@@ -117,8 +123,9 @@ impl<'s> NearbyFiles<'s> {
         self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
     }
 
-    /// Whether the file at `path` is already checked with another input. That is so if a backup inside the main input's data dir was taken
-    /// as an input of its own, and `path` is one of the other files in that backup's folder.
+    /// Whether the file at `path`, in the data dir `main_input`, is checked elsewhere and must not be reported twice. That is
+    /// so if the data dir contains a folder of backups, one of them is an input of the recovery too, and `path` is among its
+    /// `siblings`, the other files in that folder.
     fn is_sibling_of_inner_input(&self, path: &Path) -> bool {
         let own = real_path(&self.main_input.located().path);
         let inner = self.other_inputs().filter(|input| real_path(input.path).starts_with(&own));
@@ -127,8 +134,11 @@ impl<'s> NearbyFiles<'s> {
         })
     }
 
-    /// Checks whether the recovered state has the writes in the file or folder `entry`, and reports the result in `ledger`. A member
-    /// dir or a run of an archive is opened and compared as a whole. Something that cannot be read raises a doubt if it may hold data.
+    /// Checks whether the recovered state has the writes in the file or folder `entry`, and reports the result in `ledger`.
+    ///
+    /// A member's data dir is opened and compared as a whole. So is a `Run`, a folder of snapshots and WAL entries from a
+    /// continuous backup. What this tool moved away at the user's request (`SetAside`) and special files such as devices are
+    /// only listed. Something unreadable counts as a possible loss if it may hold etcd data.
     pub fn add_entry(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
         let path = &entry.path;
         match (&entry.kind, entry.read_error()) {
@@ -155,6 +165,7 @@ impl<'s> NearbyFiles<'s> {
         // A defragmentation that was interrupted leaves a db that looks intact, but lacks records.
         let is_partial =
             path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"db.tmp"));
+        // A file without records is suspicious if it looks like etcd data, unless it is one of etcd's temporary copies of a db.
         let mut should_have_data = entry.may_hold_data() && !is_server_copy(path);
         if entry.may_be_backup() && !is_partial {
             match self.open_path(path)? {
@@ -181,6 +192,10 @@ impl<'s> NearbyFiles<'s> {
     /// Searches the file `entry`, which is no intact backup, for writes that the recovered state lacks, and reports the result in
     /// `ledger`. It is read as a WAL segment, or else scanned for bbolt pages with records. A file without any records raises a doubt
     /// only if it `should_have_data`.
+    ///
+    /// A new cluster must begin above every revision that clients have seen. So the highest revision in the file is noted too,
+    /// and `is_top_revision_unknown` is set if the file may hide a higher one. `main_input` is the data dir or backup near
+    /// which the file was found.
     fn add_bytes(
         &self,
         ledger: &mut Ledger,
@@ -228,8 +243,11 @@ impl<'s> NearbyFiles<'s> {
         Ok(source.check().map_err(|source| member::Error::Moved { path: path.clone(), source })?)
     }
 
-    /// Whether the file `entry` can only be a copy of the main input's own db, and so has no writes of its own. etcd and our printed
-    /// steps leave such copies beside the db, and an interrupted `etcdctl snapshot save` leaves one in the data dir.
+    /// Whether the extra file `entry` in the data dir `main_input` can only be a copy of that member's db, and so has no writes
+    /// of its own.
+    ///
+    /// etcd leaves temporary copies beside the db, the repair instructions that this tool prints leave `db.aside` there, and an
+    /// interrupted `etcdctl snapshot save` leaves an `Unfinished` file.
     fn is_copy_of_main_db(&self, entry: &Entry) -> bool {
         let Some(files) = self.main_input.files() else { return false };
         let path = &entry.path;
@@ -272,11 +290,12 @@ impl<'s> NearbyFiles<'s> {
         Ok(())
     }
 
-    /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original there, and goes on. It purges the
-    /// original later, but never the copy.
+    /// Recognises a harmless `*.broken` WAL segment, and returns up to which entry the recovered state has it. `log` is the
+    /// content of the file at `path`, which was found in the data dir `main_input`. `None` means that nothing is proven.
     ///
-    /// If `log`, at `path`, is such a copy of the main input's own member, and the recovered state has all writes of that member, then
-    /// it has the entries of the copy too. The result says up to which one.
+    /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original there, and goes on. It purges
+    /// the original later, but never the copy. So if this member made the copy, and the state has all writes of this member,
+    /// then it has the readable entries of the copy too.
     fn entries_kept_by_repair(&self, path: &Path, log: &Log<'_>) -> Option<ContainedLog> {
         let (files, own_wal) = (self.main_input.files()?, self.main_input.wal()?);
         let name = SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
@@ -295,15 +314,19 @@ impl<'s> NearbyFiles<'s> {
     /// Opens the member or the backup at `path`. The inner error says why that failed, and the outer one is an interruption.
     fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, Error> {
         let mut options = self.options.clone();
+        // The user's choice of one backup within a tar or zip file was meant for another path.
         options.unpacking.choose_entry(None);
         let opened = member::open(path, &options, self.proof.progress);
         self.proof.progress.go_on().map_err(mvcc::Error::from)?;
         Ok(opened)
     }
 
-    /// Checks whether the recovered state has the writes of `opened`, a member or a backup that was found near the main input, and
-    /// reports the result in `ledger`. If it is from before a deliberate restore, its writes are no loss, and one note replaces that
-    /// result. If it is a tar or zip archive, the other files in it are checked too.
+    /// Checks whether the recovered state has the writes of `opened`, a data dir or a backup that was found in or beside a path
+    /// that the user gave, and reports the result in `ledger`. If it is a tar or zip file, the other files in it are checked
+    /// too.
+    ///
+    /// If it is from before a deliberate restore, its writes are no loss. One note then replaces the result, and it no longer
+    /// casts doubt on the highest revision that clients may have seen (`is_top_revision_unknown`).
     fn add_opened(
         &self,
         ledger: &mut Ledger,

@@ -27,6 +27,7 @@ impl Proof<'_, '_> {
         let puts = requests.iter().filter(|it| it.writes().any(is_put)).count() as u64;
         if revision >= state.compacted {
             // Nothing is hidden, so each of them must have failed or deleted.
+            // Simulate the entries on the state's keys as of `revision`, to learn which revision they would reach.
             let simulated_revision =
                 Followed::of(state, revision, revision, entries, state, self.progress)?.revision;
             for made_revision in (revision..simulated_revision).map(|before| before + 1) {
@@ -78,10 +79,12 @@ impl Proof<'_, '_> {
         })
     }
 
-    /// Whether the recovered state lacks a put or a deletion among the WAL `entries` that cannot have failed.
+    /// Whether a key in the recovered state is outdated: one of the WAL `entries` must have overwritten or deleted it, but it
+    /// still has its old value. Keys that changed after `revision` are not checked.
     ///
-    /// Only live keys that have not changed after `revision` are checked. Going backwards through the entries, the put of a key's present
-    /// value must come before any other sure write to it. The search ends where authentication or an alarm may have refused requests.
+    /// The entries are read from the newest to the oldest. A key is up to date once the put of its present value is found. If
+    /// another write to it is found first, and cannot have failed, the state has missed that write. The search ends where
+    /// authentication or an alarm may have made etcd refuse requests.
     fn has_missed_write(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
         let live_keys = KeyIndex::build(self.state.space.bucket(), i64::MAX, self.progress)?;
         let mut up_to_date_keys = BTreeSet::new();
