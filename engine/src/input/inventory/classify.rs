@@ -49,7 +49,8 @@ pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
     files.into_iter().map(entry_of).collect()
 }
 
-/// The kind of a folder or a link that could not be read because of `error`.
+/// Classifies a folder or a link that could not be read because of `error`. It may hide backups, so it is `Unread`. Only
+/// `lost+found` is taken to be a companion: something that lies beside backups and has no etcd data.
 pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> EntryKind {
     // Only root may list `lost+found`.
     if path.ends_with("lost+found") {
@@ -58,7 +59,9 @@ pub(super) fn kind_of_unread_folder(path: &Path, error: FlattenedError) -> Entry
     EntryKind::Unread(error)
 }
 
-/// Classifies one file. `is_in_series` says whether a backup has the same path, apart from dates and numbers.
+/// Classifies one file by its first bytes and by how strongly its name suggests a backup. `is_in_series` says whether a backup
+/// has the same path, apart from dates and numbers. A `Companion` is a file without etcd data, such as a log or a bundle of
+/// certificates ("node files"). A `Ruined` file should be a backup, but contains something else.
 fn kind_of_file(file: &ReadFile, is_in_series: bool) -> EntryKind {
     let Stored { path, bytes, .. } = &file.stored;
     if is_node_files(path) {
@@ -137,7 +140,8 @@ fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind
     }
 }
 
-/// Whether an empty or zeroed file at `path` is a failed backup. `hint` is what its name or its series promises.
+/// Whether an empty or zeroed file at `path` is a failed backup, and not a marker such as `backup.done` or a temporary file of
+/// etcd. `hint` says how strongly its name suggests a backup. The lowest, `Other`, is for names of logs, checksums and the like.
 fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
     hint >= NameHint::Likely
         || (hint > NameHint::Other && may_name_failed_backup(path) && !is_server_copy(path))

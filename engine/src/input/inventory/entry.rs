@@ -96,6 +96,8 @@ impl Entry {
     }
 
     /// Whether this entry is a db or a backup in one file, or may be one.
+    ///
+    /// Only regular files have `bytes`. WAL segments and delta snapshots do not count, because they contain only changes.
     pub fn may_be_backup(&self) -> bool {
         let is_log = matches!(self.kind, EntryKind::Segment | EntryKind::Delta);
         self.bytes.is_some() && !is_log && self.may_hold_data()
@@ -164,7 +166,7 @@ impl Entry {
     }
 }
 
-/// Whether the file at `path` belongs to no member and no chain of deltas.
+/// Whether the file at `path` is neither part of a member dir nor, by its name, a full or delta snapshot of etcd-backup-restore.
 pub(super) fn is_standalone(path: &Path) -> bool {
     let is_in = |folder: &str| path.parent().is_some_and(|parent| parent.ends_with(folder));
     let is_of_member = is_left_by_server(path) || is_in("member/snap") || is_in("member/wal");

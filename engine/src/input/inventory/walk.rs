@@ -45,6 +45,8 @@ pub(crate) struct Inventory<'i> {
 }
 
 impl<'i> Inventory<'i> {
+    /// Prepares a walk that lists and classifies all files below a folder. `unpacking` gives access to them, whether they are on
+    /// a disk, in an archive or in an object store.
     pub fn new(unpacking: &'i Unpacking, progress: &'i dyn Progress) -> Self {
         Self {
             unpacking,
@@ -175,6 +177,7 @@ impl<'i> Inventory<'i> {
         let kind = if is_set_aside(&dir) {
             EntryKind::SetAside
         } else if Run::format_of(&dir).is_some() {
+            // One stretch of history without a gap: snapshots, and the WAL entries that were archived with them.
             EntryKind::Run
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {
             let message = format!("the search stops after {FOLDERS} directories");

@@ -398,6 +398,9 @@ fn numbered_series(
 /// A damaged backup must not be kept instead of an intact one. If a kept backup fails its check, it therefore stays
 /// without counting, and the policy is applied again to the rest. Adds to `pruned` each drop of the revision, and the
 /// newest backup if encryption left the group without a verified one.
+///
+/// A backup `is_locked` if it must count without being decrypted, and `is_new` if it was just written and verified. Its `facts`
+/// are its manifest, which only compressed snapshots have.
 fn apply_retention_policy(
     mut backups: Vec<&mut Judged<'_>>,
     (listing, now): (&Listing, Time),
@@ -527,8 +530,8 @@ impl<'i> Judged<'i> {
         })
     }
 
-    /// Returns `item` as an undecided backup with the cluster id and revision from its file name. It is marked as
-    /// locked, so the policy counts it without opening it.
+    /// Describes the backup `item` by the cluster id and revision in its file `name`, before the retention policy decides whether
+    /// to keep it. `is_locked` makes the policy count it without opening it, so no decryption key is needed.
     fn by_name(item: &'i Item, name: Name) -> Self {
         let mut backup = Backup::unread(item);
         (backup.cluster_id, backup.revision) = (Some(name.cluster), Some(name.revision));
@@ -544,6 +547,9 @@ impl<'i> Judged<'i> {
     }
 
     /// Returns what the retention policy needs to know about this backup.
+    ///
+    /// `listing` has the files of its folder, and shows whether its bundle of certificates and configuration ("node files") is
+    /// there. It is `excluded` from the rules if its name says that its member had no leader or a CORRUPT alarm.
     fn candidate(&self, listing: &Listing) -> Candidate {
         let Backup { path, time, revision, facts, .. } = &self.backup;
         Candidate {

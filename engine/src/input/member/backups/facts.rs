@@ -54,11 +54,13 @@ pub(crate) struct BackupFacts {
 }
 
 impl BackupFacts {
-    /// Describes the backup at `path` by its name alone.
+    /// Describes the backup at `path` without opening it. A name that etcdsnap generated has the time, the revision and the
+    /// cluster id.
     pub fn of_name(path: &Path) -> Self {
         let name = Name::of(path);
         Self {
             path: path.to_owned(),
+            // The path without dates and numbers is the same for all files that one backup job writes.
             job: shape(path),
             time: name.map(|name| name.time),
             has_exact_time: name.is_some(),
@@ -93,8 +95,8 @@ impl BackupFacts {
             && options.unpacking.head(path, HEAD, &Silent).is_some_and(|head| is_database(&head))
     }
 
-    /// When the backup at `path` was taken, if its file was `modified` then. A copy loses the true time, so a date in the name
-    /// limits the result to that day, in any time zone.
+    /// Estimates when the backup at `path` was taken. A name that etcdsnap generated has the exact time. Otherwise the file time
+    /// `modified` is used. Copying changes that, so a date in the name limits the result to that day, in any time zone.
     pub fn likely_time(path: &Path, modified: Time) -> Time {
         const HOUR: Duration = Duration::from_secs(3600);
         match (Name::of(path), named_day(path)) {

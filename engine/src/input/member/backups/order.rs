@@ -21,12 +21,14 @@ pub(crate) enum BackupOrder {
 }
 
 impl BackupOrder {
+    /// Whether the backup is known to be the later of the two that were compared, with or without a restore between them.
     pub fn is_later(self) -> bool {
         matches!(self, Self::Later | Self::AfterRestore)
     }
 }
 
-/// Whether a file with the `time` was written after one with the `other`, by more than one copy of both would explain.
+/// Whether the file time `time` is more than [`COPYING`] after `other`. A smaller gap proves nothing, because copying a folder
+/// gives its files new times in any order. Returns `false` if a time is unknown.
 pub(crate) fn is_clearly_later(time: Option<Time>, other: Option<Time>) -> bool {
     time.zip(other).is_some_and(|(time, other)| time > other.plus(COPYING))
 }

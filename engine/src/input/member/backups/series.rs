@@ -31,7 +31,8 @@ struct Series {
     together: BackupFacts,
 }
 
-/// Groups `backups`, and returns the positions of those in each series, in their given order.
+/// Groups `backups` into series, which are the backups that seem to come from one cluster by the rule `grouping`. Returns the
+/// positions of those in each series, in their given order.
 ///
 /// With [`Grouping::IdsOrElseJob`], the series are sorted by their last backups, and otherwise by their first ones.
 pub(crate) fn group_into_series(backups: &[&BackupFacts], grouping: Grouping) -> Vec<Vec<usize>> {
@@ -101,6 +102,8 @@ pub(crate) fn may_share_members(one: &BTreeSet<MemberId>, other: &BTreeSet<Membe
 }
 
 /// If a copy has given all backups of a job the same time, replaces their times by the dates in their paths.
+///
+/// A job is a set of backups whose paths differ only in dates and numbers.
 pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
     let mut jobs: BTreeMap<String, Vec<&mut BackupFacts>> = BTreeMap::new();
     for backup in backups.iter_mut().filter(|backup| !backup.has_exact_time) {

@@ -77,7 +77,8 @@ pub(in crate::jobs) fn read_item(
     Ok(facts)
 }
 
-/// What is known about `item` without reading it.
+/// Describes the backup `item` by its name, size and file time, without opening it. Its `shape` is its path without dates and
+/// numbers. All files that one backup job (a cron script, say) writes have the same shape, so it identifies that `job`.
 fn facts_of_name(item: &Item) -> BackupFacts {
     BackupFacts {
         job: item.shape.clone(),

@@ -119,7 +119,8 @@ pub(in crate::jobs) struct Shelf {
 }
 
 impl Shelf {
-    /// Looks at each file in `dir`.
+    /// Lists the backups in the folder `dir`, and the other files with the reason why each is skipped. `depth` says whether to
+    /// look into subfolders, and `reading` how to open files.
     ///
     /// # Errors
     /// If `dir` cannot be listed, or the work was interrupted.
@@ -172,6 +173,8 @@ impl Shelf {
 
 /// Lists the folder at the top of `sieve`. The sieve takes out what a name alone decides, such as unfinished files and hidden folders,
 /// and collects that in `sifted`, so that it is never opened. If the folder is itself a run of a continuous archive, it is one entry.
+///
+/// Such a run has snapshots and the WAL entries that continue them, which belong together.
 fn list_entries(
     sieve: &Sieve<'_>,
     reading: &member::Options,
@@ -253,12 +256,16 @@ impl Survey<'_> {
         self.shelf.companions.push(Companion::new(path, reason, may_hold_data));
     }
 
-    /// Whether no key was ever written to the member dir `member`, while a backup lies beside it.
+    /// Whether no key was ever written to the member dir `member`, while a backup lies beside it. `etcdctl backup` leaves such
+    /// dirs, and they must not count as backups. `instead_of` returns the backups to use in place of such a dir, and none for any
+    /// other.
     fn is_empty_beside_backup(&self, member: &Path) -> bool {
         !sibling_backups::instead_of(member, self.reading, self.sieve.progress).is_empty()
     }
 
-    /// Adds the directory at `path` as an item, with its size and the time of its db, if the caller wants it.
+    /// Adds the directory at `path` to the listing (`shelf`) as one backup, with its size and the time of its db. `role` says
+    /// whether it is a data dir or is unreadable. If the caller's filter rejects the path, `has_more` only records that something
+    /// was left out.
     fn add_directory(&mut self, path: &Path, role: Role) -> Result<(), Error> {
         if !(self.sieve.is_wanted)(path) {
             self.shelf.has_more = true;

@@ -18,7 +18,8 @@ const RECORDS: usize = 256;
 /// The backups with one cluster id or with common members, the oldest first.
 pub(super) type Series = Vec<BackupFacts>;
 
-/// Groups `backups` into series. The series with the latest backup comes last.
+/// Groups `backups` into one series for each cluster: by their cluster or member ids, or else by the pattern of their paths. Each
+/// series is sorted by time, and the one with the latest backup comes last.
 pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let mut sorted = Vec::from_iter(backups);
     sorted.shared_sort_by_key(|backup| backup.sort_key());
@@ -100,8 +101,8 @@ fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> O
     member::open(&latest.path, &options, progress).ok()
 }
 
-/// Whether two clusters ran at the same time, because their backups take turns again and again. A few turns show nothing: an old id
-/// returns after each empty start, and a copy can mix the times of plain files.
+/// Whether two clusters ran at the same time, because their backups, sorted by time, alternate again and again. A few turns show
+/// nothing: a cluster gets its original id back whenever it starts with empty data dirs, and copying can reorder file times.
 fn ran_side_by_side(one: &Series, other: &Series) -> bool {
     const TURNS: usize = 6;
     let mut both = Vec::from_iter(one.iter().chain(other).filter(|it| it.cluster.is_some()));

@@ -82,7 +82,8 @@ impl BackupFolder {
         self.backups().any(|backup| backup.path == path)
     }
 
-    /// Whether this folder has several clusters, or a revision that falls. The choice then depends on the other inputs.
+    /// Whether this folder has backups of several clusters (one series each), or a later backup has a lower revision, as after a
+    /// restore. Which backup to recover from then depends on the other paths that the user gave.
     pub fn has_several_histories(&self) -> bool {
         let only_rises = |series: &Series| series.iter().filter_map(|it| it.revision).is_sorted();
         self.series.len() > 1 || !self.series.iter().all(only_rises)
@@ -135,6 +136,7 @@ impl BackupFolder {
                 true
             }
             // These have another history than the next backup for certain, which their role explains better than their records.
+            // In a `Fall`, the revision goes down from one backup to the next.
             SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. } => true,
             // Broken links and encrypted files that may only hold certificates cannot be compared. The rules for a folder excuse them
             // if the WALs are complete.
@@ -174,7 +176,9 @@ impl BackupFolder {
         }
     }
 
-    /// The backups that may belong to the history of `inputs`, in order. Without inputs, all backups must have one history.
+    /// The backups in this folder that may come from the same cluster as `inputs`, before or after a restore, oldest first.
+    /// `inputs` are the other data dirs and snapshots of the recovery. Fails if there are none and the folder has unrelated
+    /// clusters.
     fn timeline_for(
         &self,
         inputs: &[&Examined],
@@ -220,6 +224,8 @@ impl Preference {
     ///
     /// `Latest` prefers a backup with the ids of the other `inputs`. `Earlier(n)` picks the latest one that lies at least n places
     /// before the last, and falls back to the highest revision.
+    ///
+    /// `Present` picks the highest revision since the last restore that lowered the revision.
     fn next_position(self, timeline: &Timeline<'_>, inputs: &[&Examined]) -> Option<usize> {
         match self {
             Self::Present => timeline.with_highest_revision(timeline.start_of_present_history()),

@@ -26,10 +26,11 @@ struct Recommendation {
     has_rivals: bool,
 }
 
-/// If `error` says that a folder is no input, adds the newest intact backup in it to that error. If other data there may be newer,
-/// the error recommends a recovery instead.
+/// If `error` says that the user gave a folder where a db or a data dir is needed, adds the newest intact backup in it to that
+/// error as a suggestion. If other data there may be newer (`has_rivals`), the error recommends a recovery instead.
 ///
-/// `unaccounted_paths` returns the paths that a recovery from the folder cannot account for, or `None` if that finds no state.
+/// `unaccounted_paths` runs a trial recovery from the folder. It returns the paths whose writes the result may lack, or `None` if
+/// it fails.
 pub(in crate::jobs::recovery) fn with_newest_backup(
     error: Error,
     reading: &Options,

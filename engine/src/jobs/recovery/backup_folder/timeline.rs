@@ -67,12 +67,12 @@ impl Timeline<'_> {
         Suspect::of(&self.backups[position].path) == Some(Suspect::Corrupt)
     }
 
-    /// Says why the backup at `position` was not taken, given that the one at `taken` was. The ledger decides by this role how much of
-    /// it to compare with the recovered state.
+    /// Says why the backup at `position` was not taken for the recovery, given that the one at `taken` was. The check for lost
+    /// writes decides by this role how much of it to compare with the recovered state.
     ///
     /// Revisions only rise within one history, so a backup is judged by the next one. If it has no next one, or its revision is
-    /// unknown, it is judged by the one that was taken. `Later` is the role when nothing else applies: it may be newer, and must be
-    /// compared in full.
+    /// unknown, it is judged by the one that was taken. `Fall` means that the revision goes down. `Later` is the role when
+    /// nothing else applies: it may be newer, and must be compared in full.
     pub fn role_of(&self, position: usize, taken: usize) -> SiblingRole {
         let (backup, chosen) = (self.backups[position], self.backups[taken]);
         if self.unusable.contains(&position) {

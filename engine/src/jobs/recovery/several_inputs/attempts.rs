@@ -28,6 +28,8 @@ pub(super) fn is_whole(attempt: &Attempt) -> bool {
 
 /// Whether `attempt` has recovered a state with all writes in the inputs' own dbs and WALs. Other files, such as the backups that were not
 /// taken from a folder, do not count.
+///
+/// The ledger has a line for each db, WAL or file, which `is_open` if the state may lack one of its writes.
 pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|it| {
         !it.ledger.iter().any(|line| line.is_open() && line.origin == Origin::Input)
@@ -35,19 +37,19 @@ pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
 }
 
 impl Examiner<'_> {
-    /// Examines the inputs and builds their best state. `known` has what the user has said about the cluster.
+    /// Examines the inputs and builds their best state. `user_settings` has what the user has said about the cluster.
     ///
     /// It then tries again with more inputs, if any may help: first the backups inside the data dirs, and then the copies of members in the
     /// folders. They are kept if all can be read, and the new state lacks nothing, is the first one, or has a higher revision.
-    pub fn recovered(&mut self, known: Known) -> Result<Attempt, Error> {
-        let mut best = self.attempt(known)?;
+    pub fn recovered(&mut self, user_settings: Known) -> Result<Attempt, Error> {
+        let mut best = self.attempt(user_settings)?;
         for find_inputs in [Self::backups_in_data_dirs, Self::needed_copies] {
             let (more_inputs, old_count) = (find_inputs(self, &best), self.slots.len());
             if more_inputs.is_empty() {
                 continue;
             }
             self.slots.extend(more_inputs);
-            let next = self.attempt(known)?;
+            let next = self.attempt(user_settings)?;
             let revision = |it: &Attempt| recovery(it).map(|it| it.revision);
             let are_all_readable =
                 self.slots.iter().skip(old_count).all(|slot| slot.refused.is_none());
@@ -66,14 +68,17 @@ impl Examiner<'_> {
         Ok(best)
     }
 
-    /// Builds the best state of the present inputs, with the best backup of each folder. The WAL of a restored cluster may not continue
-    /// that backup. So two other bases are tried for such a WAL: the state that an earlier recovery gave, and then the older backups.
-    fn attempt(&mut self, known: Known) -> Result<Attempt, Error> {
-        let first = self.with_best_backup(known)?;
-        if let Some(continued) = self.after_earlier_recovery(&first, known)? {
+    /// Recovers the most complete state from the inputs that have been added so far, taking the best backup of each folder.
+    /// `user_settings` has what only the user can state, such as the quota and the revision bump of a restore.
+    ///
+    /// The WAL of a restored cluster only continues the data that was restored, which may not be that backup. So such a WAL is
+    /// also tried on the result of repeating an earlier recovery, and then on the older backups.
+    fn attempt(&mut self, user_settings: Known) -> Result<Attempt, Error> {
+        let first = self.with_best_backup(user_settings)?;
+        if let Some(continued) = self.after_earlier_recovery(&first, user_settings)? {
             return Ok(continued);
         }
-        Ok(self.with_restored_backup(&first, known)?.unwrap_or(first))
+        Ok(self.with_restored_backup(&first, user_settings)?.unwrap_or(first))
     }
 
     /// The inputs that are folders of backups.
@@ -81,13 +86,16 @@ impl Examiner<'_> {
         self.slots.iter().filter_map(|slot| slot.folder.as_ref())
     }
 
-    /// Builds the best state with the newest backup of the present history from each folder.
+    /// Recovers a state, taking from each folder the newest backup that no restore has abandoned. `user_settings` has what only
+    /// the user can state, such as the quota and the revision bump of a restore.
     ///
-    /// If no WAL confirms that choice, the revisions of all backups are read, and it is made again. If the state may still lack writes and
-    /// a folder has several histories, the backup with the highest revision and the latest one are tried too. Such a result is taken if it
-    /// lacks nothing, or if it has all writes of the inputs themselves while the first one does not.
-    fn with_best_backup(&mut self, known: Known) -> Result<Attempt, Error> {
-        let mut first = self.recovered_with(Preference::Present, known)?;
+    /// If no WAL confirms that choice, the revisions of all backups are read, and it is made again. If the state may still lack
+    /// writes and a folder has several clusters or a falling revision, the backup with the highest revision and the latest one
+    /// are tried too. Such a result is taken if it lacks nothing, or if it has all writes of the inputs themselves while the
+    /// first one does not.
+    fn with_best_backup(&mut self, user_settings: Known) -> Result<Attempt, Error> {
+        let mut first = self.recovered_with(Preference::Present, user_settings)?;
+        // The ledger has a line for each db, WAL or other file that the state was checked against.
         let has_log = recovery(&first).is_some_and(|state| {
             state.ledger.iter().any(|line| line.kind == Part::Log && line.origin == Origin::Input)
                 && !state.is_backup_alone()
@@ -98,7 +106,7 @@ impl Examiner<'_> {
                 has_read |= folder.read_unknown_revisions(self.progress);
             }
             if has_read {
-                first = self.recovered_with(Preference::Present, known)?;
+                first = self.recovered_with(Preference::Present, user_settings)?;
             }
         }
         if is_whole(&first) || !self.folders().any(BackupFolder::has_several_histories) {
@@ -110,7 +118,7 @@ impl Examiner<'_> {
             preferences.push(Preference::Latest);
         }
         for preference in preferences {
-            let next = self.recovered_with(preference, known)?;
+            let next = self.recovered_with(preference, user_settings)?;
             if is_whole(&next) || (covers_inputs(&next) && !covers_inputs(&first)) {
                 return Ok(next);
             }
@@ -118,15 +126,16 @@ impl Examiner<'_> {
         Ok(first)
     }
 
-    /// If the `first` attempt has left the WAL of a restored cluster without a proven base, tries the few backups before the latest one,
-    /// because the restore may have used one of them. Returns the first attempt whose WAL is proven to continue its backup.
+    /// Searches for the backup that a cluster was restored from, if only its WAL is left and the `first` attempt has not proven
+    /// which it was. Tries the few backups before the latest one, and returns the first attempt whose WAL is proven to continue
+    /// its backup.
     ///
-    /// Only the revisions that the WAL's transactions compare can prove that. A bump that the user has stated is ignored, because it would
-    /// vouch for any backup.
+    /// Only the revisions that the WAL's transactions compare can prove that. A revision bump in `user_settings` is ignored,
+    /// because with it any backup would be accepted.
     fn with_restored_backup(
         &mut self,
         first: &Attempt,
-        known: Known,
+        user_settings: Known,
     ) -> Result<Option<Attempt>, Error> {
         let may_identify_backup = recovery(first).is_none_or(|it| it.restored_with_bump.is_some());
         if earlier::is_confirmed(first)
@@ -139,7 +148,7 @@ impl Examiner<'_> {
         for steps_back in 1..count.min(SOURCES) {
             let next = self.recovered_with(
                 Preference::Earlier(steps_back),
-                Known { restored_with_bump: None, ..known },
+                Known { restored_with_bump: None, ..user_settings },
             )?;
             if earlier::is_confirmed(&next) {
                 return Ok(Some(next));
@@ -171,6 +180,8 @@ impl Examiner<'_> {
     ///
     /// The other copies are old, and must not take part when the members vote on differing data.
     fn needed_copies(&self, best: &Attempt) -> Vec<Slot> {
+        // The ledger reports on each file. These are the files in folders that were not taken and may have writes that the state
+        // lacks.
         let possible_losses = || {
             recovery(best).into_iter().flat_map(|state| &state.ledger).filter(|line| {
                 line.is_open()

@@ -50,8 +50,9 @@ pub(super) struct Rebuilt {
 }
 
 impl Rebuilt {
-    /// Examines this rebuilt state as if it were a backup at `path`. Its siblings are the files that may have later writes, which still
-    /// have to be checked. `diagnoses` says whether to do the extra work of a diagnosis.
+    /// Checks this state, the result of repeating an earlier recovery, as if it were a backup at `path`, so that it can be an
+    /// input of the current recovery. The returned `siblings` are the files that may have later writes, which still have to be
+    /// checked. `diagnoses` says whether to do the extra work that only a diagnosis needs, such as dating the revisions.
     pub fn examined(
         &self,
         path: &Path,
@@ -97,8 +98,9 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
     members
 }
 
-/// Whether `attempt` has applied the WAL of a restored cluster to a backup, and that is proven to be the right backup: no finding is
-/// unsettled, and the ledger leaves nothing unknown about the applied WALs.
+/// Whether `attempt` has applied the WAL of a restored cluster to a backup, and that is proven to be the right backup. No
+/// difference between the inputs may remain `unsettled`. And the `ledger`, which says for each file whether the state has its
+/// writes, must have a definite answer for each of the applied WALs (`logs`).
 pub(super) fn is_confirmed(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|state| {
         state.is_restored_log()
@@ -127,10 +129,13 @@ impl Examiner<'_> {
     ///
     /// Returns the first attempt that the cluster id or the revisions in the WAL prove right. Otherwise it returns the first unproven one
     /// whose base the user has named as an input, or `None`, so that the `first` attempt stands.
+    ///
+    /// The base is the data that the WAL is applied to. `user_settings` has what only the user can state, such as the quota and
+    /// the revision bump of a restore.
     pub(super) fn after_earlier_recovery(
         &mut self,
         first: &Attempt,
-        known: Known,
+        user_settings: Known,
     ) -> Result<Option<Attempt>, Error> {
         // This function is recursive. Only the outermost call resets the count that limits the search.
         if self.search.later.is_empty() {
@@ -144,7 +149,7 @@ impl Examiner<'_> {
             }
             for older in (0..=dirs.len()).filter_map(|start| dirs.get(start..)) {
                 let Some((path, rebuilt)) =
-                    self.repeat_earlier_recovery(first, member, older, known)?
+                    self.repeat_earlier_recovery(first, member, older, user_settings)?
                 else {
                     continue;
                 };
@@ -152,8 +157,8 @@ impl Examiner<'_> {
                 // By stating a bump, the user vouches for the base. That only holds for a base that the user has named.
                 let is_named = self.is_input(&path);
                 let restored_with_bump =
-                    if is_proven || is_named { known.restored_with_bump } else { None };
-                if !is_proven && is_whole(first) && known.restored_with_bump.is_none() {
+                    if is_proven || is_named { user_settings.restored_with_bump } else { None };
+                if !is_proven && is_whole(first) && user_settings.restored_with_bump.is_none() {
                     continue;
                 }
                 let slot =
@@ -165,8 +170,10 @@ impl Examiner<'_> {
                     .collect();
                 let mut examiner =
                     Self { slots, launch: self.launch.clone(), search: Search::default(), ..*self };
-                let next = examiner
-                    .recovered_with(Preference::Present, Known { restored_with_bump, ..known })?;
+                let next = examiner.recovered_with(
+                    Preference::Present,
+                    Known { restored_with_bump, ..user_settings },
+                )?;
                 if is_proven || is_confirmed(&next) {
                     return Ok(Some(next));
                 }
@@ -204,8 +211,9 @@ impl Examiner<'_> {
             .map(|(slot, _)| slot)
     }
 
-    /// The old member dirs that were moved aside inside the data dirs of the cluster of `member`. They are sorted by descending name, which
-    /// puts the newest timestamp first. The still older dirs that the search has found before follow them.
+    /// The old member dirs that were moved aside inside the data dirs of the cluster of `member`. They may be the inputs of the
+    /// recovery that created this cluster. They are sorted by descending name, which puts the newest timestamp first. When a
+    /// chain of recoveries is traced back, the still older dirs that the previous step found (`search.older`) follow them.
     fn old_dirs(&self, (examined, _): &Attempt, member: &Examined) -> Result<Vec<PathBuf>, Error> {
         let mut dirs = Vec::new();
         for opened in examined
@@ -240,7 +248,7 @@ impl Examiner<'_> {
         first: &Attempt,
         member: &Examined,
         older: &[PathBuf],
-        known: Known,
+        user_settings: Known,
     ) -> Result<Option<(PathBuf, Rebuilt)>, Error> {
         let present_paths = Vec::from_iter(
             self.inputs_of_cluster(first, member.facts.cluster).map(|slot| slot.path.as_path()),
@@ -270,7 +278,7 @@ impl Examiner<'_> {
             search,
             ..Self::new(&[], &[], self.progress, &crate::jobs::PlainWords).only_for_state()
         };
-        let attempt = examiner.recovered(Known { restored_with_bump: None, ..known });
+        let attempt = examiner.recovered(Known { restored_with_bump: None, ..user_settings });
         self.search.states = examiner.search.states;
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.
@@ -284,6 +292,7 @@ impl Examiner<'_> {
         let (Some(state), Some(recovery)) = (state, &recovered.answer.recovery) else {
             return Ok(None);
         };
+        // This is `Some` if the cluster id of `member` shows that its cluster was created from this state.
         let proof = founding::proof(member, (&state, &recovered), self.progress)?;
         let has_data_dir = examined.iter().any(|input| !input.facts.is_file);
         let is_undamaged = recovery.unsettled.is_empty() && recovery.holes.is_empty();
@@ -294,6 +303,7 @@ impl Examiner<'_> {
         }
         // Files with writes that this state may lack can be from after the recovery. They leave its ledger, and are checked again once the
         // WAL of `member` is applied.
+        // The ledger has a line for each file, which `is_open` if the state may lack one of its writes.
         let mut ledger = recovery.ledger.clone();
         later.retain(|it| {
             ledger.iter().any(|line| line.is_open() && it.entry.path == Path::new(&line.path))

@@ -125,12 +125,12 @@ impl<'e> Examiner<'e> {
         }
     }
 
-    /// Judges the data dirs for this release of etcd.
+    /// Sets the etcd release that the user will run, so that the diagnosis checks whether it would start on each data dir.
     pub fn for_release(self, release: Option<Server>) -> Self {
         Self { release, ..self }
     }
 
-    /// Writes the steps for a node with these settings.
+    /// Sets how the user's node starts etcd and how a client connects to it, so that the recommended commands fit that node.
     pub fn for_node(self, launch: Option<Launch>) -> Self {
         Self { launch, ..self }
     }
@@ -152,12 +152,18 @@ impl<'e> Examiner<'e> {
         Self { diagnoses: false, ..self }
     }
 
-    /// Examines all inputs and builds their best state, taking from each folder the backup that `preference` picks. `known` has what the
-    /// user has said about the cluster. If a file changes meanwhile, it starts again, and in the end goes on without that input.
-    fn recovered_with(&mut self, preference: Preference, known: Known) -> Result<Attempt, Error> {
+    /// Examines all inputs and builds their best state, taking from each folder the backup that `preference` picks.
+    /// `user_settings` has what the user has said about the cluster. If a file changes meanwhile, it starts again, and in the end
+    /// goes on without that input.
+    fn recovered_with(
+        &mut self,
+        preference: Preference,
+        user_settings: Known,
+    ) -> Result<Attempt, Error> {
         self.preference = Some(preference);
         until_still(|is_last| {
-            let attempt = self.examine().map(|mut all| (self.compare_packed(&mut all, known), all));
+            let attempt =
+                self.examine().map(|mut all| (self.compare_packed(&mut all, user_settings), all));
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
             let is_unchanged = self.held_still(is_last, inputs.map(|input| input.opened.as_ref()));
             if !is_unchanged {
@@ -167,7 +173,7 @@ impl<'e> Examiner<'e> {
         })
     }
 
-    /// The paths that were read, and how.
+    /// The path of each input and, in the same order, the options with which it is opened.
     pub fn inputs(&self) -> (Vec<PathBuf>, Vec<Options>) {
         self.slots.iter().map(|slot| (slot.path.clone(), slot.reading.clone())).unzip()
     }
@@ -218,7 +224,9 @@ impl<'e> Examiner<'e> {
         Err(last.unwrap_or_else(no_path))
     }
 
-    /// Examines the path of `slot`, or the best backup if it is a folder. The inputs that were `examined` before show which that is.
+    /// Opens and checks one input, `slot`. If opening it has failed before, the result only reports that. If it is a folder, the
+    /// best backup for the cluster of the inputs that were already `examined` is taken, and the other files are returned as
+    /// `siblings`. If it is `rebuilt`, it is no file, but the result of repeating an earlier recovery.
     fn examine_slot(
         &self,
         slot: &Slot,
@@ -378,7 +386,8 @@ impl<'e> Examiner<'e> {
         }
     }
 
-    /// Compares the examined inputs.
+    /// Compares the `examined` data dirs and backups with each other, and returns the diagnosis: verdict, findings and next
+    /// steps. It assumes that the user has stated neither a quota nor a revision bump.
     ///
     /// # Errors
     /// If a page turns out to be damaged after the check found it sound, or a file changed.
@@ -390,12 +399,18 @@ impl<'e> Examiner<'e> {
     ///
     /// Their keys and the checksums of their values (an outline) can prove that a state has every write. If the first comparison finds a
     /// loss or a difference, or the caller needs the full db of a state that was built on an outline, all are unpacked and compared again.
-    fn compare_packed(&self, examined: &mut [Examined], known: Known) -> Result<Recovered, Error> {
+    ///
+    /// `user_settings` has what only the user can state, such as the quota and the revision bump of a restore.
+    fn compare_packed(
+        &self,
+        examined: &mut [Examined],
+        user_settings: Known,
+    ) -> Result<Recovered, Error> {
         let lacks_pages = |result: &Recovered| {
             self.needs_pages && result.built.as_ref().is_some_and(|built| built.outline().is_some())
         };
         if examined.iter().any(is_packed) {
-            match self.compare(examined, known) {
+            match self.compare(examined, user_settings) {
                 Ok(result) if is_undisputed(&result, examined) && !lacks_pages(&result) => {
                     return Ok(result);
                 }
@@ -405,7 +420,7 @@ impl<'e> Examiner<'e> {
         }
         let mut opened = examined.iter_mut().filter_map(|input| input.opened.as_mut());
         opened.try_for_each(|opened| require_pages(opened, self.progress))?;
-        self.compare(examined, known)
+        self.compare(examined, user_settings)
     }
 
     /// What to read of a compressed snapshot besides its keys. Checksums are enough to compare values. The values themselves are only kept
@@ -415,6 +430,7 @@ impl<'e> Examiner<'e> {
             values: !self.diagnoses && self.slots.len() == 1,
             sums: true,
             note: self.diagnoses.then_some(clock::note as Note),
+            // Also verify the SHA-256 digest of the snapshot, if it has one.
             confirm: Confirm::Digest,
         }
     }
@@ -508,6 +524,7 @@ pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progre
         let examiner =
             Examiner::new(&[folder.to_owned()], &[reading.for_file()], progress, &PlainWords);
         let (_, recovered) = examiner.only_for_state().recovered(Known::default()).ok()?;
+        // The ledger has a line for each file, which `is_open` if the recovered state may lack one of its writes.
         let ledger = recovered.answer.recovery?.ledger.into_iter();
         Some(ledger.filter(|line| line.is_open()).map(|line| line.path.into()).collect())
     })
@@ -536,6 +553,9 @@ fn is_packed(input: &Examined) -> bool {
 
 /// Whether the `recovered` result can be trusted without unpacking the compressed snapshots among the `examined` inputs. The state must
 /// lack nothing. And no difference may have been put down to damage while either side was still packed, because that needs the values.
+///
+/// The ledger has one line for each comparison of the state with an input. `place` is the index of that input, and `base` that of
+/// the input on which the state was built.
 fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);

@@ -123,7 +123,8 @@ impl QuorumAnswer {
     }
 }
 
-/// Describes how many voters are intact and how many are needed.
+/// Returns a sentence that compares the `intact` voters, which have all their data, with the number `needed` for quorum.
+/// `damaged` counts those of them that have damaged files nevertheless.
 pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed: usize) -> String {
     match (voters, intact) {
         (1, _) if damaged > 0 => {

@@ -35,8 +35,9 @@ use crate::{
     recovery::start_command::DEFAULT_QUOTA,
 };
 
-/// Returns the diagnosis of all inputs from `gathered` alone. The state chosen for recovery is not checked against each
-/// input for missing writes, and the default quota and revision bump are assumed.
+/// Returns the diagnosis of a set of data dirs and snapshots: verdict, findings and next steps. It uses only `gathered`, the
+/// facts about each input and the comparisons between them. The state chosen for recovery is not checked against each input for
+/// missing writes, and the default quota and revision bump are assumed.
 pub fn judge(gathered: &Gathered<'_>) -> Answer {
     let recovery =
         gathered.chosen().and_then(|one| Some((one, one.state.as_ref()?))).map(|(one, state)| {
@@ -230,6 +231,8 @@ fn add_recovery_findings(
         );
         findings.push(Finding::warning(Code::OverQuota, Place::File, message));
     }
+    // `origin` describes the restore with which the WAL begins. Its bump `is_usual` if it is 0 or a round number. `explained`
+    // counts the revisions that requests in the WAL name and that the backup or the WAL has, and `doubts` those that neither has.
     let Some(origin) = checked.origin.filter(|it| !given.is_source_proven() || it.bump.is_none())
     else {
         return;
@@ -290,6 +293,7 @@ fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> Option<Strin
         return None;
     }
     let position = chosen.reach()?;
+    // The chosen input has lost its db, so its WAL is paired with the db of another input.
     if let Some(pair) = gathered.survey.pair {
         return Some(format!(
             "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the data of {}",
@@ -403,6 +407,7 @@ fn add_quorum_findings(
     if quorum.majority || voters == 0 || (voters == 1 && !quorum.here.is_empty()) {
         return;
     }
+    // These voters never joined, because their nodes were set up with another cluster id. They cannot have later writes.
     let displaced = displaced(gathered).len();
     if displaced > 0 && quorum.here.len() + displaced == voters {
         return;
@@ -592,8 +597,9 @@ fn add_missing_entry_findings(
     }
 }
 
-/// Returns whether the input that holds `entries` has entries that the leader of a later term discarded before they
-/// were committed. Terms show this only if all inputs are on one timeline.
+/// `entries` is a range of raft entries that the input with the index `entries.place` has and another lacks. Returns whether that
+/// input has uncommitted entries that the leader of a later term discarded, according to the comparison of the WALs (`survey`).
+/// Terms show this only if all inputs have one cluster and one history (`Kinship::One`).
 fn is_overruled(gathered: &Gathered<'_>, entries: &Alone) -> bool {
     let standing = gathered.survey.standings.get(entries.place);
     gathered.survey.kinship == Kinship::One
@@ -660,13 +666,17 @@ fn add_snapshot_findings(gathered: &Gathered<'_>, checked: &Checked, findings: &
     }
 }
 
-/// Whether the findings about divergence have described the difference between two inputs.
+/// Whether the inputs with the indexes `one` and `other` were found to hold different data after the same raft entries. That gets
+/// a finding of its own, so callers need not report the difference again.
 fn have_diverged(checked: &Checked, one: usize, other: usize) -> bool {
     checked.divergence.as_ref().is_some_and(|found| found.contents.between(one, other).is_some())
 }
 
 /// Returns the quorum section of the answer. `damaged` counts the voters that can start although they have damaged
 /// files.
+///
+/// Voters are `here` if their data dirs are among the inputs. `complete` says that the most up-to-date WAL has every acknowledged
+/// entry. `agreed` is the last index at which all WALs agree, and `held` the last that a majority has.
 fn quorum_answer(quorum: &Quorum, damaged: usize) -> QuorumAnswer {
     let voters = || quorum.conf.voters.iter().map(|id| MemberId(*id));
     QuorumAnswer {
@@ -714,6 +724,7 @@ fn member_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswe
                 }
                 // Its files are intact, but it must not start.
                 (Some(verdict), _)
+                    // It is on another history (`apart`), or its data is suspected of being wrong, or starting it is unsafe.
                     if checked.apart.contains(&input_index)
                         || suspects.contains(&input_index)
                         || checked.is_unsafe_to_start(input_index, one) =>
@@ -785,6 +796,9 @@ fn difference_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Differe
 
 /// Returns a row for each range of writes that one input has and another lacks: raft entries between data dirs, and
 /// revisions where a snapshot file is compared.
+///
+/// `place`, `lacking` and `beside` are indexes of inputs, and `held` describes the keys that the range writes. Entries are
+/// "overruled" if the leader of a later term discarded them.
 fn missing_write_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<LackingAnswer> {
     let mut lacking: Vec<LackingAnswer> = Vec::new();
     for (alone, held) in gathered.alone {
