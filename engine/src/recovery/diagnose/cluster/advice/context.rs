@@ -88,13 +88,14 @@ impl Gathered<'_> {
         self.dirs_of(members).into_iter().filter(|(_, dir)| is_damaged(dir)).count()
     }
 
-    /// Whether files must be moved away before one of these members is started.
+    /// Returns whether etcd can start on the data dir of one of these `members` only after files, such as a damaged db, are
+    /// moved away. Each dir lists those files in `starts`.
     pub(super) fn has_files_in_the_way(&self, members: &[MemberId]) -> bool {
         let has_files = |dir: &Facts| dir.starts.as_ref().is_some_and(|files| !files.is_empty());
         self.dirs_of(members).into_iter().any(|(_, dir)| has_files(dir))
     }
 
-    /// Whether a server is using the files of any path.
+    /// Returns whether a running etcd is using any of the inputs.
     pub(super) fn has_running_member(&self) -> bool {
         self.facts.iter().any(|one| one.running)
     }

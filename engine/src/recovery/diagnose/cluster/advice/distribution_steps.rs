@@ -22,16 +22,17 @@ pub(crate) struct Distribution {
 }
 
 /// The program and the unit of each.
-const ALL: [(&str, &str); 2] = [("k3s", "k3s"), ("rke2", "rke2-server")];
+const PROGRAMS_AND_UNITS: [(&str, &str); 2] = [("k3s", "k3s"), ("rke2", "rke2-server")];
 /// Both write the same files. A shell refuses these words until the user has set the variables.
-const EITHER: (&str, &str) =
+const PLACEHOLDERS: (&str, &str) =
     ("\"${PROGRAM:?set it to k3s or rke2}\"", "\"${UNIT:?set it to k3s or rke2-server}\"");
-const DB: &str = "/server/db";
+const DB_SUBDIR: &str = "/server/db";
 
 impl Distribution {
     /// Detects whether the inputs come from the embedded etcd of k3s or RKE2, which need their own recovery commands. The
     /// evidence, best first, is the `config` file in a data dir, an input's path, and the pattern of the member names. The
-    /// names do not show which of the two it is. `None` means plain etcd.
+    /// names do not show which of the two it is, so the program and its systemd unit are then placeholders. `None` means
+    /// plain etcd.
     pub(crate) fn of(facts: &[Facts]) -> Option<Self> {
         let by_config = |input: &Facts| {
             let file = os::open_input(&input.path.join("config")).ok();
@@ -43,9 +44,9 @@ impl Distribution {
         // The path may be that of a copy.
         let by_path = |input: &Facts| {
             let found = Self::at(input.path.canonicalize().ok()?.to_str()?)?;
-            (found.program != EITHER.0).then_some(Self { data_dir: None, ..found })
+            (found.program != PLACEHOLDERS.0).then_some(Self { data_dir: None, ..found })
         };
-        let either = Self { program: EITHER.0, unit: EITHER.1, data_dir: None };
+        let either = Self { program: PLACEHOLDERS.0, unit: PLACEHOLDERS.1, data_dir: None };
         let found = facts.iter().find_map(by_config).or_else(|| facts.iter().find_map(by_path));
         found.or_else(|| facts.iter().any(has_k3s_member_names).then_some(either))
     }
@@ -61,9 +62,10 @@ impl Distribution {
     /// Recognizes k3s or RKE2 by a path of the form `DATA_DIR/server/db...`, and returns `None` for any other path. If
     /// `DATA_DIR` is named after neither, the program and the unit are shell variables that the user must set.
     pub(crate) fn at(path: &str) -> Option<Self> {
-        let (data_dir, _) = path.rsplit_once(DB)?;
-        let named = ALL.into_iter().find(|(name, _)| Path::new(data_dir).ends_with(name));
-        let (program, unit) = named.unwrap_or(EITHER);
+        let (data_dir, _) = path.rsplit_once(DB_SUBDIR)?;
+        let named =
+            PROGRAMS_AND_UNITS.into_iter().find(|(name, _)| Path::new(data_dir).ends_with(name));
+        let (program, unit) = named.unwrap_or(PLACEHOLDERS);
         Some(Self { program, unit, data_dir: Some(data_dir.to_owned()) })
     }
 
@@ -76,7 +78,8 @@ impl Distribution {
     /// restarting it. `place` is a phrase that says where to do so, such as "on this server".
     pub(crate) fn rejoin(&self, place: &str) -> Step {
         let Self { program, unit, data_dir } = self;
-        let db = data_dir.as_ref().map_or_else(|| self.default_data_dir(), shell::quote) + DB;
+        let db =
+            data_dir.as_ref().map_or_else(|| self.default_data_dir(), shell::quote) + DB_SUBDIR;
         let elsewhere = if data_dir.is_none() {
             ". If the configuration sets `data-dir:`, correct the path in the command"
         } else {
@@ -111,7 +114,7 @@ impl Distribution {
         ];
         let custom_data_dir = data_dir.iter().filter(|dir| **dir != self.default_data_dir());
         flags.extend(custom_data_dir.map(|dir| format!("--data-dir={dir}")));
-        let stop = match *program == EITHER.0 {
+        let stop = match *program == PLACEHOLDERS.0 {
             true => "stop every server. The files appear to be from either k3s or RKE2, so set PROGRAM and UNIT in \
                 each shell. If this is plain etcd, restore the snapshot in the usual way instead"
                 .to_owned(),

@@ -99,12 +99,13 @@ fn blame(gathered: &Gathered<'_>, divergence: &Divergence, input_index: usize) -
 
 /// Says where two inputs are in the raft log, and which keys differ.
 fn details(gathered: &Gathered<'_>, pair: &Differing) -> String {
-    let position = |place: usize| {
-        let state = gathered.facts.get(place)?.state.as_ref()?;
+    let position = |input_index: usize| {
+        let state = gathered.facts.get(input_index)?.state.as_ref()?;
+        // A snapshot file has no `applied` index. `contained` is the index of the last raft entry in its db.
         let index = state.applied.unwrap_or(state.contained);
         Some(format!(
             "{} has revision {} at raft index {index}",
-            gathered.path(place),
+            gathered.path(input_index),
             state.revision
         ))
     };

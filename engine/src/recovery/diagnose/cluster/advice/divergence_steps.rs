@@ -61,6 +61,7 @@ pub(super) fn may_run(gathered: &Gathered<'_>, id: MemberId) -> bool {
 fn snapshot_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
     let name = Roster::new(gathered).name(id);
     let states = gathered.facts.iter().filter_map(|one| one.state.as_ref());
+    // A snapshot file has no `applied` index. `contained` is the index of the last raft entry in its db.
     let index = states.map(|state| state.applied.unwrap_or(state.contained)).max().unwrap_or(0);
     let mut path = PathBuf::from(format!("{name}-i{index}.db"));
     while gathered.facts.iter().any(|one| one.path.ends_with(&path)) {
@@ -70,8 +71,8 @@ fn snapshot_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
 }
 
 /// Returns the step that saves a snapshot of the running member `id` to `output`. `why` begins its explanation. The step
-/// uses etcdsnap if the node's settings (`launch`) are known. Otherwise it uses etcdctl, and etcdsnap only in the short
-/// procedure.
+/// uses etcdsnap if the node's settings (`launch`) are known. Otherwise it uses etcdctl, and attaches the etcdsnap command
+/// for the short version of the advice.
 fn save_running(nodes: &Nodes<'_>, id: MemberId, why: &str, output: &Path) -> Step {
     let gathered = nodes.gathered;
     let urls = Roster::new(gathered).client_urls(&[id]).concat();

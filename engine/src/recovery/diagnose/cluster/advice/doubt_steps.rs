@@ -20,7 +20,7 @@ use crate::{
 };
 
 /// Maximum number of files of one kind that get a step, or are named in one.
-const NAMED: usize = 3;
+const MAX_LISTED_PATHS: usize = 3;
 
 /// Returns independent commands with which the user can resolve doubts about whether the recovered data has every write:
 /// inspect or leave out a file, or confirm the backup of an earlier restore. `is_doubt` means that the verdict reports a
@@ -41,9 +41,11 @@ pub(super) fn settle(
     }
     steps.extend(doubts.move_old_segments_step());
     steps.extend(doubts.neighbouring_file_steps());
-    let is_unproven =
+    // `origin` is set if the WAL of a restored cluster was replayed on a backup. That may be the wrong backup, unless the
+    // user confirmed it by giving the revision bump, or the cluster id proves it (`is_source_proven`).
+    let is_backup_unconfirmed =
         checked.origin.is_some() && given.restored_with_bump.is_none() && !given.is_source_proven();
-    if is_unproven
+    if is_backup_unconfirmed
         && doubts.doubtful_reports(Origin::Input).any(|line| recovery.logs.contains(&line.path))
     {
         let why = format!(
@@ -72,13 +74,14 @@ struct Doubts<'d> {
 
 impl Doubts<'_> {
     /// Returns the reports on files of this `origin` for which it is unknown whether the recovered data has all their
-    /// writes.
+    /// writes. `origin` is where a file was found, for example as an input itself or in the folder of one.
     fn doubtful_reports(&self, origin: Origin) -> impl Iterator<Item = &LedgerLine> {
         let lines = self.recovery.ledger.iter();
         lines.filter(move |line| line.status == LedgerStatus::Unknown && line.origin == origin)
     }
 
-    /// Returns the paths of the files of this `origin` that may have writes missing from the recovered data.
+    /// Returns the paths of the files of this `origin` that may have writes missing from the recovered data. `origin` is
+    /// where a file was found, for example as an input itself or in the folder of one.
     fn doubtful_paths(&self, origin: Origin) -> Vec<&str> {
         let mut paths =
             Vec::from_iter(self.doubtful_reports(origin).map(|line| line.path.as_str()));
@@ -94,14 +97,16 @@ impl Doubts<'_> {
         Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
     }
 
-    /// Returns the step that repeats the command without the inputs that raise a doubt but contribute nothing to the
-    /// recovered data, or `None` if no argument can be dropped. An input stays if it proves a loss or suggests damage,
-    /// because omitting it would hide that.
+    /// Returns the step that repeats the command without the inputs that may have writes missing from the recovered data
+    /// but contribute nothing to it, or `None` if no argument can be dropped. An input stays if it proves a loss or
+    /// suggests damage, because omitting it would hide that.
     fn omit_unused_inputs_step(&self) -> Option<Step> {
+        // The recovered data comes from the db of `base`, the WALs in `logs`, and any parts `taken` from damaged copies.
         let Recovery { base, logs, taken, .. } = self.recovery;
         let used = || logs.iter().chain([base]).chain(taken.iter().map(|it| &it.path));
         let has_loss = |path: &str| self.recovery.left_out.iter().any(|it| it.held_by == path);
         let mut unused = self.doubtful_paths(Origin::Input);
+        // An argument can only be dropped if this is the one input that was `taken` from it.
         let is_given = |path: &str| self.request.iter().any(|it| it.taken == [Path::new(path)]);
         // The folder would bring such a file back.
         let is_in_folder = |path: &Path| {
@@ -122,13 +127,14 @@ impl Doubts<'_> {
             .partition(|it| unused.iter().any(|path| it.taken == [Path::new(path)]));
         let why = format!(
             "leave out {} if you know that the other inputs are newer",
-            listed(omitted_paths.iter().map(|it| it.path.display()), NAMED)
+            listed(omitted_paths.iter().map(|it| it.path.display()), MAX_LISTED_PATHS)
         );
         (!omitted_paths.is_empty()).then(|| step(why, self.repeated_command(&kept_paths)))
     }
 
     /// Returns whether the comparison with the file at `path` suggests that the recovered data itself is damaged. The user
-    /// must not be advised to leave out such a file.
+    /// must not be advised to leave out such a file. The `ledger` has the result of each comparison, and a line is open if
+    /// writes of its file are or may be missing from the recovered data.
     fn suggests_damaged_recovery(&self, path: &str) -> bool {
         self.recovery
             .ledger
@@ -137,7 +143,7 @@ impl Doubts<'_> {
     }
 
     /// Returns the step that moves away leftover WAL segments which etcd does not read and which share no entry with the
-    /// recovered log, or `None` if there are none. They would raise the same doubt on every run, and no argument can
+    /// recovered log, or `None` if there are none. Every run would report them as a possible loss, and no argument can
     /// exclude them. A segment that suggests damage to the recovered data stays.
     fn move_old_segments_step(&self) -> Option<Step> {
         let logs = self
@@ -151,7 +157,7 @@ impl Doubts<'_> {
         }));
         let why = format!(
             "move {} away if you know that the recovered data is newer. The next recovery attempt will skip the WAL entries that you moved",
-            listed(&paths, NAMED)
+            listed(&paths, MAX_LISTED_PATHS)
         );
         (!paths.is_empty()).then(|| {
             step(why, shell::line([&["mv", "-n", "--"], paths.as_slice(), &["."]].concat()))
@@ -167,9 +173,16 @@ impl Doubts<'_> {
         let is_not_wal =
             |path: &&&str| !path.rsplit('/').next().is_some_and(|it| it.contains("wal"));
         let mut steps = Vec::from_iter(
-            paths.iter().rev().filter(is_not_wal).take(NAMED).map(|it| self.examine_alone_step(it)),
+            paths
+                .iter()
+                .rev()
+                .filter(is_not_wal)
+                .take(MAX_LISTED_PATHS)
+                .map(|it| self.examine_alone_step(it)),
         );
         let has_doubt = |dir: &Path| paths.iter().any(|path| Path::new(path).starts_with(dir));
+        // Replace an argument that contains such a file with the inputs that were `taken` from it, and a data dir that
+        // contains one with its `member` directory.
         let narrowed = |given: &GivenPath| {
             let part = |path: &PathBuf| GivenPath {
                 path: Some(path.join("member"))
@@ -200,7 +213,7 @@ impl Doubts<'_> {
         {
             let why = format!(
                 "leave out {} if you know that the recovered data is correct",
-                listed(omitted_paths, NAMED)
+                listed(omitted_paths, MAX_LISTED_PATHS)
             );
             steps.push(step(why, self.repeated_command(&narrowed_paths)));
         }
@@ -232,6 +245,7 @@ impl Doubts<'_> {
             + "-settled";
         let mut task = task(self.gathered, self.given, bump, &name, self.recovery.bump_revision);
         if let Task::Recover { paths, wal_dirs, is_repeated, .. } = &mut task {
+            // The user's command may have written its outputs already, so this asks for new names for them.
             *is_repeated = true;
             (*paths, *wal_dirs) = paths_and_wal_dirs(request);
         }

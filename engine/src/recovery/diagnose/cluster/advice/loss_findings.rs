@@ -14,11 +14,12 @@ use crate::{
 };
 
 /// Maximum number of paths in one sentence.
-const NAMED: usize = 5;
+const MAX_LISTED_PATHS: usize = 5;
 
 /// Returns the findings about writes that are or may be missing from the recovered data, from the newer salvageable data,
 /// and from each state that the user could choose instead. Also notes unused files, and warns against starting data dirs
-/// from another timeline.
+/// from another timeline. A state's `ledger` reports for each file whether the state has its writes. Its `holes` are parts
+/// of which no input has an intact copy, and `unsettled` are differences between copies that no input resolves.
 pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
     let warning = |code: Code, message: String| Finding::warning(code, Place::File, message);
     let mut findings = Vec::new();
@@ -87,9 +88,10 @@ pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
 fn describe_losses(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
     let mut groups: Vec<(LedgerLine, Vec<String>)> = Vec::new();
     for line in ledger.iter().filter(|line| line.is_open()) {
+        // Clear the fields that identify the file, so that equal losses compare as equal.
         let loss =
             LedgerLine { input: String::new(), path: String::new(), place: 0, ..line.clone() };
-        // A row of deltas is one loss.
+        // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions differ.
         let is_same = |grouped_loss: &LedgerLine| {
             *grouped_loss
                 == LedgerLine {
@@ -110,7 +112,10 @@ fn describe_losses(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
         }
     }
     let words = |(loss, paths): (LedgerLine, Vec<String>)| {
-        (loss.status, LedgerLine { path: finding::listed(paths.iter(), NAMED), ..loss }.in_words())
+        (
+            loss.status,
+            LedgerLine { path: finding::listed(paths.iter(), MAX_LISTED_PATHS), ..loss }.in_words(),
+        )
     };
     groups.into_iter().map(words).collect()
 }

@@ -87,6 +87,8 @@ pub(super) fn recover(
         format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
     let may_rejoin = old_cluster == OldCluster::MayBeRunning;
     let added_steps = steps.get_mut(first_step..).unwrap_or_default();
+    // Word the condition for the summary and for the steps. `fall_back` also marks the steps as only needed if the earlier
+    // ones, which keep the old cluster, cannot work.
     let (short, only_if) = if old_quorum_can_start {
         fall_back(added_steps, "the nodes are gone");
         ("the nodes are gone", "only if the nodes are gone and these copies are all that is left")
@@ -225,8 +227,10 @@ pub(super) fn task(
         output: if is_k3s_or_rke2 { format!("{name}.db").into() } else { name.into() },
         snapshot: is_k3s_or_rke2.then_some(new_bump),
         manifest: given.launch.as_ref().filter(|_| !is_k3s_or_rke2).map(|it| it.manifest.clone()),
+        // The etcd release on the node may reject this data, unless it is written for that release.
         may_be_refused: gathered.chosen().is_some_and(|input| input.is_file)
             || gathered.facts.iter().any(|input| input.has(Code::RefusingRelease)),
+        // By default, the command only writes its output. It does not install the data on the node.
         apply: false,
         others_stopped: false,
         is_repeated: false,
@@ -247,6 +251,8 @@ fn wal_dir(input: &Facts) -> Option<PathBuf> {
 /// after the restore. Such a WAL fits any freshly restored db, but gives correct data only if both came from the same
 /// backup. Returns `None` in all other cases.
 fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
+    // `pair` has the input indexes of that WAL and that db. With `after_own`, the db's own WAL is replayed first, so the db
+    // counts as being at the last entry that this replay reaches.
     let pair = gathered.survey.pair?;
     let (log, db) = (gathered.facts.get(pair.log)?, gathered.facts.get(pair.db)?);
     let restore_index = log.log.as_ref()?.restored?;
@@ -265,6 +271,7 @@ fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
 fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
     let voters = gathered.conf().voters.len();
     match gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty()) {
+        // `here` are the voters whose own dir is an input. For a `displaced` voter, its node's dir has another cluster id.
         Some(quorum) => voters.saturating_sub(quorum.here.len() + displaced(gathered).len()),
         None if gathered.facts.iter().all(|one| one.is_file) => 0,
         None => voters.saturating_sub(gathered.facts.iter().filter(|one| !one.is_file).count()),
@@ -358,8 +365,9 @@ fn add_new_cluster_steps(
     shorten(steps.get_mut(first_step..).unwrap_or_default(), short);
 }
 
-/// Returns the short procedure in which etcdsnap acts on the nodes itself: stop all members, run the recovery `task` on one
-/// node to start a new cluster there, and let the others join it. `state` describes the recovered data for the explanation.
+/// Returns the alternative to the manual recovery steps, in which etcdsnap acts on the nodes itself: stop all members, run
+/// the recovery `task` on one node to start a new cluster there, and let the others join it. `state` describes the
+/// recovered data for the explanation.
 fn in_place_recovery_steps(
     nodes: &Nodes<'_>,
     (roster, voters): (&Roster, &[MemberId]),
@@ -449,6 +457,7 @@ fn before_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
     if gathered.facts.iter().any(|one| one.given_wal_dir.is_some()) {
         actions.push("move the old WAL dir away too, or etcd will apply the old WAL again");
     }
+    // A recovered data dir contains its own WAL, so the user may also have to remove --wal-dir.
     actions.extend(unset_wal_dir(gathered));
     actions
 }
@@ -457,7 +466,9 @@ fn before_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
 /// text is empty if they are the same.
 fn membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let mut sentences = String::new();
-    for change in Roster::new(gathered).stored(gathered, checked).decided().changes() {
+    let old_membership = Roster::new(gathered).stored(gathered, checked);
+    let new_membership = old_membership.decided();
+    for change in new_membership.changes() {
         sentences += &format!(". In the new cluster, {change}");
     }
     sentences
@@ -486,6 +497,7 @@ fn add_save_db_and_wal_steps(gathered: &Gathered<'_>, chosen: &Facts, steps: &mu
         // A save with the log would refuse this db, because the two differ.
         let way = if *way == Way::Plain { &Way::NoWal } else { way };
         let output = PathBuf::from(format!("{base}-{number}.db"));
+        // `lacks_dependent` warns of writes whose outcome depends on the restored keys, which the WAL does not have.
         let why = match (way, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
             (Way::FromWal, Some(log)) => format!(
                 "save the post-restore writes, which exist only in the WAL{}",

@@ -68,24 +68,24 @@ impl Next {
     }
 
     /// Adds the steps that bring members back into a cluster that may still run. Returns whether there are any.
-    fn add_rejoin(&mut self, rest: &RemainingCluster<'_>) -> bool {
+    fn add_rejoin(&mut self, remaining_cluster: &RemainingCluster<'_>) -> bool {
         let count = self.steps.len();
-        self.add(|steps| rest.add_minority_rejoin_steps(steps).unwrap_or_default());
+        self.add(|steps| remaining_cluster.add_minority_rejoin_steps(steps).unwrap_or_default());
         self.steps.len() > count
     }
 }
 
 /// Returns the steps that the user should take, in order. Steps that correct the inputs or concern running members come
-/// before any recovery. If the inputs are from several clusters or timelines, the user is asked to check each
-/// separately instead of recovering. `logged` are members that only the WALs may name.
+/// before any recovery. If the inputs are from several clusters or timelines, the user is asked to check each separately
+/// instead of recovering. `wal_members` are the members recorded in the WALs, which the dbs may not list.
 pub(super) fn next(
     gathered: &Gathered<'_>,
     checked: &Checked,
     given: &Given,
-    logged: &[Member],
+    wal_members: &[Member],
 ) -> Next {
     let nodes = Nodes::new(gathered, given.launch.as_ref());
-    let rest = RemainingCluster::new(&nodes, logged);
+    let remaining_cluster = RemainingCluster::new(&nodes, wal_members);
     let mut next = Next::default();
     let input_indexes: Vec<usize> = (0..gathered.facts.len()).collect();
     next.extend(
@@ -104,7 +104,7 @@ pub(super) fn next(
     next.extend("compare the data dirs of all voters", corrupt_alarm_steps::compare_all(gathered));
     if should_clear_nospace_first(gathered, checked) {
         let mut steps = Vec::new();
-        rest.free_space(&mut steps);
+        remaining_cluster.free_space(&mut steps);
         next.extend_with_outline(&["compact and defragment", "disarm the NOSPACE alarm"], steps);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not enough.
@@ -170,19 +170,21 @@ pub(super) fn next(
                 candidate_state_steps(gathered, checked).into_iter().chain(others),
             );
         }
-        Kinship::One => add_single_timeline_steps(&nodes, (checked, given), &rest, &mut next),
+        Kinship::One => {
+            add_single_timeline_steps(&nodes, (checked, given), &remaining_cluster, &mut next);
+        }
     }
     next
 }
 
-/// Adds the recovery steps for inputs from one cluster and one timeline. If the voters with correct data form a quorum,
-/// the steps start them and replace the others, which keeps the cluster. Otherwise they save the data of diverged
-/// members, or rejoin a cluster that may still be running. A new cluster and salvage come last, and no new cluster is
-/// proposed while a member runs.
+/// Adds the recovery steps for inputs from one cluster and one timeline, meaning that their raft histories have not forked.
+/// If the voters with correct data form a quorum, the steps start them and replace the others, which keeps the cluster.
+/// Otherwise they save the data of diverged members, or rejoin a cluster that may still be running. A new cluster and
+/// salvage come last, and no new cluster is proposed while a member runs.
 fn add_single_timeline_steps(
     nodes: &Nodes<'_>,
     (checked, given): (&Checked, &Given),
-    rest: &RemainingCluster<'_>,
+    remaining_cluster: &RemainingCluster<'_>,
     next: &mut Next,
 ) {
     let gathered = nodes.gathered;
@@ -231,18 +233,18 @@ fn add_single_timeline_steps(
             let keep = if next.outline.is_empty() { ", and keep the old data" } else { "" };
             next.outline.push(format!("replace {wrong_names}{keep}"));
         }
-        let removed = rest.removed(&urls.concat(), &mut next.steps);
+        let removed = remaining_cluster.add_removed_member_steps(&urls.concat(), &mut next.steps);
         if !next.outline.is_empty() && !removed.is_empty() {
             next.outline.push(format!("add {} again", listed(&removed)));
         }
     } else if let Some(divergence) = divergence.filter(|found| needs_snapshots(gathered, found)) {
         add_save_and_compare_steps(nodes, divergence, next);
         if divergence.evidence() == Evidence::Wal {
-            may_rejoin = next.add_rejoin(rest);
+            may_rejoin = next.add_rejoin(remaining_cluster);
         }
     } else {
         next.extend("find the missing WALs", find_logs(gathered));
-        may_rejoin = next.add_rejoin(rest);
+        may_rejoin = next.add_rejoin(remaining_cluster);
     }
     if let Some(Obstacle::Unsure(_, unsure)) = checked.obstacle {
         next.extend(
@@ -284,9 +286,9 @@ fn add_single_timeline_steps(
     next.extend("find more copies of the data, or save what is still readable", salvage);
 }
 
-/// Returns the short procedure for a copy of one data dir, derived from the full list of steps in `manual`. For one
-/// stopped, intact voter of two, it may first ask for the other data dir, because the two together may need no new
-/// cluster.
+/// Returns the advice for a user who examined one data dir whose node is unknown, such as a copy. It is the `manual` steps,
+/// each replaced by its shorter `for_copy` version if it has one. For one stopped, intact voter of two, it may first ask
+/// for the other data dir, because the two together may need no new cluster.
 pub(super) fn for_copy(gathered: &Gathered<'_>, manual: &[Step]) -> Vec<Step> {
     let mut steps = with_replacements(manual, |step| step.for_copy.as_deref());
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again without a new cluster.
@@ -322,7 +324,8 @@ fn working_quorum(
     };
     let Some(divergence) = divergence else { return quorum_of_data_dirs() };
     match (divergence.evidence(), diverged_members) {
-        // Nothing suggests that a voter without a data dir here is lost.
+        // A quorum agrees on the data, and the cluster may still run. Voters whose data dir is not an input (not `here`)
+        // count as intact, because nothing suggests that they are lost.
         (Evidence::Quorum(_), Some(_))
             if gathered.has_running_member() || divergence.has_snapshots() =>
         {
@@ -332,7 +335,10 @@ fn working_quorum(
             quorum.intact.extend(absent_voters);
             Some(quorum)
         }
+        // Nothing shows which data is correct.
         (Evidence::Missing, _) => None,
+        // Otherwise, snapshot files do not show which voters to keep, nor does a running cluster whose wrong members are
+        // unknown.
         _ if divergence.has_snapshots()
             || (gathered.has_running_member() && diverged_members.is_none()) =>
         {
@@ -342,9 +348,9 @@ fn working_quorum(
     }
 }
 
-/// Returns whether each member's data must be saved when members differ and no quorum can replace the wrong ones. That
-/// is needless only if stopped data dirs differ in values alone and one was chosen for recovery, because the WAL
-/// repairs such damage.
+/// Returns whether to advise a snapshot of each member, when members differ and no quorum can replace the wrong ones. That
+/// is needless only if the differing inputs are data dirs and not snapshot files, no member runs, one input was chosen for
+/// recovery, and all have the same keys at the same revisions. Then only stored values are damaged, which the WAL repairs.
 fn needs_snapshots(gathered: &Gathered<'_>, divergence: &Divergence) -> bool {
     let is_repaired = gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
     gathered.has_running_member() || divergence.has_snapshots() || !is_repaired
@@ -686,6 +692,7 @@ fn add_steps_without_chosen_input(
         let path = |input_index: usize| {
             Some(gathered.facts.get(input_index).filter(|it| it.usable().is_some())?.path.clone())
         };
+        // `base` is the index of the input that supplies a candidate's db.
         let diff = path(one.base)
             .zip(path(other.base))
             .filter(|(one, other)| one != other)
@@ -738,10 +745,12 @@ fn add_steps_without_chosen_input(
     "find an intact backup, or save the data that is still readable"
 }
 
-/// Returns a `doctor` step for each earlier timeline of a continuous archive with writes that the recovered state lacks
-/// or may lack. The user needs that timeline if the cluster was rolled back by mistake.
+/// Returns a `doctor` step for each earlier timeline of a continuous archive with writes that the recovered state lacks or
+/// may lack (`is_open`). Such an archive records a cluster's writes as they happen, and begins a new timeline when the
+/// cluster is rolled back. The user needs the earlier one if the rollback was a mistake.
 fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
     let input_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+    // `Part::History` is a timeline, and `Origin::Input` marks the one that was read as the input.
     let timelines = input_reports.filter(|line| {
         line.is_open() && line.kind == Part::History && line.origin != Origin::Input
     });
@@ -797,6 +806,7 @@ fn add_writes_since_restore_step(
         output: PathBuf::from(format!("written-since-restore-{number}.db")),
     };
 
+    // `lacks_dependent` warns of writes whose outcome depends on the restored keys, which the WAL does not have.
     let lacking = member.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
         "save the writes made to {} since the restore. The result omits older keys, which exist only in the original backup. \

@@ -110,7 +110,8 @@ impl<'n> Nodes<'n> {
 
     /// Returns the step that stops the member `name`: through the unit of k3s or RKE2, or with etcdsnap if the node's
     /// settings (`launch`) are known. Otherwise it assumes a unit called `etcd`, and the short procedure uses etcdsnap
-    /// where that works.
+    /// where that works. The short procedure is a second version of the advice, which prefers etcdsnap's commands to manual
+    /// ones.
     pub fn stop(&self, why: &str, name: String) -> Step {
         let etcdsnap_step = self.step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.launch) {
@@ -141,7 +142,8 @@ impl<'n> Nodes<'n> {
     }
 
     /// Returns the step that starts the members `names` in the short procedure. If no systemd unit is known and etcdsnap
-    /// can control the nodes, it uses etcdsnap's command instead of guessing a unit name.
+    /// can control the nodes, it uses etcdsnap's command instead of guessing a unit name. The short procedure is a second
+    /// version of the advice, which prefers etcdsnap's commands to manual ones.
     pub fn short_start(&self, why: &str, names: &[String]) -> Step {
         if self.can_etcdsnap_control() && self.launch.is_none_or(|launch| launch.unit.is_none()) {
             self.step(why, NodeAction::Start, names)
@@ -151,7 +153,8 @@ impl<'n> Nodes<'n> {
     }
 
     /// Returns the etcdctl status check `manual`. If etcdsnap can control the nodes, its own check for a leader, explained
-    /// by `why`, is attached as the replacement in the short procedure.
+    /// by `why`, is attached as the replacement in the short procedure. The short procedure is a second version of the
+    /// advice, which prefers etcdsnap's commands to manual ones.
     pub fn with_short_leader_check(&self, manual: Step, why: &str) -> Step {
         match self.can_etcdsnap_control() {
             true => manual.with_short_form([self.step(why, NodeAction::Examine, &[])]),

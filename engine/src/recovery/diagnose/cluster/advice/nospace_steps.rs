@@ -8,7 +8,7 @@ use super::{
 };
 
 /// A compaction and a defragmentation of a full db take longer than etcdctl usually waits.
-const PATIENT: &str = "--command-timeout=10m";
+const LONG_TIMEOUT_FLAG: &str = "--command-timeout=10m";
 
 /// Adds the steps that compact, defragment and disarm the NOSPACE alarm, if that is active in the data chosen for recovery.
 /// `urls` has the client URLs of each voter that is running by then.
@@ -33,7 +33,7 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
         let one = Etcdctl::new(nodes, urls.get(..1).unwrap_or_default());
         let status = one.line(&["endpoint", "status", "--write-out=json"]);
         let revision = format!("{status} | grep -o '\"revision\":[0-9]*' | grep -o '[0-9]*$'");
-        let compact = one.line(&[PATIENT, "compact", "--physical"]);
+        let compact = one.line(&[LONG_TIMEOUT_FLAG, "compact", "--physical"]);
         steps.push(step(
             format!("compact the history up to the current revision{reason}"),
             with_retries(&format!("{compact} $({revision})")),
@@ -42,7 +42,7 @@ pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Ve
     }
     steps.push(step(
         format!("defragment each member to free the space{reason}. A member does not answer requests during defragmentation"),
-        with_retries(&all.line(&[PATIENT, "defrag"])),
+        with_retries(&all.line(&[LONG_TIMEOUT_FLAG, "defrag"])),
     ));
     steps.push(step(
         "disarm the alarm. If the alarm recurs, the data itself is too large and members need a larger --quota-backend-bytes",

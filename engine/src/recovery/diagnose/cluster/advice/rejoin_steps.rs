@@ -36,16 +36,16 @@ pub(super) struct RemainingCluster<'r> {
 }
 
 impl<'r> RemainingCluster<'r> {
-    /// Collects the cluster's membership, names and URLs, for the steps that bring members back into it. `logged` are
-    /// members that only the WALs may name.
-    pub fn new(nodes: &'r Nodes<'r>, logged: &[Member]) -> Self {
+    /// Collects the cluster's membership, names and URLs, for the steps that bring members back into it. `wal_members` are
+    /// the members recorded in the WALs, which the dbs may not list.
+    pub fn new(nodes: &'r Nodes<'r>, wal_members: &[Member]) -> Self {
         let gathered = nodes.gathered;
-        Self { gathered, nodes, roster: Roster::with(gathered, logged), conf: gathered.conf() }
+        Self { gathered, nodes, roster: Roster::with(gathered, wal_members), conf: gathered.conf() }
     }
 
     /// Returns the readable data dirs that no etcd is using, each with its role in the cluster. Older copies of a member's
-    /// dir are left out. An empty dir is included only if it offers nothing to recover, such as a db received from a
-    /// leader.
+    /// dir are left out. A wiped dir (`is_emptied`) is included, because its member must rejoin. A dir that counts as empty
+    /// but still has something to save, such as a db received from a leader, is not.
     fn stopped_data_dirs(
         &self,
     ) -> impl Iterator<Item = (&'r Facts, &'r survey::Standing)> + use<'r> {
@@ -107,6 +107,8 @@ impl<'r> RemainingCluster<'r> {
         let (mut outline, mut broken, mut intact) = (Vec::new(), Vec::new(), Vec::new());
         for (data_dir, standing) in self.stopped_data_dirs() {
             let is_member = standing.role != survey::Role::Former && standing.discount.is_none();
+            // `starts` lists the files to move away before etcd can start on a dir, and is `None` if it cannot start at
+            // all.
             let can_start = data_dir.starts.as_ref().is_some_and(Vec::is_empty)
                 || data_dir.has(Code::RefusingRelease);
             if is_member && can_start {
@@ -162,7 +164,7 @@ impl<'r> RemainingCluster<'r> {
 
     /// Adds optional steps that bring back each stopped member that was removed from the cluster, unless another member has
     /// its peer URL now. Returns the names of those members. `urls` are client URLs of the remaining cluster.
-    pub fn removed(&self, urls: &[String], steps: &mut Vec<Step>) -> Vec<String> {
+    pub fn add_removed_member_steps(&self, urls: &[String], steps: &mut Vec<Step>) -> Vec<String> {
         let former = self.stopped_data_dirs().filter(|(data_dir, standing)| {
             standing.role == survey::Role::Former && !self.is_replaced(data_dir)
         });
@@ -209,7 +211,8 @@ impl<'r> RemainingCluster<'r> {
         )
     }
 
-    /// Returns the step that starts a stopped member on its existing `data_dir`, with a variant for the short procedure.
+    /// Returns the step that starts a stopped member on its existing `data_dir`, with a variant for the short version of
+    /// the advice, which prefers etcdsnap's commands.
     fn start_step(&self, data_dir: &Facts) -> Step {
         let how = match data_dir.verdict() {
             _ if data_dir.has(Code::RefusingRelease) => {
@@ -245,8 +248,8 @@ impl<'r> RemainingCluster<'r> {
     }
 
     /// Returns the steps that remove the members of `dirs` and add them back one by one. All are removed first, because
-    /// etcd adds a member only if it reaches all voters. For a single member, the short procedure omits the removal if
-    /// etcdsnap's rejoin command performs it.
+    /// etcd adds a member only if it reaches all voters. For a single member, the short version of the advice omits the
+    /// removal if etcdsnap's rejoin command performs it.
     fn replacement_steps(&self, dirs: &[&Facts], etcdctl: &Etcdctl) -> Vec<Step> {
         let mut steps: Vec<Step> =
             dirs.iter().map(|data_dir| self.removal_step(data_dir, etcdctl)).collect();
@@ -302,8 +305,14 @@ impl<'r> RemainingCluster<'r> {
                     *id != member.id && later.iter().all(|waiting| waiting.member != Some(*id))
                 };
                 let members = self.roster.sorted(self.members().filter(stays).chain([member.id]));
-                Returning { roster: &self.roster, etcdctl, member, role, missing: true }
-                    .steps(Some(data_dir), &members)
+                Returning {
+                    roster: &self.roster,
+                    etcdctl,
+                    member,
+                    role,
+                    is_membership_uncertain: true,
+                }
+                .steps(Some(data_dir), &members)
             }
             None => self.join_unlisted(data_dir, etcdctl),
         };

@@ -88,6 +88,7 @@ fn startable_data_dir<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g F
 /// reservation that applies is given. `None` means that the files give no cause for one.
 pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
     let standings = || gathered.facts.iter().zip(&gathered.survey.standings);
+    // A dir is outdated if it was rolled back, or if its WAL lacks votes or terms that its member wrote (`Forgetful`).
     let is_outdated = |standing: &Standing| {
         matches!(standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
     };
@@ -125,7 +126,7 @@ pub(super) fn possible_loss(gathered: &Gathered<'_>, checked: &Checked) -> Optio
 }
 
 /// How many entries a follower can be behind without a reason to suspect an older copy.
-const LAG: u64 = 100;
+const MAX_NORMAL_LAG: u64 = 100;
 
 /// Adds the steps that start the stopped members among `good`, the intact members that form a quorum. Where needed, steps
 /// to free disk space or move damaged files away come first. The first step also says whether data may be lost. Returns a
@@ -161,10 +162,11 @@ pub(super) fn start(
     };
     let possible_loss = possible_loss(gathered, checked);
     let lost = possible_loss.as_deref().unwrap_or("No data is lost");
+    // A standing says how many entries an input is `behind`, and gives any reason to distrust its WAL (`discount`).
     let standings = gathered.facts.iter().zip(&gathered.survey.standings);
     let far_behind: Vec<String> = standings
         .filter(|(one, standing)| {
-            let behind = standing.behind.is_some_and(|behind| behind > LAG);
+            let behind = standing.behind.is_some_and(|behind| behind > MAX_NORMAL_LAG);
             behind
                 && standing.discount.is_none()
                 && one.member.is_some_and(|id| good.voters.contains(&id))
@@ -187,6 +189,7 @@ pub(super) fn start(
     let has_full_disk = |id: &MemberId| {
         startable_data_dir(gathered, *id).is_some_and(|one| one.has(Code::DiskFull))
     };
+    // `starts` lists the files to move away before etcd can start on a dir, and is `None` if it cannot start at all.
     let has_files_to_move = |id: MemberId| {
         startable_data_dir(gathered, id).is_some_and(|one| one.starts != Some(Vec::new()))
     };
@@ -240,7 +243,7 @@ pub(super) fn start(
                 _ => ("these files", "what it needs"),
             };
             steps.push(step(
-                format!("move {files} away on {shown}'s node. {ORIGINAL}. etcd rebuilds {rebuilt} from the WAL when it \
+                format!("move {files} away on {shown}'s node. {REAL_PATH_HINT}. etcd rebuilds {rebuilt} from the WAL when it \
                     starts{outlook}"),
                 moved_aside(files_to_move),
             ));
@@ -264,7 +267,7 @@ pub(super) fn start(
 }
 
 /// People usually name copies of the data dirs, but these commands must run on the originals.
-const ORIGINAL: &str = "Use the path of the real data dir, not a copy";
+const REAL_PATH_HINT: &str = "Use the path of the real data dir, not a copy";
 
 /// Adds the steps that replace members once the intact quorum `good` is running. Every other voter, and each damaged or
 /// diverged learner, is removed and then added back without its data. A learner that is merely not among the inputs is
@@ -321,14 +324,16 @@ pub(super) fn replace(
         let remove = step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
         when.add(vec![if rejoin_removes { remove.with_short_form([]) } else { remove }], steps);
     }
-    let missing = lost_voters.len() > 1;
+    // The user may keep some of the other lost voters, so the value for --initial-cluster cannot be predicted.
+    let is_membership_uncertain = lost_voters.len() > 1;
     let returning = lost_voters.into_iter().map(|id| (id, role));
     let returning = returning.chain(damaged_learners.into_iter().map(|id| (id, Role::Learner)));
     let mut members: Vec<MemberId> = good.voters.iter().copied().chain(kept_learners).collect();
     for (id, role) in returning {
         let Some(member) = roster.member(id) else { continue };
         members.push(id);
-        let returning = Returning { roster: &roster, etcdctl: &etcdctl, member, role, missing };
+        let returning =
+            Returning { roster: &roster, etcdctl: &etcdctl, member, role, is_membership_uncertain };
         let mut join_steps =
             returning.steps(data_dir_of(id), &roster.sorted(members.iter().copied()));
         if data_dir_of(id).is_none() && good.wrong.contains(&id) {
@@ -382,6 +387,7 @@ impl ReplacementNeed {
                 "only if the data dir of {shown} is lost for good (otherwise, check it along with the other inputs before starting \
                  the member)"
             )),
+            // The dir has no WAL, so all that is known about its log comes from the db.
             Some(dir) if dir.log.as_ref().is_some_and(|log| log.from_db) => Self::OnlyIf(format!(
                 "only if the WAL of {shown} is lost for good (if etcd keeps it outside {} with --wal-dir, just start that member)",
                 dir.path.display()
@@ -413,7 +419,7 @@ pub(super) struct Returning<'r> {
     pub member: &'r Member,
     pub role: Role,
     /// Whether other voters are missing, which may still be in the cluster.
-    pub missing: bool,
+    pub is_membership_uncertain: bool,
 }
 
 impl Returning<'_> {
@@ -422,7 +428,7 @@ impl Returning<'_> {
     /// one.
     pub fn steps(&self, old_dir: Option<&Facts>, members: &[MemberId]) -> Vec<Step> {
         let mut steps = Vec::new();
-        let Self { roster, etcdctl, member, role, missing } = self;
+        let Self { roster, etcdctl, member, role, is_membership_uncertain } = self;
         let shown = roster.display_name(member.id);
         let name = roster.name(member.id);
         let data_dir =
@@ -451,8 +457,11 @@ impl Returning<'_> {
         let initial_cluster = roster.initial_cluster(members);
         let start = Start::new(&nodes, &all_members, &initial_cluster);
         let words = start.words(&roster.node(member), &data_dir, None);
-        let cluster =
-            if *missing { ". For --initial-cluster, use what `member add` printed" } else { "" };
+        let cluster = if *is_membership_uncertain {
+            ". For --initial-cluster, use what `member add` printed"
+        } else {
+            ""
+        };
         steps.push(step(
             format!(
                 "start etcd on {shown}'s node with an empty data dir and --initial-cluster-state existing. Use its unit or \
@@ -496,7 +505,7 @@ pub(super) fn move_away(data_dir: &Facts, shown: &str) -> Step {
     let moves: Vec<String> =
         dirs.into_iter().flatten().map(|dir| rename_command(dir, ".damaged")).collect();
     let why = format!(
-        "move the old data dir away on that node. {ORIGINAL}. If the data dir is a mount point, move its `member` directory instead"
+        "move the old data dir away on that node. {REAL_PATH_HINT}. If the data dir is a mount point, move its `member` directory instead"
     );
     step(why, moves.join(" && ")).after([stop_before_move(shown)])
 }
