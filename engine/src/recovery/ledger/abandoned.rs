@@ -71,6 +71,8 @@ impl Proof<'_, '_> {
     /// common past, and `old` must have nothing that the state's cluster wrote since its last restore.
     ///
     /// A revision bump shows where that restore was. Without one, only the state's very last record is sure to be from after it.
+    ///
+    /// `lowest_start_revision` is the lowest revision at which a db's raft log can have begun; above 1 it shows a restore.
     pub fn records_allow_restore_after(&self, old: &Stored<'_>) -> Result<bool, Error> {
         let (mut is_after_last_bump, mut shares_record_after_bump, mut shares_last_record) =
             (false, false, false);
@@ -377,10 +379,12 @@ impl DbAndLog<'_> {
     }
 }
 
-/// When the WAL of `opened` was last written, or, for a backup, when that was taken.
+/// When the last WAL segment of the data dir `opened` was written, or, for a backup, when that was taken. It serves to put old
+/// copies and backups in order. Returns `None` if no time can be read.
 pub fn last_written(opened: &Opened, options: &Options) -> Option<Time> {
     let last_segment = opened.files().and_then(|files| files.segments.last());
     let path = last_segment.map_or(&opened.located().db, |(_, path)| path);
+    // `unpacking` also finds files that are not plainly on disk, such as the entries of a tar file.
     let stored = options.unpacking.stored(path).ok().flatten().map(|file| file.modified);
     if opened.files().is_none()
         && let Some(modified) = stored

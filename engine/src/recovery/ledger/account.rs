@@ -57,16 +57,19 @@ struct ExtraFiles {
 }
 
 impl ExtraFiles {
-    /// Reads what `input` needs besides its opened state: the entries of a continuous archive, and the unchanged file of a db that has
-    /// lost writes. The entries that an archive has already applied are only read again if there are other inputs to compare them with.
+    /// Reads two things that are needed to check `input` for lost writes, and that opening it did not keep.
+    ///
+    /// If it is a continuous archive (a snapshot and the raft entries recorded since), `archived_log` gets these entries. Those
+    /// already applied are only included if there are other inputs to compare them with. If its WAL was replayed on a damaged
+    /// db, `damaged_db` gets the db file as it is on disk.
     fn read(input: &Input<'_>, has_other_inputs: bool, options: &Options) -> Result<Self, Error> {
         let mut files = Self { archived_log: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
         files.archived_log = opened.run_log(has_other_inputs, options)?;
-        let is_patched =
+        let has_replayed_on_db =
             opened.report().is_some_and(|report| report.base == Base::Db && report.applied > 0);
         // The entries that were applied to such a db got wrong revisions, so only its file counts.
-        if is_patched && !input.is_sound {
+        if has_replayed_on_db && !input.is_sound {
             files.damaged_db = Some(opened.db_file(options.access)?);
         }
         Ok(files)
@@ -150,6 +153,8 @@ impl Ledger {
 
     /// Reports each delta snapshot that was applied to `opened` as contained in the state. It does nothing if a line of that input,
     /// from `first_line` on, reports a possible loss, because that line already names the lacking revisions.
+    ///
+    /// A delta snapshot is an incremental backup file that continues a full snapshot. A line is one result in this report.
     fn add_applied_deltas(&mut self, opened: &Opened, first_line: usize) {
         if self.possible_losses_from(first_line).next().is_some() {
             return;

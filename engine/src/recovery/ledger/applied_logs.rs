@@ -40,7 +40,9 @@ pub struct AppliedLog {
 }
 
 impl AppliedLog {
-    /// Describes the last log that was applied to `opened`, which is that of the input at `place`. Returns `None` if there was none.
+    /// Records the last WAL replay on the db `opened`: the db's raft index and revision before it, and the last applied index.
+    /// This allows a later check that the WAL belongs to that db. `place` is the index of the input that the WAL came from.
+    /// Returns `None` if no WAL was replayed, so that there is no replay report.
     pub fn of(place: usize, opened: &Opened) -> Option<Self> {
         let report = opened.report()?;
         let (index_before, revision_before) = (report.consistent_index, report.revision_before);
@@ -53,6 +55,9 @@ impl Ledger {
     ///
     /// A WAL of another member, or one from after a restore, may not belong to the db that it was applied to. For each such WAL that is
     /// not proven to fit, the result has a line that reports the doubt, by the index of its input.
+    ///
+    /// `state.base` is the index of the input whose db the recovery began with, and `is_vouched` means that the user says the
+    /// cluster was restored from that db. `is_misjoined` is set if a WAL is proven not to fit.
     pub(super) fn check_applied_logs(
         &mut self,
         proof: &mut Proof<'_, '_>,

@@ -29,7 +29,7 @@ pub(super) const RECORDS_OF_ONE_CLUSTER: u64 = 8;
 #[derive(Clone, Copy)]
 pub(super) struct DbPair<'p> {
     /// What is known about `new`.
-    pub proof: &'p Proof<'p, 'p>,
+    pub new_history: &'p Proof<'p, 'p>,
     pub input: &'p DbAndLog<'p>,
     /// The db of `input`. It counts up to `old_end`.
     pub old: &'p Stored<'p>,
@@ -64,10 +64,13 @@ struct Order {
 impl DbPair<'_> {
     /// Whether the new db is known to have applied every WAL entry that made the old db, apart from entries that change nothing. Then
     /// only damage can make the two differ.
+    ///
+    /// This needs the old db's WAL to have been replayed onto it. `contained_log` says up to which index the new db has that
+    /// WAL.
     pub fn new_has_all_entries_of_old(&self) -> bool {
         self.input.is_replayed
             && self.contained_log.is_some_and(|log| {
-                self.proof.lacks_only_idle_entries(self.input, log, self.old_end.index)
+                self.new_history.lacks_only_idle_entries(self.input, log, self.old_end.index)
             })
     }
 
@@ -89,19 +92,21 @@ impl DbPair<'_> {
         Ok(revision)
     }
 
-    /// Decides whether the new db has all writes of the old one, and returns the result as a line of the ledger.
+    /// Decides whether the new db has all writes of the old one, and returns the result as a line of the ledger, the report
+    /// on what a recovery keeps of each input. The old db counts up to the raft index and revision `old_end`, and `contained_log`
+    /// says how much of its WAL the new db is known to have.
     ///
     /// It first looks for a contradiction: in the records, in the revisions, and in the WAL entries between both dbs. Without one, it
     /// still needs evidence that the old db's last write is in the new one. At the end it compares the leases, users and roles.
     pub fn check_containment(&self) -> Result<LedgerLine, Error> {
-        let Self { proof, old, new, old_end, .. } = *self;
+        let Self { new_history, old, new, old_end, .. } = *self;
         let last_write = self.last_write()?;
-        let records = Compared::of(old, last_write, new, proof.progress)?;
+        let records = Compared::of(old, last_write, new, new_history.progress)?;
         // Whether the entries of the new db's raft log made the last revisions of the old db.
         let fit = if self.new_has_all_entries_of_old() {
             Fit::Yes
         } else {
-            proof.match_db_with_state_log(old, old_end)?
+            new_history.match_db_with_state_log(old, old_end)?
         };
         let may_share_log = records.restored_revision.is_none()
             && last_write == old_end.revision
@@ -165,16 +170,18 @@ impl DbPair<'_> {
     fn may_have_one_log(&self) -> bool {
         self.old.may_lead_unforced_to(self.old_end, self.new)
             || (self.old.may_lead_to(self.old_end, self.new)
-                && self.proof.has_removed_voters_normally(&self.old.voters))
+                && self.new_history.has_removed_voters_normally(&self.old.voters))
     }
 
     /// Whether the old db has applied a WAL entry at whose raft index the new db's own log has a different entry.
     ///
     /// The two then have diverged. It is `false` if no WAL was replayed onto the old db, because its entries are then unknown.
+    ///
+    /// `input.log` is the old db's WAL. The new db is already known to have it up to the index in `contained_log`.
     fn has_conflicting_entry(&self) -> bool {
         let (Some(log), true) = (&self.input.log, self.input.is_replayed) else { return false };
         let shared_to = self.contained_log.map_or(0, |log| log.index);
-        self.proof
+        self.new_history
             .first_conflict(log, shared_to)
             .is_some_and(|entry| entry.index <= self.old_end.index)
     }
@@ -259,7 +266,8 @@ impl DbPair<'_> {
     /// The compared `records` neither show nor contradict that the new db has the old db's `last_write`. Returns the reason to report
     /// for that, or `None` if the old db never had a key. `shares_log_entries` says whether both have one raft log.
     ///
-    /// It is only a note if the new db was restored from a later backup of what is clearly the same cluster. Otherwise it is a doubt.
+    /// The reason is harmless if the new db was restored from a later backup of what is clearly the same cluster: enough records are
+    /// equal, and the leases, users and roles (`subjects`) fit that order. The other reasons warn that writes may be lost.
     fn reason_without_evidence(
         &self,
         records: &Compared<'_>,
@@ -294,6 +302,8 @@ impl DbPair<'_> {
     ///
     /// That only counts if the old db's own cluster made this write. So either that cluster never came from a restore, or the write is
     /// above `old_bumped_revision`, the revision at which it began after one.
+    ///
+    /// `lowest_start_revision` is the lowest revision at which a db's raft log can have begun; above 1 it shows a restore.
     fn is_before_restored_backup(&self, records: &Compared<'_>, last_write: i64) -> bool {
         let has_own_writes = records.old_bumped_revision.is_some_and(|bump| bump < last_write)
             || self.old.lowest_start_revision() == 1;
@@ -315,23 +325,25 @@ impl DbPair<'_> {
         last_write: i64,
         fit: Fit,
     ) -> Result<EntriesShow, Error> {
-        let Self { proof, old, new, old_end, .. } = *self;
+        let Self { new_history, old, new, old_end, .. } = *self;
         if old.compacted > last_write {
             return Ok(EntriesShow::Nothing);
         }
+        // A restore with `--bump-revision` shows the backup's revision (`restored_revision`) and the raised one
+        // (`bumped_revision`). Without it, only a lower bound for the backup's revision is known.
         let may_be_restored_backup = fit != Fit::Yes
             && records
                 .restored_revision
                 .map_or(last_write >= new.lowest_start_revision(), |source| source == last_write);
         let mut starting_points = Vec::new();
-        if may_be_restored_backup && let Some(index) = proof.restore_index() {
+        if may_be_restored_backup && let Some(index) = new_history.restore_index() {
             starting_points.push((index, EntriesShow::Restored));
         }
         if fit != Fit::No {
             starting_points.push((old_end.index, EntriesShow::Continued));
         }
         for (index, result_if_keys_match) in starting_points {
-            let later = proof.entries_after(index);
+            let later = new_history.entries_after(index);
             if !later.is_complete {
                 continue;
             }
@@ -339,16 +351,24 @@ impl DbPair<'_> {
                 return Ok(EntriesShow::Nothing);
             }
             let first_revision = records.bumped_revision.unwrap_or(old_end.revision);
-            let Followed { revision, missing, differing, is_certain } =
-                Followed::of(old, last_write, first_revision, &later.entries, new, proof.progress)?;
+            // Simulate the entries. This gives the expected revision, and the keys that are missing or differ in the new db.
+            let Followed { revision, missing, differing, is_certain } = Followed::of(
+                old,
+                last_write,
+                first_revision,
+                &later.entries,
+                new,
+                new_history.progress,
+            )?;
             let only_lacks_keys = revision == new.revision && differing.is_empty();
             if only_lacks_keys && missing.is_empty() {
                 return Ok(result_if_keys_match);
             }
             // The old db may be the one that the restore itself created. No write can prove that, so `fit` is unknown, but its
             // raft index lies before the first write in the restored cluster's WAL.
-            let is_first_db =
-                index == old_end.index && fit == Fit::Unknown && proof.is_before_first_write(index);
+            let is_first_db = index == old_end.index
+                && fit == Fit::Unknown
+                && new_history.is_before_first_write(index);
             // A mismatch only contradicts the new db if the result of the entries is certain, and the starting point was the right
             // one. That is so if it is proven, if everything matches except for missing keys, or if the first db of a restored log
             // ends up ahead.
@@ -367,15 +387,20 @@ impl DbPair<'_> {
         self.find_vanished_keys(last_write, fit)
     }
 
-    /// If the new db has compacted the revision of the old one's `last_write`, looks for keys of the old db that it lacks although no
-    /// WAL entry deletes them. `fit` says whether the new db's own raft log is known to have made the old db; only then do its entries
-    /// begin at the old db's index.
+    /// Looks for keys that the old db had at the revision `last_write`, and that the new db lacks although no WAL entry deletes
+    /// them. They are a `Contradiction`: the new db has lost data. This is only checked if the new db has compacted past that
+    /// revision, so that the tombstones may be gone.
+    ///
+    /// `fit` is `Yes` if both dbs are proven to come from one raft log. Only then can all entries between them be known. If
+    /// some are unknown, they may have deleted any key, so a key only counts if its record belongs on an empty leaf page of the
+    /// new db, which is a sign of damage.
     fn find_vanished_keys(&self, last_write: i64, fit: Fit) -> Result<EntriesShow, Error> {
         if self.new.compacted <= last_write {
             return Ok(EntriesShow::Nothing);
         }
         let is_same_log = fit == Fit::Yes;
-        let later = self.proof.entries_after(if is_same_log { self.old_end.index } else { 0 });
+        let later =
+            self.new_history.entries_after(if is_same_log { self.old_end.index } else { 0 });
         let has_all_entries = later.is_complete && is_same_log;
         let keys = vanished(
             self.old,
@@ -383,7 +408,7 @@ impl DbPair<'_> {
             &later.entries,
             has_all_entries,
             self.new,
-            self.proof.progress,
+            self.new_history.progress,
         )?;
         if keys.is_empty() {
             return Ok(EntriesShow::Nothing);
@@ -429,7 +454,7 @@ impl DbPair<'_> {
             return differing;
         }
         let has_all_later_entries =
-            self.proof.remove_later_changes(&mut differing, self.last_common_index(order));
+            self.new_history.remove_later_changes(&mut differing, self.last_common_index(order));
         if order.is_restored_and_used && !has_all_later_entries {
             // The new db was restored from the old one and has taken writes, which may have added anything. So only what the old db
             // has counts. Leases do not: one with keys would have shown as a difference in the keys, and one without holds no data.
@@ -446,6 +471,7 @@ impl DbPair<'_> {
     /// and roles, so a higher count in the old db rules that out. The count says nothing if it includes uncommitted entries, or if the
     /// new db has applied all entries of the old one anyway.
     fn may_old_leases_and_users_be_older(&self) -> bool {
+        // Entries after `old_end` may be uncommitted. `subjects` holds a db's leases, users and roles.
         self.old_end.index < self.old.index
             || self.new_has_all_entries_of_old()
             || self.old.subjects.may_precede(&self.new.subjects)
@@ -476,18 +502,21 @@ impl DbPair<'_> {
         };
         if order.shares_log_entries {
             index
-        } else if self.proof.restore_index().is_some() {
+        } else if self.new_history.restore_index().is_some() {
             0
         } else {
-            self.proof.forced_start_index().map_or(index, |forced| forced.min(index))
+            self.new_history.forced_start_index().map_or(index, |forced| forced.min(index))
         }
     }
 
     /// Whether the new db has the right copy of every `disputed` record, in which it differs from the old db. For each record, the first
     /// evidence decides: the old db's page is visibly overwritten, a WAL has the put of only one of the two values, or the members vote.
+    ///
+    /// A `Subject` is a bucket name and a key. The new db wins the vote if at least two members have its copy, and fewer the
+    /// old one.
     fn are_new_records_right(&self, disputed: &BTreeSet<Subject>) -> Result<bool, Error> {
         // The checksums of the log then cover every value of the new db.
-        if self.proof.is_rebuilt_from_wal && self.new_has_all_entries_of_old() {
+        if self.new_history.is_rebuilt_from_wal && self.new_has_all_entries_of_old() {
             return Ok(true);
         }
         for subject in disputed {
@@ -499,15 +528,16 @@ impl DbPair<'_> {
                 if old_pages.is_some_and(|pages| is_overwritten(&pages, old_value, new_value)) {
                     continue;
                 }
-                let is_logged =
-                    |value| KeyValueRef::decode(value).map(|kv| self.proof.has_logged_put(&kv));
+                let is_logged = |value| {
+                    KeyValueRef::decode(value).map(|kv| self.new_history.has_logged_put(&kv))
+                };
                 match (is_logged(old_value), is_logged(new_value)) {
                     (Ok(false), Ok(true)) => continue,
                     (Ok(true), Ok(false)) => return Ok(false),
                     _ => {}
                 }
             }
-            if !self.proof.members_confirm_record(subject, old_value)? {
+            if !self.new_history.members_confirm_record(subject, old_value)? {
                 return Ok(false);
             }
         }
@@ -528,7 +558,7 @@ impl DbPair<'_> {
         let mut is_outnumbered = has_one_log && is_earlier_backup;
         for subject in &records.disputed {
             is_outnumbered &=
-                self.proof.most_files_have_record(subject, self.old.value(subject)?)?;
+                self.new_history.most_files_have_record(subject, self.old.value(subject)?)?;
         }
         let reason = if is_outnumbered {
             Reason::RecordDiffersFromMostFiles { revision }

@@ -55,6 +55,8 @@ impl Proof<'_, '_> {
     ///
     /// The state may have compacted the revisions that would decide this. Then `db` is also compared with the next newer db that the
     /// state is known to contain.
+    ///
+    /// `point` is a raft index with its revision. The result is one line of the recovery's report: a status and its reason.
     fn line_of_db_at(
         &self,
         input: &DbAndLog<'_>,
@@ -65,8 +67,14 @@ impl Proof<'_, '_> {
         if db.is_blank() {
             return Ok(LedgerLine::new(Reason::HasNoWrites));
         }
-        let pair =
-            DbPair { proof: self, input, old: db, old_end: point, new: self.state, contained_log };
+        let pair = DbPair {
+            new_history: self,
+            input,
+            old: db,
+            old_end: point,
+            new: self.state,
+            contained_log,
+        };
         // A db that was rebuilt from a WAL in which a forced start overrode entries may differ from the db that the member really had.
         // Comparing its records would raise a false alarm, so it is enough that the state has applied the same entries.
         let has_forced_start = input.log.as_ref().is_some_and(|log| !log.overridden.is_empty());
@@ -84,9 +92,9 @@ impl Proof<'_, '_> {
             && let Some(next @ DbAndLog { db: Some(next_db), .. }) = self.next_contained_db(point)
         {
             let is_rebuilt_from_wal = false;
-            let proof = &Proof::new(next_db, is_rebuilt_from_wal, self.inputs, self.progress);
-            let second =
-                DbPair { proof, new: next_db, contained_log: None, ..pair }.check_containment()?;
+            let new_history = &Proof::new(next_db, is_rebuilt_from_wal, self.inputs, self.progress);
+            let second = DbPair { new_history, new: next_db, contained_log: None, ..pair }
+                .check_containment()?;
             return Ok(with_second_opinion(line, second, next.path.display().to_string()));
         }
         Ok(line)

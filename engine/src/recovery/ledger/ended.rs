@@ -23,6 +23,9 @@ use crate::{
 impl Proof<'_, '_> {
     /// The WAL `log` has no db. If the recovered state's cluster has removed that member in an orderly way and gone on, raft has kept
     /// each of its acknowledged entries. The result then says that the state has this whole WAL.
+    ///
+    /// `None` means that this is not shown. `lowest_start_revision` is the lowest revision at which a db's raft log can have
+    /// begun; above 1 it shows a restore.
     pub fn removed_member_log(&self, log: &LogEntries<'_>) -> Option<ContainedLog> {
         let (state, last, member) = (self.state, log.entries.last()?, log.owner?);
         // A restore forgets the removed members, but one with the old token gives their ids again.

@@ -27,8 +27,9 @@ pub enum SiblingRole {
 }
 
 impl SiblingRole {
-    /// The revision, time and ids of a backup that was not taken from its folder because the next one has at least its revision. Returns
-    /// `None` if it was passed over for another reason.
+    /// Recovery takes one backup from a folder, and `self` says why another file there was not taken. Returns that file's
+    /// revision, time and ids if it merely seems older than the next backup, whether their file times are trusted (`Earlier`)
+    /// or not (`Unordered`). Such backups can show past restores. Returns `None` for every other reason.
     pub fn facts(&self) -> Option<&BackupFacts> {
         match self {
             Self::Unordered(own) | Self::Earlier { own, .. } => Some(own),

@@ -38,7 +38,10 @@ pub(crate) struct Recovered {
     pub siblings: Vec<Sibling>,
 }
 
-/// Creates the answer for several paths. `_reopen` is never called: the engine opens members again itself.
+/// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can be recovered, and how.
+///
+/// `command` renders a suggested task as a command line.
+/// `_reopen` is never called: the engine opens members again itself.
 ///
 /// # Errors
 /// If a page of a db that the verification found sound is damaged, or the files of a member changed.
@@ -51,7 +54,11 @@ pub fn answer<E: From<AgainstError>>(
     Ok(recovered(examined, &Given::default(), command, progress)?.answer)
 }
 
-/// Like [`answer`], with what the caller knows, and with the state.
+/// Compares the `examined` data dirs and backups, chooses the best state to recover, and checks which writes it lacks. Returns
+/// that state, the diagnosis for the user (`answer`), and the members for a new cluster.
+///
+/// `given` has the user's options, and `command` renders a suggested task as a command line. The state is the input at index
+/// `base`, unless a new one had to be `built`, for example by replaying one input's WAL on another's db.
 pub(crate) fn recovered(
     examined: &[Examined],
     given: &Given,
@@ -62,6 +69,7 @@ pub(crate) fn recovered(
     let survey = Survey::new(&inputs.facts);
     let mut contents = States::default().contents(&inputs, &survey)?;
     let mut divergence = Divergence::find(&inputs, &survey, &contents)?;
+    // Find the dbs that have lost writes, by replaying the WALs on older dbs.
     let damaged = cross_check(&mut inputs, divergence.as_ref())?;
     if !damaged.is_empty() {
         // These dbs give no state any more, but the answer still lists their differences.
@@ -74,14 +82,15 @@ pub(crate) fn recovered(
     let checked = check(&inputs, &best)?;
     let built = best.chosen.as_ref().and_then(|one| one.candidate.built.as_ref());
     built.iter().try_for_each(|(opened, _)| opened.check())?;
-    let noted = |input| with_notes(&inputs, input, checked.recovery.as_ref());
-    let facts = inputs.facts.iter().enumerate().map(noted).collect::<Result<Vec<_>, _>>();
+    let add_notes = |input| with_notes(&inputs, input, checked.recovery.as_ref());
+    let facts = inputs.facts.iter().enumerate().map(add_notes).collect::<Result<Vec<_>, _>>();
     let paired =
         best.chosen.as_ref().zip(built).map(|(one, (_, facts))| (one.candidate.base, facts));
     let (facts, paired) = (
         facts.map_err(member::Error::from)?,
-        paired.map(noted).transpose().map_err(member::Error::from)?,
+        paired.map(add_notes).transpose().map_err(member::Error::from)?,
     );
+    // The advice is written from this. `alone` lists the entries that the state may lack, and `paired` describes a built state.
     let gathered = Gathered {
         facts: &facts,
         survey: &best.survey,
@@ -109,6 +118,7 @@ pub(crate) fn recovered(
         cluster: chosen
             .and_then(|one| one.cluster)
             .or(inputs.facts.iter().find_map(|one| one.cluster)),
+        // The evidence on which of the old members voted and ran.
         stored: Roster::new(&gathered).stored(&gathered, &checked),
         members: roster.known().collect(),
         name: chosen.and_then(|one| one.member).map(|id| roster.name(id)),

@@ -66,8 +66,9 @@ impl Given {
         self.source.as_ref().and_then(|it| it.bump).or(self.restored_with_bump)
     }
 
-    /// Whether the members' cluster id proves that an earlier recovery restored them from the state in `source`, so that their
-    /// WALs continue that state. False if this is only assumed, or there is no such state.
+    /// Whether the members are proven to have been restored from `source`, a state that this tool may have recovered earlier,
+    /// so that their WALs continue it. The proof is a mark that a recovery leaves in the new cluster's id. False if the restore
+    /// is only assumed, or there is no such state.
     pub(crate) fn is_source_proven(&self) -> bool {
         self.source.as_ref().is_some_and(|it| it.is_proven)
     }

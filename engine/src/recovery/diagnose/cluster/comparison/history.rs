@@ -87,6 +87,7 @@ fn terms_agree(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
 /// raft snapshot that it starts from, or the last entry applied to its db.
 fn recorded_indexes(a: &LogFacts, b: &LogFacts, overlap: RangeInclusive<u64>) -> Vec<u64> {
     let indexes_of = |log: &LogFacts| {
+        // `marks` has one element for each WAL entry, from the index `first` on.
         let (first, end) = (log.first, log.first.saturating_add(log.marks.len() as u64));
         let entries = first.max(*overlap.start())..end.min(overlap.end().saturating_add(1));
         entries.chain([log.start.index, log.db.index])
@@ -125,6 +126,7 @@ fn split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64> {
         if a.term_at(index).is_none() || a.term_at(index) != b.term_at(index) {
             continue;
         }
+        // A mark is an entry's term and a hash of its type and data.
         match (a.mark(index), b.mark(index)) {
             // A leader never appends two entries at the same index, and logs that agree at one index agree at all
             // earlier ones.

@@ -104,7 +104,8 @@ impl<'i> Inputs<'i> {
         self.all().filter(|(_, one, _)| one.is_file && one.usable().is_some())
     }
 
-    /// The options with which the member at `place` was opened.
+    /// The options for opening the input at index `place` again: the user's settings for file access, without those for WAL
+    /// replay, and the separate WAL directory that the user gave for this input, if any.
     pub fn options(&self, place: usize) -> Options {
         let wal_dir = self.facts.get(place).and_then(|one| one.given_wal_dir.clone());
         Options { wal_dir, ..self.given.reading.for_file() }

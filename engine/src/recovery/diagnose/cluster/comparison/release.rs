@@ -26,6 +26,8 @@ impl Examined {
     /// Checks whether the etcd `release` can start on this data dir. If it cannot or may not, adds a finding, makes the
     /// verdict at best `Recoverable`, and marks a stopped member as unable to start. `None` stands for the release that
     /// last wrote the files. If that is newer than any tested release, it gets a note and is not itself checked.
+    ///
+    /// `facts.judged` is this dir's diagnosis, and `facts.starts` is `None` if no server can start on it.
     pub(crate) fn hold_against(&mut self, release: Option<Server>) {
         let untested_release = self.opened.as_ref().and_then(Opened::newer_release);
         if let (Some(version), Ok(judged)) = (&untested_release, &mut self.facts.judged) {
@@ -120,15 +122,21 @@ impl Examined {
     /// Infers the etcd minor release that last wrote this data dir: the oldest that accepts the db's storage version and is
     /// not older than the WAL suggests. Returns `None` for a snapshot file, a data dir on which etcd cannot start, or a WAL
     /// that was not replayed.
+    ///
+    /// A `Line` is a release line, such as 3.5.
     fn written_by(&self) -> Option<Line> {
         self.facts.starts.as_ref().filter(|_| !self.facts.is_file)?;
-        let by_log = self.opened.as_ref()?.report()?.line;
+        let release_by_wal = self.opened.as_ref()?.report()?.line;
         // Entries keep the form that their leader gave them, but no release stores a later version than its own.
         let mut possible = self
             .start_results_by_release()
             .into_iter()
             .filter(|(_, start)| !matches!(start, Err(Obstacle::StorageVersion(_))));
-        Some(possible.find(|(line, _)| *line >= by_log).map_or(by_log, |(line, _)| line))
+        Some(
+            possible
+                .find(|(line, _)| *line >= release_by_wal)
+                .map_or(release_by_wal, |(line, _)| line),
+        )
     }
 
     /// Returns, for each etcd minor release, whether it starts on this data dir or what prevents that. The list is empty

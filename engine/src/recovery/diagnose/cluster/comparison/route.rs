@@ -184,6 +184,9 @@ fn decoded(entry: &EntryRef<'_>) -> Decoded {
 /// Returns `Some(Ok(()))` if the replay gives the newer db, and `Some(Err(_))` with the conflict if it does not. `None` means
 /// that the WALs do not connect the two, so nothing is learned. For an older data dir, the replay starts from its db file as it
 /// is on disk.
+///
+/// `old` and `new` are indexes into `inputs`. An input's `report` describes the replay of its own WAL, in which `Base::Empty`
+/// means that it began without a db. The `Route` is the unbroken run of entries that ends at the newer db.
 pub(crate) fn compare(
     inputs: &Inputs<'_>,
     old: usize,
@@ -244,10 +247,13 @@ impl ReplayCheck<'_> {
         restored_at: Option<i64>,
     ) -> Result<Option<Option<Mismatch>>, mvcc::Error> {
         let (Self { from, to, route, .. }, report) = (self, self.newer.report());
+        // The etcd release line, such as 3.5, by whose rules the entries are applied.
         let line = report.map_or_else(|| Line::detect(&to.meta, route.last), |it| it.line);
         let revision = to.space.current_revision();
         // etcd 3.4 stores a lease without the index of its entry.
         let is_at_end = report.is_some_and(|it| it.is_at_end());
+        // `stored_to` and `stored_index` are the revision and raft index of the newer db's file, before its own WAL was
+        // replayed. `knows_leases` says whether both dbs have the leases of exactly their entries.
         let newer = Newer {
             store: &to.store,
             stored_to: report
@@ -277,6 +283,8 @@ impl ReplayCheck<'_> {
 
     /// Records that the replay on the older db did not give the newer db. `damaged` is the index of the input that is shown to
     /// be at fault, or `None` if it could be either.
+    ///
+    /// `trusts_backup` starts as false. The caller sets it if the blame only rests on trusting a backup more than a member.
     fn conflict(&self, mismatch: Mismatch, damaged: Option<usize>) -> Conflict {
         Conflict { old: self.old, new: self.new, mismatch, damaged, trusts_backup: false }
     }
@@ -306,6 +314,7 @@ impl ReplayCheck<'_> {
         };
         let Some(found) = self.replay(entries, None)? else { return Ok(None) };
         let Some(mismatch) = found else { return Ok(Some(Ok(()))) };
+        // Whether a db has the values that the WAL wrote up to the db's index.
         let db_matches_log = |side: &IndexedDb<'_>, log| {
             if_applied(require_kin(&side.db, log, inputs.progress)).map(|it| it.is_some())
         };
@@ -317,6 +326,9 @@ impl ReplayCheck<'_> {
         }
         let is_rebuilt_from_wal =
             |opened: &Opened| opened.report().is_some_and(|it| it.base == Base::Empty);
+        // What the mismatch says about the newer db: `foreign` is its first revision with a record that the replay never had.
+        // With `has_older`, it has something that the older db should have too. With `lacks_older`, it lacks something that a
+        // stale page may have brought back in the older db.
         let newer_lost_writes = mismatch.is_loss() && !is_rebuilt_from_wal(self.newer);
         let shares_older_revisions =
             mismatch.foreign.is_none_or(|it| it > from.space.current_revision());
@@ -358,6 +370,7 @@ impl ReplayCheck<'_> {
     /// A restore can leave keys out, so the member must also show damage of its own. The backup only counts as the source if
     /// the revision bump, which leaves a record with an empty key, is zero or a round number.
     fn compare_across_restore(&self) -> Result<Option<Result<(), Conflict>>, mvcc::Error> {
+        // Only an input whose WAL was replayed has a `report`.
         let is_backup_and_member = self.older.report().is_none() && self.newer.report().is_some();
         let entries = self
             .route
@@ -376,6 +389,7 @@ impl ReplayCheck<'_> {
             bump_record.map_or(backup_revision, |it| it.key.revision.main.max(backup_revision));
         let found = self.replay(entries, Some(start_revision))?.flatten();
         let has_written = self.newer.report().is_some_and(|it| it.revision_before > start_revision);
+        // With `has_older`, the member has something that the backup should have too, so the backup may be the damaged one.
         let shows_loss_since_backup = |it: &Mismatch| {
             it.is_loss()
                 && !it.has_older

@@ -175,6 +175,7 @@ fn differ_since_same_log(
         Some(revision) if revision > compact_revision => revision,
         _ => last_shared_revision(old, new, progress)?.min(before_difference.unwrap_or(i64::MAX)),
     };
+    // For each db, a lower bound for the revision at which its raft log began. It is above 1 only after a restore.
     let start_revisions = [earlier.point.first_revision, later.point.first_revision];
     let start_revision = start_revisions[0].max(start_revisions[1]);
     if start_revision <= 1 {

@@ -119,6 +119,7 @@ impl States {
 /// Whether a member's db contradicts its WAL and can be corrected from it. The state must be readable, and the diagnosis must
 /// offer exactly one way to read the member, which uses its own WAL. With two ways, the files do not show which is right.
 fn is_repairable(input: &Facts) -> bool {
+    // `Plain` replays the WAL on the db, `FromWal` rebuilds the db from the WAL alone, and `To` stops at a raft index.
     let ways = input.ways();
     input.differs_from_log()
         && input.usable().is_some()

@@ -230,8 +230,12 @@ impl Survey {
         survey
     }
 
-    /// Creates a survey of `count` inputs that only records `kinship`: whether they belong to one cluster and history. It has
-    /// no quorum, no input is chosen for recovery, and every member's role is unknown.
+    /// Starts the comparison of `count` inputs with only `kinship` filled in: whether they belong to one cluster and raft
+    /// history.
+    ///
+    /// For one history, the caller fills in the rest. For several, the rest stays empty, because it has no meaning across them:
+    /// the proven commit index (`floor`), the quorum, the input to recover from (`chosen`), another input's db to replay its
+    /// WAL on (`pair`), and each member's role and lag (`standings`).
     pub(crate) fn with_kinship_only(kinship: Kinship, count: usize) -> Self {
         Self {
             floor: Floor::default(),
@@ -275,6 +279,8 @@ impl Survey {
     ///
     /// Having every committed entry matters most, then the term and index of the last applied entry. Among equals, the more
     /// reliable and less damaged dir wins, and then the first.
+    ///
+    /// `floor` is the highest proven commit index, and a `discount` is a reason to distrust a dir's WAL.
     pub fn choose(&mut self, facts: &[Facts], allowed: impl Fn(usize) -> bool) {
         let has_all_acknowledged = self.quorum.as_ref().is_some_and(|quorum| quorum.complete);
         let (standings, floor) = (&self.standings, self.floor);
@@ -417,6 +423,7 @@ impl Survey {
                 ranges.push(Alone { place, lacking, from, to });
             }
         };
+        // Each `Parting` names two inputs by index, and the raft index `at` which their logs split, if that is known.
         if let Kinship::Histories { partings, .. } = &self.kinship {
             for Parting { one, other, at } in partings {
                 // Without a common beginning, each may lack all that clients wrote to the other.
@@ -439,6 +446,7 @@ impl Survey {
                 }
             }
         }
+        // The last entry that the recovery gets. With a `pair`, it replays the WAL of input `pair.log` on another input's db.
         let chosen_end = match self.pair {
             Some(pair) => facts.get(pair.log).and_then(|one| one.log.as_ref()).map(LogFacts::last),
             None => facts.get(chosen).and_then(Facts::reach),
