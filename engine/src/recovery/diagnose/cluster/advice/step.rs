@@ -66,7 +66,8 @@ impl Step {
         self
     }
 
-    /// Marks the command as one that acts on the etcd of its node.
+    /// Marks this suggested step as one whose command acts on the etcd of the machine where the user runs it. The CLI uses
+    /// this to tell an automated procedure from a manual one.
     pub(super) fn on_node(self) -> Self {
         Self { acts_on_node: true, ..self }
     }
@@ -76,8 +77,12 @@ impl Step {
         Self { short: Some(short.into_iter().collect()), ..self }
     }
 
-    /// Returns a copy of this step to stand for `manual` in a shorter procedure. The conditions of `manual` take precedence
-    /// over its own. The explanation has no "only if" prefix, which the caller adds once for each run of steps.
+    /// Returns a copy of this step to replace `manual`, a step of the full recovery instructions, in a shorter version of
+    /// them.
+    ///
+    /// The copy applies in the same situation as `manual` (`only_if`, `fallback_if`), and keeps its own `only_if` if
+    /// `manual` has none. It has no replacements of its own (`short`, `for_copy`). Its explanation has no "only if" prefix,
+    /// which the caller adds once for each run of steps.
     pub(super) fn in_place_of(&self, manual: &Step) -> Self {
         Self {
             only_if: manual.only_if.clone().or_else(|| self.only_if.clone()),

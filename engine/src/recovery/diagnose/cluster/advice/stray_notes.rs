@@ -93,8 +93,11 @@ fn is_needless(line: &LedgerLine, all: &[&LedgerLine]) -> bool {
 }
 
 /// Returns a note on the leftover file that `line` reports on. If the recovery does not need the file (`is_needless`) and
-/// deleting it is safe, the note includes an `rm` command. Returns `None` for anything that is not a leftover in a data
-/// dir, such as a db received from a leader.
+/// deleting it is safe, the note includes an `rm` command. Returns `None` for anything that is not a leftover in a data dir,
+/// such as a db received from a leader.
+///
+/// `opened` is the data dir, and `line` is the result of comparing the file with the recovered data. A `Companion` is a file
+/// without etcd data.
 fn leftover_file_note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding> {
     let path = Path::new(&line.path);
     let is_inside = leftovers::is_among_own(opened, path);

@@ -19,9 +19,12 @@ use crate::{
     recovery::ledger::{LedgerStatus, Origin},
 };
 
-/// Returns the verdict on all inputs together. It starts from that on the chosen input, and is at best
-/// `RecoverableWithLoss` if writes may be missing, or `Recoverable` if the members cannot simply be started as they are. If
-/// no input was chosen, it is at best `RecoverableWithLoss`.
+/// Returns the verdict on all inputs together. It starts from that on the chosen input, and is at best `RecoverableWithLoss`
+/// if writes may be missing, or `Recoverable` if the members cannot simply be started as they are. If no input was chosen,
+/// it is at best `RecoverableWithLoss`.
+///
+/// Verdicts are ordered from best to worst. `gathered` has the diagnosis of each input, and `checked` the planned recovery;
+/// `checked.apart` lists the data dirs of another history.
 pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
     let Some(verdict) = gathered.chosen().and_then(Facts::verdict) else {
         let best = gathered.facts.iter().filter_map(Facts::verdict).min();
@@ -157,7 +160,9 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
         .unwrap_or_default()
 }
 
-/// Whether the only voter gets all its data back once its damaged files are moved away, and no finding limits that.
+/// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its data back once its
+/// damaged files are moved away. Nothing may hint at further writes, such as a newly created WAL, or leftover files with
+/// data that the member lacks (`strays`).
 fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &Checked) -> bool {
     let is_rebuilt = |it: &Quorum| {
         it.conf.voters.len() == 1 && it.majority && gathered.has_files_in_the_way(&it.intact)

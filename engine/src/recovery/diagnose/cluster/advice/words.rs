@@ -62,7 +62,8 @@ pub(super) fn set_condition(steps: &mut [Step], only_if: &str) {
     }
 }
 
-/// Marks `steps` as only needed if the earlier ones cannot work.
+/// Marks the suggested `steps` as only needed if the earlier ones cannot work. `situation` tells the user when that is, in
+/// words that follow "if", such as "the member does not start".
 pub(super) fn fall_back(steps: &mut [Step], situation: &'static str) {
     for step in steps {
         step.fallback_if = Some(situation);

@@ -47,8 +47,11 @@ impl FileStanding {
     }
 }
 
-/// Describes how each backup among the `inputs` differs from the state of `proposal`: which of the two has later revisions, and where
-/// common revisions differ. A backup that is this state, or that its cluster was restored from, is left out.
+/// Describes how each backup among the `inputs` differs from the state of `proposal`: which of the two has later revisions,
+/// and where common revisions differ. A backup that is this state, or that its cluster was restored from, is left out.
+///
+/// A proposal is a state that could be recovered. Its `ledger` has a line for each db, WAL or other file of the inputs,
+/// which is open if the state may lack writes of that file. A forked line means that the two have conflicting writes.
 pub(crate) fn compare_backups_with(
     inputs: &Inputs<'_>,
     proposal: &Proposal,

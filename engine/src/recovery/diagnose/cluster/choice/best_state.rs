@@ -108,22 +108,23 @@ impl Recovery {
             && !self.ledger.iter().any(LedgerLine::is_open)
     }
 
-    /// Whether it is joined from damaged copies.
+    /// Whether the recovered state is pieced together from the intact pages and WAL entries of damaged inputs.
     pub fn is_joined(&self) -> bool {
         self.proposed_by == Rule::JoinedCopies
     }
 
-    /// Whether it is a backup to which no log was applied.
+    /// Whether the recovered state is just a backup, with no member's WAL replayed on it.
     pub(crate) fn is_backup_alone(&self) -> bool {
         matches!(self.proposed_by, Rule::NewerBackup | Rule::NewestBackup)
     }
 
-    /// Whether it is a backup with the log of a cluster that was restored from it.
+    /// Whether the recovered state is built by replaying the WAL of a restored cluster on the backup that it was restored
+    /// from.
     pub(crate) fn is_restored_log(&self) -> bool {
         self.proposed_by == Rule::RestoredLog
     }
 
-    /// Whether a server with the quota has room for writes.
+    /// Whether the recovered db is far enough below `--quota-backend-bytes` for etcd to accept writes.
     pub fn fits_quota(&self) -> bool {
         start_command::fits_quota(self.db_bytes, self.quota_bytes)
     }
@@ -171,7 +172,8 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
-    /// The writes that the ledger's `line` proves to be missing from the recovered state, or `None` if it proves no loss.
+    /// Describes the writes of one input file that the recovered state is proven to lack. `line` is the result of comparing
+    /// that file with the state. Returns `None` if it proves no loss.
     pub(crate) fn of(line: &LedgerLine) -> Option<Self> {
         (line.status == LedgerStatus::LeftOut).then(|| Self {
             held_by: line.path.clone(),

@@ -61,7 +61,9 @@ const REPLACED: [Code; 7] = [
 ];
 
 impl Candidate {
-    /// The candidate state that is just the input with the index `place`, without a repair or another input's WAL.
+    /// Creates a candidate for recovery from the input with the index `place` as it is: no other input's WAL is applied, no
+    /// db is rebuilt, and no damage is recorded. `applied` counts the raft entries that were replayed when the input was
+    /// opened.
     pub fn of(inputs: &Inputs<'_>, place: usize) -> Self {
         Self {
             base: place,
@@ -104,7 +106,10 @@ impl Candidate {
         }
     }
 
-    /// If another input's WAL was applied to this state's db, returns the indexes of the inputs with that db and with the last such WAL.
+    /// If another input's WAL was applied to this state's db, returns the indexes of the inputs with that db and with the
+    /// last such WAL.
+    ///
+    /// `after_own` says that the db's own WAL was applied before the other input's.
     pub fn pair(&self) -> Option<Pair> {
         self.applied_logs.last().map(|last| Pair {
             log: last.place,
@@ -231,11 +236,14 @@ impl Candidate {
             .map(Ok))
     }
 
-    /// Returns a new candidate: this state, with the later entries of the input with the index `place` applied to it. That input is a
-    /// member with a WAL, or a continuous archive.
+    /// Returns a new candidate: this state, with the later entries of the input with the index `place` applied to it. That
+    /// input is a member with a WAL, or a continuous archive.
     ///
-    /// Returns `None` if its entries do not continue this state, if this state already ends in that input, or if this state is ambiguous
-    /// because its own db and WAL disagree.
+    /// Returns `None` if its entries do not continue this state, if this state already ends in that input, or if this state
+    /// is ambiguous because its own db and WAL disagree.
+    ///
+    /// A continuous archive is a backup that also stores the later raft entries. `ways()` lists the methods of recovering a
+    /// state, so more than one means that it is ambiguous.
     pub fn continued(
         &self,
         inputs: &Inputs<'_>,
@@ -294,10 +302,13 @@ impl Candidate {
         Ok(Some(candidate))
     }
 
-    /// `opened` is the result of replaying the WAL of the input with the index `place` on this candidate's db. Makes it the candidate's
-    /// state, and records that replay. If the WAL breaks off at damage, the state is marked as having a loss.
+    /// `opened` is the result of replaying the WAL of the input with the index `place` on this candidate's db. Makes it the
+    /// candidate's state, and records that replay. If the WAL breaks off at damage, the state is marked as having a loss.
     ///
     /// Returns `None` if the replay did not start from that db, applied nothing, or stopped before the end of the WAL.
+    ///
+    /// Damage is `bridged` if it cost no entry. `ways` records how to repeat the replay, and `after_own` says that the db's
+    /// own WAL comes first.
     fn with_log(
         mut self,
         inputs: &Inputs<'_>,
@@ -321,11 +332,18 @@ impl Candidate {
         {
             return Ok(None);
         }
-        let to =
+        let last_intact_index =
             report.broken.as_ref().filter(|broken| !broken.bridged).map(|broken| broken.good_to);
-        let verdict =
-            if to.is_some() { Verdict::RecoverableWithLoss } else { Verdict::Recoverable };
-        let ways = vec![Way::LogOf { wal_dir: wal_dir.to_owned(), after_own: self.after_own, to }];
+        let verdict = if last_intact_index.is_some() {
+            Verdict::RecoverableWithLoss
+        } else {
+            Verdict::Recoverable
+        };
+        let ways = vec![Way::LogOf {
+            wal_dir: wal_dir.to_owned(),
+            after_own: self.after_own,
+            to: last_intact_index,
+        }];
         let facts = Facts {
             path: db_facts.path.clone(),
             given_wal_dir: db_facts.given_wal_dir.clone(),
@@ -345,7 +363,8 @@ fn wal_dir<'i>(inputs: &Inputs<'i>, place: usize) -> Option<&'i Path> {
     Some(&inputs.opened(place)?.files()?.wal_dir)
 }
 
-/// The facts about a state that was built here, without the times of its revisions.
+/// Summarizes the db in `opened`, which a replay or repair has produced: its revision, raft index, members and number of
+/// live keys. The empty `Clock` skips the estimate of when its revisions were written.
 fn state_of(opened: &Opened, inputs: &Inputs<'_>) -> Result<StateFacts, mvcc::Error> {
     let view = space(opened)?.map(|space| View::at(&space, None, inputs.progress)).transpose()?;
     let keys = view.map(|view| view.keys(b"").len() as u64);

@@ -45,10 +45,14 @@ pub(crate) struct Best {
     pub unsure: Option<(usize, Unsure)>,
 }
 
-/// Builds the possible states of the `inputs`, and chooses the newest one that leaves out no writes which another one has. If there is
-/// none, the result lists the states among which the user must choose.
+/// Builds the possible states of the `inputs`, and chooses the newest one that leaves out no writes which another one has.
+/// If there is none, the result lists the states among which the user must choose.
 ///
-/// `contents` compares the members' dbs before any repair. `divergence` is set if members have different data after the same entries.
+/// `contents` compares the members' dbs before any repair. `divergence` is set if members have different data after the same
+/// entries.
+///
+/// A proposal is one possible state. `salvage` is a newer one with missing data, which is only used on request.
+/// `Kinship::One` means that the WALs show one cluster with one history.
 pub(crate) fn best(
     inputs: &Inputs<'_>,
     contents: Contents,
@@ -141,11 +145,13 @@ pub(crate) fn best(
     Ok(best)
 }
 
-/// Whether `proposal` may be chosen although members have different data after the same entries. Having the writes of all others is not
-/// enough, because a member that has applied entries twice has them too.
+/// Whether `proposal` may be chosen although members have different data after the same entries. Having the writes of all
+/// others is not enough, because a member that has applied entries twice has them too.
 ///
-/// One of three things must hold: a quorum or a WAL shows which members are wrong; the state was repaired and lacks nothing; or damage to
-/// single values explains the `divergence`, and no two members agree.
+/// One of three things must hold: a quorum or a WAL shows which members are wrong; the state was repaired and lacks nothing;
+/// or damage to single values explains the `divergence`, and no two members agree.
+///
+/// A state that was pieced together from damaged inputs (`mending`) counts as repaired.
 fn can_be_chosen(proposal: &Proposal, divergence: &Divergence) -> bool {
     let is_repaired =
         proposal.candidate.mending.is_some() || !proposal.candidate.repairs.is_empty();
@@ -155,8 +161,11 @@ fn can_be_chosen(proposal: &Proposal, divergence: &Divergence) -> bool {
         || (divergence.may_be_damage() && !do_some_agree)
 }
 
-/// Scores how much `proposal` lacks of the input with the index `place`; lower is better. A proven loss counts 2, and a possible one counts
-/// 1. Suspected damage in the state adds 1 for the input that it is based on.
+/// Scores how much a recovery of `proposal` would lose of the input with the index `place`; lower is better.
+///
+/// `ledger.open()` lists the files with writes that may be lost. Each counts 2 if the loss is proven, and otherwise 1.
+/// `of_db` covers only the input's own db. `total` covers all its files, plus 1 if the proposal is based on this input and
+/// may be damaged.
 fn loss_score(proposal: &Proposal, place: usize) -> LossScore {
     let losses = || proposal.ledger.open().filter(|line| line.place == place);
     let weight = |line: &LedgerLine| 1 + usize::from(line.status == LedgerStatus::LeftOut);
@@ -180,14 +189,17 @@ struct LossScore {
     total: usize,
 }
 
-/// Whether `proposal` is proven to lack writes of some input of which the `other` proposal lacks less.
+/// Whether recovering `proposal` would certainly lose writes of some input of which recovering `other` loses less. Such a
+/// proposal is not chosen automatically. The `ledger` marks each input file with a proven loss as `LeftOut`, and
+/// `line.place` is the index of its input.
 fn loses_against(proposal: &Proposal, other: &Proposal) -> bool {
     let mut lost = proposal.ledger.open().filter(|line| line.status == LedgerStatus::LeftOut);
     lost.any(|line| loss_score(proposal, line.place) > loss_score(other, line.place))
 }
 
-/// Drops each of `all` proposals for which another one lacks no more of any input, and returns the rest with their indexes, the newest
-/// first. Of two that are equally good, the newer one stays.
+/// Narrows `all` states proposed for recovery to those worth choosing from. One is dropped if another does at least as well
+/// at keeping the writes of every input; of two equally good ones, the newer stays. Returns the rest with their indexes in
+/// `all`, the newest first.
 fn unbeaten_proposals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usize, &'p Proposal)> {
     let mut sorted = Vec::from_iter(all.iter().enumerate());
     sorted.shared_sort_by_key(|(_, proposal)| {
@@ -213,8 +225,12 @@ fn unbeaten_proposals<'p>(inputs: &Inputs<'_>, all: &'p [Proposal]) -> Vec<(usiz
 
 /// The indexes of the data dirs that belong to another cluster or history than the state of `proposal`.
 ///
-/// If the `survey` of the WALs has found several groups of dirs, these are the dirs outside the state's group, and those whose WAL has
-/// diverged from the state's. Otherwise they are the dirs whose writes the state has without sharing their raft log, as after a restore.
+/// If the `survey` of the WALs has found several groups of dirs, these are the dirs outside the state's group, and those
+/// whose WAL has diverged from the state's. Otherwise they are the dirs whose writes the state has without sharing their
+/// raft log, as after a restore.
+///
+/// The `ledger` compares each input file with the state. `reach()` is the term and index of an input's last recoverable
+/// entry.
 fn dirs_of_other_histories(
     inputs: &Inputs<'_>,
     survey: &Survey,
@@ -265,8 +281,11 @@ fn dirs_of_other_histories(
 }
 
 impl Best {
-    /// Records `proposal` as the chosen state, and updates the survey, which compares each member's WAL with that state. Data dirs of other
-    /// histories are noted in `apart`, and left out of the survey.
+    /// Records `proposal` as the chosen state, and updates the survey, which compares each member's WAL with that state.
+    /// Data dirs of other histories are noted in `apart`, and left out of the survey.
+    ///
+    /// `place` is the index of the input in which the state ends. `pair` is set if the state combines the db of one input
+    /// with the WAL of another.
     fn set_chosen(&mut self, inputs: &Inputs<'_>, proposal: Proposal) {
         self.apart = dirs_of_other_histories(inputs, &self.survey, &proposal);
         let (place, pair) = (proposal.candidate.place(), proposal.candidate.pair());

@@ -77,15 +77,19 @@ impl Checked {
             && !facts.has(Code::UntestedRelease)
     }
 
-    /// Whether the check found no loss.
+    /// Whether the planned recovery has every write of every input, and no suspected damage. Also `true` if no recovery is
+    /// planned, because there is then no loss to report.
     pub fn is_whole(&self) -> bool {
         self.recovery.as_ref().is_none_or(Recovery::is_whole)
     }
 }
 
-/// For each input that is the data dir of a stopped member, predicts what etcd does when it starts there. The member's own files give the
-/// prediction. It is downgraded if the member's data differs from that of the others and is not known to be right, or if the dir is an
-/// outdated copy or has another history than the `best` state.
+/// For each input that is the data dir of a stopped member, predicts what etcd does when it starts there. The member's own
+/// files give the prediction. It is downgraded if the member's data differs from that of the others and is not known to be
+/// right, or if the dir is an outdated copy or has another history than the `best` state.
+///
+/// `discount` is the reason not to trust a member's WAL: it lacks committed entries (`RolledBack`), or its own votes
+/// (`Forgetful`). `start.unless` does the downgrading.
 fn predict_starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> {
     let contents = best.divergence.as_ref().map_or(&best.contents, |it| &it.contents);
     let start = |place: usize| {
@@ -113,11 +117,14 @@ fn predict_starts(inputs: &Inputs<'_>, best: &Best) -> Vec<Option<ServerStart>> 
     (0..inputs.facts.len()).map(start).collect()
 }
 
-/// Turns the decision `best` into the facts for the report: the recovery with its bump and its losses, the alternatives, and whether each
-/// member would start.
+/// Turns the decision `best` into the facts for the report: the recovery with its bump and its losses, the alternatives, and
+/// whether each member would start.
 ///
-/// A chosen state is withheld if there is an obstacle: an input could not be read, the backup of a restored WAL is unknown, the member's db
-/// and WAL give different states, or no key was ever written.
+/// A chosen state is withheld if there is an obstacle: an input could not be read, the backup of a restored WAL is unknown,
+/// the member's db and WAL give different states, or no key was ever written.
+///
+/// In the result, `salvage` is a newer state with missing data, `apart` lists the data dirs of other histories, and `alone`
+/// has the WAL entries that the state lacks. A `ledger` says for each input file whether a state has its writes.
 pub(crate) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, AgainstError> {
     let unread = Some(inputs.given.unread.clone()).filter(|unread| !unread.is_empty());
     let unsure = best.unsure.map(|(place, why)| Obstacle::Unsure(place, why));
@@ -187,8 +194,12 @@ pub(crate) fn check(inputs: &Inputs<'_>, best: &Best) -> Result<Checked, Against
     })
 }
 
-/// Names the `divergence` as the reason why the state from the input at `base` lacks the writes of another input. The ledger compares
-/// only two inputs at a time, so its `lines` suspect a restore, or take the higher revision for the newer one.
+/// Corrects the reason given for missing writes, where the real cause is a `divergence`: members have different data after
+/// the same raft entries.
+///
+/// Each of the `lines` reports whether the state recovered from the input at index `base` may lack writes of one file
+/// (`is_open`), and why. That reason comes from comparing only two inputs, so it wrongly suspects a restore, or takes the
+/// higher revision for the newer one. Reasons that point to damage are kept.
 fn blame_divergence(divergence: &Divergence, base: usize, lines: &mut [LedgerLine]) {
     for line in lines {
         let is_db = line.origin == ledger::Origin::Input && line.kind != ledger::Part::Log;
@@ -220,10 +231,14 @@ fn entries_only_in_one_wal(
     Ok(ranges)
 }
 
-/// Describes `proposal`, whose db has the facts `state`, for the user: what it is made of, what it lacks, and how to restore it.
+/// Describes `proposal`, whose db has the facts `state`, for the user: what it is made of, what it lacks, and how to restore
+/// it.
 ///
-/// The revision bump passes the highest revision of any input by at least half of `BUMP`, and is a multiple of `BUMP`. It is much larger if
-/// that revision is unknown. If the db exceeds the quota, its size is measured again without the history.
+/// The revision bump passes the highest revision of any input by at least half of `BUMP`, and is a multiple of `BUMP`. It is
+/// much larger if that revision is unknown. If the db exceeds the quota, its size is measured again without the history.
+///
+/// The `ledger` says for each input file whether the state has its writes. `mending` is set for a state that was pieced
+/// together from damaged inputs, and `origin` for a backup with the WAL of a cluster that was restored from it.
 fn describe_recovery(
     inputs: &Inputs<'_>,
     proposal: &Proposal,
@@ -273,9 +288,11 @@ fn describe_recovery(
     Ok(recovery)
 }
 
-/// The WAL of a restored cluster was applied to a backup, with a revision bump, as `origin` describes. The user may have insisted on
-/// either. Returns a finding if the revisions that the WAL's transactions compare speak against that: another bump fits them better, or
-/// most of them, and at least three, do not match.
+/// Returns a finding if the WAL of a restored cluster seems to have been replayed on the wrong backup, or with the wrong
+/// `--bump-revision`. The user may have specified both.
+///
+/// `origin` says how well the revisions in the WAL's transaction conditions fit. There is a finding if another bump fits
+/// them better, or if the mismatches (`doubts`) are at least three and outnumber the matches (`explained`).
 fn wrong_restore_finding(origin: Origin) -> Option<Finding> {
     if let Some(bump) = origin.better_bump {
         let message = format!(
@@ -291,7 +308,8 @@ fn wrong_restore_finding(origin: Origin) -> Option<Finding> {
     (doubts > explained.max(2)).then(|| Finding::damage(Code::RestoreUnknown, Place::File, message))
 }
 
-/// The size of a db with the live keys of `opened`, or `None` if it cannot be written.
+/// Measures the bytes that the db of `opened` would take if it were rewritten with only its live keys, without their
+/// history. This shows whether an oversized db can fit etcd's quota. Returns `None` if it cannot be opened or rewritten.
 fn live_bytes(opened: &Opened, inputs: &Inputs<'_>) -> Result<Option<u64>, mvcc::Error> {
     let (Ok(db), Some(space)) = (opened.database(), space(opened)?) else { return Ok(None) };
     let cut = Cut::live(&Store::new(db), &space, &mvcc::Part::whole(), inputs.progress)?;

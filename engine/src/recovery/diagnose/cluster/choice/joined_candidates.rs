@@ -40,10 +40,13 @@ fn has_damage(input: &Facts) -> bool {
     })
 }
 
-/// Returns a finding that names the keys of `candidate` in whose values a disk sector looks overwritten, or `None` if there are none.
+/// Returns a finding that names the keys of `candidate` in whose values a disk sector looks overwritten, or `None` if there
+/// are none.
 ///
-/// bbolt has no checksums for values, so no check of pages notices that. The search only runs if some input is damaged, and the candidate's
-/// db does not come from a file with a checksum.
+/// bbolt has no checksums for values, so no check of pages notices that. The search only runs if some input is damaged, and
+/// the candidate's db does not come from a file with a checksum.
+///
+/// Such files are snapshots, compressed snapshots (`outline`), and continuous backup archives (`archived`).
 pub(crate) fn overwritten_values(
     inputs: &Inputs<'_>,
     candidate: &Candidate,
@@ -67,10 +70,12 @@ pub(crate) fn overwritten_values(
     Ok((!keys.is_empty()).then(|| Finding::damage(Code::NotSettled, Place::File, message)))
 }
 
-/// Groups the `inputs` by history, and proposes states that are joined from the intact pages and WAL entries of each group with a damaged
-/// input. It skips the remaining groups once a state lacks nothing. Nothing is joined while a member is running.
+/// Proposes states to recover that are pieced together (joined) from the intact pages and WAL entries of several copies of
+/// the data. Each `Family`, a group of `inputs` with one history, is joined if one of them is damaged. The remaining groups
+/// are skipped once a state lacks nothing. Nothing is joined while a member is running.
 ///
-/// With `suspects_all`, every input counts as damaged, because inputs that look intact disagree.
+/// With `suspects_all`, every input counts as damaged, because inputs that look intact disagree. Damage that a state may
+/// still have goes into its `unsettled` findings.
 pub(crate) fn proposals(
     inputs: &Inputs<'_>,
     suspects_all: bool,
@@ -123,10 +128,12 @@ pub(crate) fn proposals(
     Ok(found)
 }
 
-/// Returns a finding if the leases and users of the joined `candidate` may be outdated.
+/// Returns a finding if the leases and users may be outdated in `candidate`, a state that was pieced together from damaged
+/// inputs.
 ///
-/// If its base db has intact pages and yet lacks records, a page has missed a write. That may be the root page, which holds the leases and
-/// users. An intact input with the same raft index and revision removes this suspicion.
+/// If the db that it is based on has intact pages and yet lacks records (`RevisionGap`, `Generation`), a page has missed a
+/// write. That may be the root page, which holds the leases and users. An intact input with the same raft index
+/// (`contained`) and revision removes this suspicion.
 fn stale_root_finding(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Finding> {
     let (base, state) =
         (inputs.facts.get(candidate.base)?, candidate.facts(inputs)?.state.as_ref()?);
@@ -145,11 +152,11 @@ fn stale_root_finding(inputs: &Inputs<'_>, candidate: &Candidate) -> Option<Find
     (is_stale && !is_confirmed).then(|| Finding::damage(Code::NotSettled, Place::File, message))
 }
 
-/// Returns a finding if the joined `candidate` lacks writes of the WAL `entries` that it claims to have applied. A page that has missed a
-/// write looks intact, so joining can inherit that loss.
+/// Returns a finding if `candidate`, a state that was pieced together from damaged inputs, lacks writes of the WAL `entries`
+/// that it claims to have applied. A page that has missed a write looks intact, so the state can inherit that loss.
 ///
-/// It checks backwards from the last applied entry, up to a gap or a start with `--force-new-cluster`. A candidate that is already known to
-/// be damaged is not checked.
+/// `Outcomes` checks the entries against the db, backwards from the last applied one, up to a gap or a start with
+/// `--force-new-cluster`. A candidate with known damage (`unsettled`) or missing data (`holes`) is not checked.
 fn lost_writes_finding(
     candidate: &Candidate,
     entries: &[EntryRef<'_>],
@@ -163,19 +170,23 @@ fn lost_writes_finding(
         return Ok(None);
     };
     let store = Store::new(opened.database()?);
-    let mut outcomes = Outcomes::new(&store, true)?;
+    let (knows_leases, lowest_revision) = (true, 0);
+    let mut outcomes = Outcomes::new(&store, knows_leases)?;
     let last = facts.state.as_ref().map_or(0, |it| it.contained);
     let first = facts.log.as_ref().and_then(|log| log.forced).unwrap_or_default();
     let newest_first = entries.iter().rev().zip((first..=last).rev());
     newest_first
         .take_while(|(entry, index)| entry.index == *index)
-        .try_for_each(|(entry, _)| outcomes.visit(entry, 0))?;
+        .try_for_each(|(entry, _)| outcomes.visit(entry, lowest_revision))?;
     Ok(outcomes.finding())
 }
 
-/// The db and the WAL of each input that can be joined with others, with the index of that input. An input whose db and WAL belong to
-/// different histories is left out. A db that looks intact but has an empty leaf page is replaced by an empty file, so that only its WAL is
-/// used.
+/// The db and the WAL of each input that can be joined with others, with the index of that input. An input whose db and WAL
+/// belong to different histories is left out. A db that looks intact but has an empty leaf page is replaced by an empty
+/// file, so that only its WAL is used.
+///
+/// Joining pieces one state together from the intact parts of these files. `digest` says whether a snapshot's checksum
+/// matches, and `archived` has the raft entries of a continuous backup archive.
 fn joinable_files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>, AgainstError> {
     // A restored log that has lost its first records looks like one from before the restore.
     let has_two_states = |input: &Facts| {
@@ -211,8 +222,12 @@ fn joinable_files<'i>(inputs: &'i Inputs<'_>) -> Result<Vec<(usize, Files<'i>)>,
     Ok(files)
 }
 
-/// Turns a db that was `joined` from several damaged inputs into a candidate state. It takes its path and ids from the input with the index
-/// `base`. Of that input's findings, it keeps those that joining cannot cure: v2 data, and a lost end of the WAL.
+/// Turns a db that was `joined` from several damaged inputs into a candidate state. It takes its path and ids from the input
+/// with the index `base`. Of that input's findings, it keeps those that joining cannot cure: v2 data, and a lost end of the
+/// WAL.
+///
+/// `mending` reports where the pieces came from, and the damage that remains (`unsettled`). `state.contained` is the raft
+/// index of the db's last entry.
 fn candidate_of_joined(
     inputs: &Inputs<'_>,
     base: usize,

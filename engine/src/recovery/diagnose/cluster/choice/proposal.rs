@@ -17,17 +17,19 @@ pub(crate) struct Proposal {
 }
 
 impl Proposal {
-    /// Checks which writes of the `inputs` the `candidate` state has, and returns it with that ledger. Returns `None` if it cannot be read,
-    /// or if it combines a db and a WAL of different histories.
+    /// Evaluates `candidate`, a state that could be recovered, by checking for each file of the `inputs` whether the state
+    /// has its writes. Returns the candidate with that report, or `None` if it cannot be read or combines a db and a WAL of
+    /// different histories.
     pub fn judged(inputs: &Inputs<'_>, candidate: Candidate) -> Result<Option<Self>, AgainstError> {
         Self::judged_with_entries(inputs, candidate, None)
     }
 
-    /// Checks which writes of the `inputs` the `candidate` state has, and returns it with that ledger. If it was joined from several
-    /// damaged inputs, `joined` has the WAL entries that it claims to contain. Returns `None` if it cannot be read, or if it combines a db
-    /// and a WAL of different histories.
+    /// Evaluates `candidate`, a state that could be recovered, and returns it with a `Ledger`, which says for each file of
+    /// the `inputs` whether the state has its writes. If the state was pieced together from damaged inputs, `joined` has the
+    /// WAL entries that it claims to contain. Returns `None` if it cannot be read, or combines a db and a WAL of different
+    /// histories (`is_misjoined`).
     ///
-    /// The result is marked as doubtful if it has damage that no input settles, or if its db and its WAL give different states.
+    /// The result is marked as doubtful if damage remains (`unsettled`), or if its db and its WAL give different states.
     pub fn judged_with_entries(
         inputs: &Inputs<'_>,
         mut candidate: Candidate,
@@ -37,13 +39,15 @@ impl Proposal {
         else {
             return Ok(None);
         };
-        let is_vouched =
+        // The WAL of a restored cluster continues the backup that was restored. The candidate's db is taken to be that backup
+        // if the user gave the restore's revision bump, or if the cluster id proves that an earlier recovery produced it.
+        let is_restore_confirmed =
             inputs.given.restored_with_bump.is_some() || inputs.given.is_source_proven();
         let state = ledger::State {
             opened,
             base: candidate.base,
             applied_logs: &candidate.applied_logs,
-            is_vouched,
+            is_vouched: is_restore_confirmed,
             joined,
         };
         let ledger = Ledger::of(
@@ -58,7 +62,8 @@ impl Proposal {
             ledger::Error::Open(error) => AgainstError::Open(error),
             ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
         })?;
-        // If the backup was rebuilt by repeating an earlier recovery, what that recovery left out is reported too.
+        // `source` is set if that backup was rebuilt by repeating the earlier recovery. Carry over what that recovery left out,
+        // and the highest revision in its inputs, which the next revision bump must exceed.
         if let Some(source) = &inputs.given.source {
             ledger.lines.extend_from_slice(&source.ledger);
             ledger.highest = ledger.highest.max(source.highest);
@@ -101,7 +106,8 @@ impl Proposal {
         !self.is_doubtful && !self.has_holes() && self.ledger.open().next().is_none()
     }
 
-    /// Whether the ledger reports no write of the input with the index `place` that this state lacks or may lack.
+    /// Whether this state has every acknowledged write of the input with the index `place`. `ledger.open()` lists the input
+    /// files with writes that the state lacks or may lack.
     pub fn has_all_writes_of(&self, place: usize) -> bool {
         self.ledger.open().all(|line| line.place != place)
     }

@@ -89,8 +89,12 @@ impl<'p> Proposals<'p> {
         Ok(true)
     }
 
-    /// Extends `proposal` by the WAL of an input with entries that it lacks, and that has not diverged from it. WALs that share entries
-    /// with its raft log are tried first, and among them the one that goes furthest. Returns `None` if none can be applied.
+    /// Extends `proposal` by the WAL of an input with entries that it lacks, and that has not diverged from it. WALs that
+    /// share entries with its raft log are tried first, and among them the one that goes furthest. Returns `None` if none
+    /// can be applied.
+    ///
+    /// A proposal is a state that could be recovered. Its `ledger` has a line for each db, WAL or other file of the inputs,
+    /// which is open if the state may lack writes of that file.
     fn with_next_wal(&self, proposal: &Proposal) -> Result<Option<Proposal>, AgainstError> {
         let possible_losses =
             proposal.ledger.open().filter(|line| !line.is_forked() && line.origin == Origin::Input);
@@ -178,9 +182,12 @@ fn other_inputs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
     proposals.usable().into_iter().try_for_each(|place| proposals.offer_input(place))
 }
 
-/// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored backup with that WAL applied. The most
-/// advanced WAL comes first. A WAL is skipped if a proposal has all its writes, or is in the same raft log. The first WAL whose backup
-/// cannot be determined is noted in `unsure`.
+/// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored backup with that WAL
+/// applied. The most advanced WAL comes first. A WAL is skipped if a proposal has all its writes, or is in the same raft
+/// log. The first WAL whose backup cannot be determined is noted in `unsure`.
+///
+/// A proposal is a state that could be recovered. Its `ledger` has a line for each db, WAL or other file of the inputs,
+/// which is open if the state may lack writes of that file.
 fn restored_logs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
     let restored = proposals.inputs.all().filter_map(|(place, input, _)| {
         let log = input.log.as_ref()?;
@@ -214,8 +221,12 @@ fn restored_logs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
     Ok(())
 }
 
-/// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. Such a state is only kept if it has keys, and
-/// either lacks nothing or ranks above all others. One that still has missing data is kept apart as `salvage`, which the user must ask for.
+/// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. Such a state is only kept if it
+/// has keys, and either lacks nothing or ranks above all others. One that still has missing data is kept apart as `salvage`,
+/// which the user must ask for.
+///
+/// `outvoted` lists the inputs that are known to have wrong data. `ledger.open()` lists the input files with writes that a
+/// state may lack.
 fn joined_copies(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
     let inputs = proposals.inputs;
     // The right members have an intact state, and a join could add records of the wrong ones to it.
@@ -267,6 +278,8 @@ pub(crate) mod sabotage {
         pub static IS_ON: Cell<bool> = const { Cell::new(false) };
     }
 
+    /// A deliberately bad rule for tests: it proposes to recover only the oldest usable input, so that a test can check that
+    /// the missing writes are reported.
     pub(crate) fn oldest_input(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
         if let Some(place) = proposals.usable().pop() {
             let candidate = Candidate::of_input(proposals.inputs, &mut proposals.states, place)?;

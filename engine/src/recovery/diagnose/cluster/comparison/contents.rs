@@ -232,8 +232,8 @@ pub struct Held {
 }
 
 impl Held {
-    /// Summarizes the `keys` that `entry_count` raft entries or revisions change: all are counted, but only the first are
-    /// listed.
+    /// Summarizes, for a report, writes that one input has and another lacks. They span `entry_count` raft entries or
+    /// revisions, and change `keys`. All keys are counted, but at most `MAX_LISTED_KEYS` are listed.
     fn of(entry_count: u64, keys: BTreeSet<Vec<u8>>) -> Self {
         let count = keys.len() as u64;
         Self { entries: entry_count, keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(), count }

@@ -81,9 +81,12 @@ impl Search<'_> {
             && !self.divergence.is_some_and(|found| found.is_misleading_base(facts, old, new))
     }
 
-    /// Compares the db of input `new` with a WAL replay on each of the inputs `others`. Stops when one matches, `new`
-    /// proves damaged, or `BASES` differences remain unexplained. Damaged dbs and unexplained differences are recorded in
-    /// `self`. After a match, `new` has just the unexplained differences of the db that it matches.
+    /// Checks the db of the input at index `new` for lost writes: replaying the WAL on the db of one of the inputs `others`
+    /// should give the same data. A db that is to blame for a difference goes into `self.damaged`, and a difference with no
+    /// culprit into `self.doubts`.
+    ///
+    /// Stops at a match, when `new` proves damaged, or at the limit of `BASES` unexplained differences. After a match, `new`
+    /// has just the unexplained differences of the db that it matches.
     fn check(
         &mut self,
         new: usize,

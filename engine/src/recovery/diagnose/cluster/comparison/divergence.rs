@@ -90,11 +90,15 @@ impl Divergence {
         (self.contents.groups.len() > 1).then_some(self)
     }
 
-    /// Groups the inputs again, now with the snapshot files (backups), so that each can stand for the member it was taken from.
+    /// Groups the inputs again, now with the snapshot files (backups), so that each can stand for the member it was taken
+    /// from.
     ///
     /// A snapshot is skipped if deltas or a WAL were applied to it, or it comes from an archive. If there are data dirs, it
-    /// must also come from a known member that has none: any other is an ordinary backup. If no data dir names the voters, the
-    /// newest snapshot does. Nothing changes if there is nothing to compare a snapshot with.
+    /// must also come from a known member that has none: any other is an ordinary backup. If no data dir names the voters,
+    /// the newest snapshot does. Nothing changes if there is nothing to compare a snapshot with.
+    ///
+    /// Deltas are incremental backups. `self.contents` holds the groups of inputs with equal data, and `snapshot_points`
+    /// says where in the raft log each snapshot was taken.
     fn add_snapshots(&mut self, inputs: &Inputs<'_>, survey: &Survey) -> Result<(), AgainstError> {
         let has_dirs = !self.contents.groups.is_empty();
         let (mut snapshots, mut source_members) = (Vec::new(), BTreeMap::new());

@@ -52,7 +52,8 @@ pub struct Examined {
 }
 
 impl Examined {
-    /// Examines an opened path. `options` must be those with which it was opened, and include all entries of its log.
+    /// Verifies and diagnoses the data dir or snapshot file that was opened from `path`. `options` must be those with which it
+    /// was opened, and include all entries of its WAL.
     ///
     /// # Errors
     /// If the work was interrupted, the files changed, or a page of a db that the verification found sound is damaged.
@@ -63,6 +64,7 @@ impl Examined {
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
         let mut examined = Self::of(path, opened, (options, true), progress)?;
+        // Check that etcd accepts these files. `None` stands for the release that last wrote them.
         examined.hold_against(None);
         Ok(examined)
     }
@@ -114,7 +116,9 @@ impl Examined {
         indexes.filter_map(|index| proven(&log, &snapfiles, index)).flatten().collect()
     }
 
-    /// Creates the entry for a path that could not be opened.
+    /// Creates the diagnosis of an input `path` that could not be opened because of `problem`, so that the report still
+    /// lists it. All facts about its contents are empty. If `path` contains a data dir that the user may have meant,
+    /// `inside` names it.
     pub fn unreadable(path: &Path, problem: String) -> Self {
         let facts = Facts {
             path: path.to_path_buf(),
@@ -140,6 +144,10 @@ impl Examined {
 /// Diagnoses one data dir or snapshot file without regard to other inputs. Returns the facts by which inputs are later
 /// compared, the verification of its db (`None` if that cannot be opened), and the times of its revisions. The times are
 /// empty unless `with_times` is set and the db is usable.
+///
+/// In the facts, `strays` is leftover data that etcd does not read and the member lacks. `starts` lists the files to move
+/// away before etcd can start, or is `None` if it cannot. `ways` are the methods of recovering the data, and
+/// `opened.report()` is set if a WAL was replayed.
 fn examine(
     path: &Path,
     opened: &Opened,
@@ -315,9 +323,11 @@ fn log_facts(
     Ok((entries.metadata, Some(log)))
 }
 
-/// Returns the term and index of the last raft entry in a member's db, and the voters and learners in `store`. The term is
-/// 0 if it is unknown. Returns `None` if the db is unusable or may not belong to the WAL. A WAL that is merely missing or
-/// ends too early does not count against the db.
+/// Returns the term and index of the last raft entry in a member's db, and the voters and learners in `store`. The term is 0
+/// if it is unknown. Returns `None` if the db is unusable or may not belong to the WAL. A WAL that is merely missing or ends
+/// too early does not count against the db.
+///
+/// `opened.report()` describes the WAL replay. If there was none, `not_replayed()` says why.
 fn last_entry_and_members(
     store: &Store<'_>,
     opened: &Opened,

@@ -15,9 +15,12 @@ use crate::recovery::diagnose::Way;
 impl Survey {
     /// Finds ways to recover more than the chosen input holds, by replaying one member's WAL on the db of another input.
     ///
-    /// A WAL qualifies if it ranks above the chosen state: first by having every entry known to be committed, then by its last
-    /// term and index. It is paired with each db that it can continue, and the best pair comes first. Empty if the inputs
-    /// contradict each other.
+    /// A WAL qualifies if it ranks above the chosen state: first by having every entry known to be committed, then by its
+    /// last term and index. It is paired with each db that it can continue, and the best pair comes first. Empty if the
+    /// inputs contradict each other.
+    ///
+    /// `self.floor` is the highest proven commit index. A `Pair` holds two indexes into `facts`, and `after_own` says that
+    /// the db's own WAL must be replayed first.
     pub fn pairs(&self, facts: &[Facts]) -> Vec<Pair> {
         if self.is_contradictory() {
             return Vec::new();
