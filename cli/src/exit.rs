@@ -205,7 +205,7 @@ pub fn on_panic(work: impl FnOnce() -> ExitCode + panic::UnwindSafe) -> ExitCode
         let line = match shortage(text.unwrap_or_default(), os_error) {
             Some(shortage) => format!("error: {shortage}"),
             None => format!(
-                "error: internal error (a bug in etcdsnap); please report it with the command line: {info}"
+                "error: internal error (a bug in etcdsnap); please report it, and include the command that you ran: {info}"
             ),
         };
         say(&for_terminal(line.as_bytes()));

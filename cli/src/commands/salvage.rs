@@ -323,7 +323,7 @@ fn next(answer: &Salvaged) -> String {
             "--initial-cluster-token",
             "NEW-TOKEN",
         ]);
-        text += "To keep the old members, salvage with:\n";
+        text += "To keep the old members, run salvage with these flags:\n";
         text += &output::command_line("  ", &for_terminal(flags.as_bytes()));
     }
     if answer.output.dry_run {

@@ -313,7 +313,7 @@ fn delete_marked_backups<'l>(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Pruned, Error> {
-    // What another run has removed meanwhile is not damaged.
+    // A backup that another run has deleted meanwhile could not be read. It is left out of the report instead of shown as damaged.
     judged_backups.retain(|Judged { backup, .. }| {
         let is_read = backup.problem.is_none() && !backup.damaged && backup.revision.is_some();
         is_read

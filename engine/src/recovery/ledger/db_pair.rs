@@ -168,8 +168,8 @@ impl DbPair<'_> {
     /// with `--force-new-cluster`, which can drop entries. Such a start removes all voters but one. So if nearly all old voters are
     /// gone, they must be known to have left by normal removals.
     fn may_have_one_log(&self) -> bool {
-        self.old.may_lead_unforced_to(self.old_end, self.new)
-            || (self.old.may_lead_to(self.old_end, self.new)
+        self.old.may_precede_without_forced_start(self.old_end, self.new)
+            || (self.old.may_precede_in_one_log(self.old_end, self.new)
                 && self.new_history.has_removed_voters_normally(&self.old.voters))
     }
 
@@ -478,6 +478,7 @@ impl DbPair<'_> {
     }
 
     /// Whether any difference in leases, users or roles is a loss in the new db, because nothing later can have changed them there.
+    /// The new db is the one that is meant to contain all writes of the old db.
     ///
     /// That is so if the new db has applied exactly the entries of the old one. It is also so if it has the same keys, and stopped at
     /// an earlier entry of the same raft log. etcd 3.4, which stores no term, does not record that entry reliably.
@@ -486,7 +487,7 @@ impl DbPair<'_> {
         let has_new_stopped_earlier = old.revision == new.revision
             && new.index < old.index
             && new.term.is_some()
-            && new.may_lead_unforced_to(new.end(), old);
+            && new.may_precede_without_forced_start(new.end(), old);
         has_new_stopped_earlier || self.new_has_all_entries_of_old()
     }
 

@@ -144,7 +144,7 @@ impl Proof<'_, '_> {
     ///
     /// If writes seem to be lacking and no intact db can speak for this WAL, it searches for more evidence, extends `contained`, and
     /// checks again.
-    pub fn best_line_of_log(
+    pub fn compare_log_with_all_evidence(
         &self,
         input: &DbAndLog<'_>,
         log: &LogEntries<'_>,

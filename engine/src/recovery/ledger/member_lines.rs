@@ -47,8 +47,8 @@ impl Ledger {
         Ok(has_all_writes)
     }
 
-    /// Checks whether the recovered state has the writes in `log`, the WAL of `input`, and appends the results to `log_lines`. Returns
-    /// whether the state is proven to have the whole WAL.
+    /// Checks whether the recovered state has the writes in `log`, the WAL of `input`, and returns whether that is proven for all of
+    /// them. Appends the results to `log_lines`; each is a line of the report on which writes the state has.
     ///
     /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It then goes into the db's line in
     /// `earlier_results`.
@@ -63,7 +63,7 @@ impl Ledger {
         earlier_results: &mut EarlierResults,
         log_lines: &mut Vec<LedgerLine>,
     ) -> Result<bool, Error> {
-        let line = proof.best_line_of_log(
+        let line = proof.compare_log_with_all_evidence(
             input,
             log,
             earlier_results.db_line.as_ref(),
@@ -71,7 +71,7 @@ impl Ledger {
         )?;
         let has_common_entries = earlier_results.contained_log.is_some();
         let has_whole_log = has_common_entries && !line.may_lack_writes();
-        self.note_revisions_of_log(proof, input, log, &line, has_common_entries);
+        self.note_highest_revision_served(proof, input, log, &line, has_common_entries);
         let has_db_applied_all =
             input.replayed_db().is_some_and(|db| log.last_known_index <= db.index);
         match &mut earlier_results.db_line {
@@ -154,7 +154,7 @@ impl Ledger {
     /// Estimates the highest revision that the member of `input` may have served, so that a new cluster can begin above it.
     /// `line` is the result of comparing its WAL `log` with the recovered state, and `has_common_entries` says whether the state
     /// has some of those entries.
-    fn note_revisions_of_log(
+    fn note_highest_revision_served(
         &mut self,
         proof: &Proof<'_, '_>,
         input: &DbAndLog<'_>,

@@ -218,7 +218,7 @@ impl<'p, 'a> Proof<'p, 'a> {
         2 * self.voters_with_whole_log() >= self.state.voters.len().max(1)
     }
 
-    /// Whether the recovered state's cluster got rid of these old `voters` in an orderly way, which loses no write.
+    /// Whether the recovered state's cluster left its earlier membership, `voters`, by ordinary removals, which lose no write.
     ///
     /// A forced start of a new cluster removes all voters but one at once, and that one may have lagged. It is ruled out if the state's
     /// log shows none, and either every old voter was removed, or one of them was removed by an ordinary request.

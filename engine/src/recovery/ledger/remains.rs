@@ -236,7 +236,7 @@ impl<'a> Remains<'a> {
         self.highest_revision == Some(tree.revision)
             && self.newest_shared_revision == tree.revision
             && tree.revision < state.revision
-            && tree.may_lead_unforced_to(tree.end(), state)
+            && tree.may_precede_without_forced_start(tree.end(), state)
     }
 
     /// Whether this damaged file has records that equal those of the recovered state after `revision`, and no other keys or later

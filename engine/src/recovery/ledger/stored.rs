@@ -94,7 +94,7 @@ impl<'a> Stored<'a> {
     /// never fall, and the later db must know one of the members, at least as a removed one.
     ///
     /// `point` is the raft index and the revision of this db from which to start.
-    pub fn may_lead_to(&self, point: Point, later: &Self) -> bool {
+    pub fn may_precede_in_one_log(&self, point: Point, later: &Self) -> bool {
         let entries = later.index.checked_sub(point.index);
         // A restore forgets the removed members.
         let is_known = |id: &MemberId| later.members.contains(id) || later.removed.contains(id);
@@ -108,8 +108,8 @@ impl<'a> Stored<'a> {
     /// removed. A single voter passes, because its membership would not show such a start.
     ///
     /// `point` is the raft index and the revision of this db from which to start.
-    pub fn may_lead_unforced_to(&self, point: Point, later: &Self) -> bool {
-        self.may_lead_to(point, later)
+    pub fn may_precede_without_forced_start(&self, point: Point, later: &Self) -> bool {
+        self.may_precede_in_one_log(point, later)
             && (self.voters.len() <= 1 || self.voters.difference(&later.removed).count() > 1)
     }
 

@@ -176,7 +176,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
                 || set_of(lost.iter().map(|it| &it.name)).len() >= MANY;
         let sorted = set_of(lost.iter().map(|it| (it.index, &it.name)));
         let message = format!(
-            "the db is missing at least {} from the WAL that etcd must have accepted: {}",
+            "according to the WAL, the db is missing at least {} that etcd must have accepted: {}",
             counted(sorted.len() as u64, "write", "writes"),
             listed(sorted.iter().map(|(index, name)| format!("{name} (entry {index})")), NAMED)
         );

@@ -158,7 +158,7 @@ impl Examiner<'_> {
     }
 
     /// If the `best` attempt so far may lack writes, returns a further input for each given data dir that has backups inside it: the folder
-    /// of those backups.
+    /// of those backups. Such an input has the path of its data dir, and inherits the options for reading it.
     fn backups_in_data_dirs(&self, best: &Attempt) -> Vec<Slot> {
         if is_whole(best) {
             return Vec::new();
