@@ -19,17 +19,26 @@ use super::{
 
 /// Words that people type for a task, and the commands that do it. clap only suggests commands with a similar spelling.
 /// The words are not aliases, so each of them can still become a command.
-const MEANT: [(&[&str], &[&str]); 14] = [
+const MEANT: &[(&[&str], &[&str])] = &[
     (&["backup", "create"], &["save", "export"]),
     (&["dump"], &["save", "get", "export"]),
-    (&["export", "extract"], &["save", "get", "kube"]),
+    (&["export"], &["save", "get", "kube"]),
+    (&["extract", "unpack", "untar", "unzip"], &["restore", "convert", "get", "export"]),
+    (&["checkout", "reset", "revert", "rewind", "apply"], &["restore", "put-back"]),
+    (&["clone", "sync", "upload", "push"], &["save", "archive"]),
+    (&["rebuild", "replay", "merge"], &["recover"]),
+    (&["gc", "vacuum", "clean", "purge", "expire"], &["compact", "prune"]),
+    (&["blame", "changes", "tail", "events"], &["history", "log"]),
+    (&["tree", "head", "contents", "view", "open"], &["keys", "get"]),
+    (&["analyze", "analyse", "usage", "summary"], &["info", "top", "report"]),
+    (&["anonymize", "sanitize", "mask"], &["redact"]),
     (&["repair", "fix", "rescue"], &["doctor", "recover", "salvage"]),
     (&["diagnose", "health"], &["doctor"]),
     (&["validate", "fsck", "test"], &["verify"]),
     (&["import", "load", "rollback"], &["restore"]),
     (&["undelete", "undo"], &["put-back", "carve", "deleted"]),
     (&["defragment", "shrink"], &["defrag", "compact"]),
-    (&["compress", "decompress", "encrypt", "decrypt", "unpack"], &["convert"]),
+    (&["compress", "decompress", "encrypt", "decrypt", "gzip", "zip"], &["convert"]),
     (&["inspect", "describe", "show"], &["info", "get"]),
     (&["grep", "search"], &["find"]),
     (&["ls"], &["keys", "list"]),
@@ -57,6 +66,9 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
                 if let Some(commands) = meant(&error) {
                     error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(commands));
                 }
+                for tip in with_line(&words, |line| candidates(&error, line)) {
+                    add_tip(&mut error, tip);
+                }
                 let tip = "`etcdsnap -h` lists the main commands, and `etcdsnap --help` lists all commands";
                 add_tip(&mut error, tip.to_owned());
             }
@@ -68,7 +80,7 @@ pub fn parse(wrap: Wrap) -> Result<Arguments, Error> {
             _ => {}
         }
         if error.use_stderr()
-            && let Some(example) = with_line(&words, |line| example(&error, line))
+            && let Some(example) = with_line(&words, example)
         {
             add_tip(&mut error, format!("example: {example}"));
         }
@@ -85,15 +97,28 @@ fn add_tip(error: &mut Error, tip: String) {
     error.insert(ContextKind::Suggested, ContextValue::StyledStrs(tips));
 }
 
-/// Returns the nearest example of the command in `line`, or of the only command that `error` suggests.
-fn example(error: &Error, line: &Line<'_>) -> Option<String> {
-    let mut line = line.clone();
-    if line.command.has_subcommands() {
-        line.command = line
-            .command
-            .find_subcommand(error.get(ContextKind::SuggestedSubcommand)?.to_string())?;
-    }
-    nearest_examples(&line).into_iter().next()
+/// Returns the nearest example of the command in `line`, if its name is complete.
+fn example(line: &Line<'_>) -> Option<String> {
+    nearest_examples(line).into_iter().next().filter(|_| !line.command.has_subcommands())
+}
+
+/// Describes each command that `error` suggests, with an example. If it suggests none, describes the most common ones.
+fn candidates(error: &Error, line: &Line<'_>) -> Vec<String> {
+    const COMMON: [&str; 6] = ["doctor", "save", "verify", "restore", "keys", "get"];
+    let names = match error.get(ContextKind::SuggestedSubcommand) {
+        Some(ContextValue::Strings(names)) if !names.is_empty() => names.clone(),
+        Some(ContextValue::String(name)) => vec![name.clone()],
+        _ => Vec::from(COMMON.map(str::to_owned)),
+    };
+    let described = names.iter().filter_map(|name| {
+        let command = line.command.find_subcommand(name)?;
+        let about = command.get_about()?;
+        Some(match nearest_examples(&Line { command, ..line.clone() }).first() {
+            Some(example) => format!("{name}: {about}\n       example: {example}"),
+            None => format!("{name}: {about}"),
+        })
+    });
+    described.collect()
 }
 
 /// The words of the process, in the spelling that [`parse`] accepts.
@@ -150,7 +175,7 @@ fn with_line<T>(words: &[OsString], read: impl FnOnce(&Line<'_>) -> T) -> T {
 
 /// Returns the commands that the unknown word of `error` stands for, if they can take its place.
 fn meant(error: &Error) -> Option<Vec<String>> {
-    let word = error.get(ContextKind::InvalidSubcommand)?.to_string();
+    let word = error.get(ContextKind::InvalidSubcommand)?.to_string().to_lowercase();
     let (_, commands) = MEANT.iter().find(|(words, _)| words.contains(&word.as_str()))?;
     let program = Arguments::command();
     let before = program.clone().ignore_errors(true).try_get_matches().ok()?;

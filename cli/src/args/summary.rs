@@ -130,7 +130,8 @@ pub(super) fn examples(command: &Command) -> Vec<String> {
     examples
 }
 
-fn main_flags<'p>(line: &Line<'p>) -> Vec<&'p Arg> {
+/// Returns the flags that `-h` shows.
+pub(super) fn main_flags<'p>(line: &Line<'p>) -> Vec<&'p Arg> {
     if let Some((_, flags)) = MAIN_FLAGS.iter().find(|(name, _)| *name == line.verb()) {
         return flags.split(' ').filter_map(|flag| line.flag(&format!("--{flag}"))).collect();
     }

@@ -175,5 +175,5 @@ fn simple(part: &Part<Section>, out: &str) -> String {
         Ok(read) => format!("DAMAGED: {}", counted(read.damage, "problem", "problems")),
     };
     let input = output::escape(&part.path.display().to_string());
-    format!("{input}: {verdict}; see {}\n", output::escape(out))
+    format!("{input}: {verdict}; wrote the report to the file {}\n", output::escape(out))
 }

@@ -16,11 +16,36 @@ pub(super) fn advice(line: &Line<'_>) -> Option<Advice> {
         "kube get" | "kube history" | "kube deleted" => of_resource(line),
         _ => of_output(line),
     };
+    let advice = of_text_file(line).or(advice).or_else(|| of_range(line));
     Some(Advice { is_guess: true, ..advice? })
 }
 
 fn value(line: &Line<'_>, flag: &str) -> Option<String> {
     line.given(&[flag])?.value
+}
+
+/// Finds a manifest, a log or the output of kubectl in the place of the input.
+fn of_text_file(line: &Line<'_>) -> Option<Advice> {
+    let path = Path::new(line.operands().first()?.1);
+    let reads_db = is_among(
+        line.verb().split(' ').next()?,
+        "info status verify check keys get find kube top history log diff members hashkv restore compact",
+    );
+    let is_text = is_among(path.extension()?.to_str()?, "json yaml yml txt log conf crt pem key");
+    (reads_db && is_text && path.is_file()).then(|| {
+        Advice::new("specify an etcd snapshot (such as backup.db) or a data dir (such as /var/lib/etcd) as the input").with_examples_of(line)
+    })
+}
+
+/// Finds a range of revisions as git takes it.
+fn of_range(line: &Line<'_>) -> Option<Advice> {
+    let (at, word) = *line.operands().get(1)?;
+    let (from, to) = word.split_once("..")?;
+    let is_range = [from, to].iter().all(|it| it.parse::<u64>().is_ok());
+    (is_range && line.command.get_name() == "diff").then(|| {
+        Advice::new("pass two revisions with --from and --to")
+            .corrected(line.replaced(at..at + 1, &["--from", from, "--to", to]))
+    })
 }
 
 fn of_backup_directory(line: &Line<'_>) -> Option<Advice> {

@@ -86,7 +86,7 @@ const OF_OTHER_TOOLS: &[(&str, &str, Here)] = &[
     ),
     ("auth", "can-i", Use("kube can-i")),
     (
-        "put set txn",
+        "put set txn edit patch",
         "",
         Say(
             "use etcdctl to write to a running cluster. To copy keys from a backup into the cluster, use `etcdsnap put-back BACKUP --prefix PREFIX --endpoints URL`",
@@ -256,11 +256,49 @@ pub(super) fn of_other_tool(line: &Line<'_>) -> Option<Advice> {
     })
 }
 
+/// Finds a flag in the place of the command, as tar and pg_restore take it.
+pub(super) fn as_flag(line: &Line<'_>) -> Option<Advice> {
+    let first = line.rest.first().filter(|it| line.names.is_empty() && line.flag(it).is_none())?;
+    let is_command = |word: &str| line.program.find_subcommand(word).is_some();
+    if line.rest.iter().any(|word| is_command(word)) {
+        return None;
+    }
+    let word = first.trim_start_matches('-');
+    let lowercase = word.to_lowercase();
+    if is_command(&lowercase) {
+        let advice =
+            Advice::new(format!("etcdsnap has no command '{first}': use `etcdsnap {lowercase}`"));
+        return Some(advice.corrected(line.replaced(0..1, &[&lowercase])));
+    }
+    let has_mode = |mode: char| {
+        word.contains(mode) && word.chars().all(|it| it == mode || "vfzjJ".contains(it))
+    };
+    let lists = has_mode('t') || has_mode('l');
+    let fix = if lists {
+        "To list the contents of a snapshot, use `etcdsnap keys FILE`"
+    } else if has_mode('x') || first == "--extract" {
+        "To create a data dir from a snapshot, use `etcdsnap restore FILE --data-dir NEW-DIR`"
+    } else if has_mode('c') || first == "--create" {
+        "To create a snapshot, use `etcdsnap save DATA-DIR backup.db.zst`"
+    } else {
+        return None;
+    };
+    let advice = Advice::new(format!("no command was specified. {fix}"));
+    Some(match line.rest.as_slice() {
+        [_, file] if lists && is_input(file) => advice.corrected(line.replaced(0..1, &["keys"])),
+        _ => advice,
+    })
+}
+
 /// Finds a question about Kubernetes objects in a command that reads etcd's keys.
 pub(super) fn for_kubernetes(line: &Line<'_>) -> Option<Advice> {
     let name = line.name();
     let has_resource = line.operands().iter().take(2).any(|(_, word)| is_resource(word));
-    let has_flag = line.given(&["-n", "--namespace", "-A", "--all-namespaces"]).is_some();
+    // A number after -n is a count, as in `head -n 5`.
+    let has_flag =
+        line.given(&["-n", "--namespace", "-A", "--all-namespaces"]).is_some_and(|flag| {
+            flag.name != "-n" || flag.value.is_none_or(|it| it.parse::<u64>().is_err())
+        });
     let has_yaml = line
         .given(&["-o", "--output"])
         .is_some_and(|flag| flag.value.is_some_and(|format| is_among(&format, "yaml wide")));
@@ -368,7 +406,9 @@ pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
             advice.corrected(corrected)
         }
         None => {
-            let examples = ["info backup.db", "verify backup.db", "doctor /var/lib/etcd"];
+            let examples =
+                ["info backup.db", "keys backup.db", "verify backup.db", "doctor /var/lib/etcd"];
+            let advice = Advice::new("no command was specified before the file or data dir");
             Advice { examples: examples.map(|it| format!("etcdsnap {it}")).into(), ..advice }
         }
     })

@@ -1,5 +1,7 @@
 //! Mistakes in flags: those of other tools, those of other commands, and typing errors.
 
+use std::{cmp::Reverse, fs};
+
 use clap::Arg;
 use strsim::damerau_levenshtein;
 
@@ -7,6 +9,7 @@ use super::{
     super::{
         Connection,
         line::{Given, Line, commands, flag_of, is_flag, needs_value},
+        summary::main_flags,
         time::time,
     },
     Advice, is_among,
@@ -23,7 +26,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("--end --end-time", "--until"),
     ("--limit --lines --last --tail --max --top --head -n", "--limit --tail"),
     ("--datadir --data_dir --data-directory", "--data-dir"),
-    ("--keys --key-only --only-keys", "--keys-only"),
+    ("--keys --key-only --only-keys --name-only", "--keys-only"),
     ("--all", "--all-namespaces"),
     ("--ns", "--namespace"),
     ("--key-prefix --filter --include --prefix", "--prefix --keep-prefix"),
@@ -34,7 +37,7 @@ const RENAMED: &[(&str, &str)] = &[
     ("--gzip --zstd --compression -z", "--compress"),
     ("--keep --retain --retention --older-than --max-age", "--keep-last --keep-within --keep"),
     ("--recipient --public-key --encrypt-to", "--encrypt"),
-    ("--encryption-provider-config", "--encryption-config"),
+    ("--encryption-provider-config --encryption-key --encryption-keys", "--encryption-config"),
     ("--skip-verify --no-verify --skip-checksum --ignore-checksum", "--skip-hash-check"),
     ("--verify", "--read-back"),
     ("--port --addr --address --bind --listen-client-urls", "--listen"),
@@ -85,7 +88,7 @@ const NEEDLESS: &[(&str, bool, &str)] = &[
 /// `kube get`), and the sentence.
 const EXPLAINED: &[(&str, &str, &str)] = &[
     (
-        "--force -f --overwrite",
+        "--force -f --overwrite --clean",
         "restore recover",
         "etcdsnap never overwrites a data dir. Pass a new directory to --data-dir, or use --apply to replace the data of this node's etcd",
     ),
@@ -94,6 +97,24 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "node-stop node-start node-rejoin",
         "use --yes to skip the confirmation prompt. If the command refuses to continue, the error message says which flag overrides the check",
     ),
+    (
+        "-n",
+        "prune",
+        "to preview the result, use --dry-run. To set the number of backups to keep, use --keep-last",
+    ),
+    ("--list -l", "restore", "to list the contents of a snapshot, use `etcdsnap keys FILE`"),
+    (
+        "--level --compression-level",
+        "save convert",
+        "specify the compression level with --compress, such as --compress=3",
+    ),
+    (
+        "--exclude --include --prefix",
+        "save",
+        "a snapshot always contains all keys. To filter keys during a restore, use `etcdsnap restore` with --keep-prefix or --drop-prefix",
+    ),
+    ("--log-level --loglevel", "", "use --verbose for more output, or --quiet for less"),
+    ("-p --patch", "log history", "to print the values, use --values"),
     ("--force -f", "put-back", "use --overwrite to replace existing keys"),
     (
         "--force-new-cluster",
@@ -123,7 +144,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     ),
     ("--all -a", "get", "to read all keys, use --prefix with an empty key ('')"),
     (
-        "--fix --repair",
+        REPAIR,
         "doctor verify check",
         "this command never changes anything. For repair instructions, run `etcdsnap doctor`",
     ),
@@ -138,7 +159,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "specify a URL in place of the path, for example s3://BUCKET/backup.db.zst",
     ),
     (
-        "--read-data --deep --full",
+        "--read-data --deep --full --checksum --verify-data",
         "check verify status",
         "`etcdsnap verify FILE` reads all data by default, so this flag is not needed",
     ),
@@ -185,12 +206,14 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];
 
+/// Flags with which other tools repair what they check.
+const REPAIR: &str = "--fix --repair --auto --auto-fix";
 /// Flags with which other tools name their input.
 const INPUT: &str = "--data-dir --datadir --input --in --db --db-path --snapshot --snapshot-file --backup --source --src --from";
 /// Flags with which other tools name their output.
-const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir --html";
+const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir --html --into -C";
 /// Flags that can mean either.
-const EITHER: &str = "--dir --directory --file --path -f";
+const EITHER: &str = "--dir --directory --file --path -f -D";
 /// The formats of `-w`, and those of kubectl.
 const FORMATS: &str = "simple table json fields";
 const KUBECTL_FORMATS: &str = "yaml wide jsonl name";
@@ -234,7 +257,7 @@ pub(super) fn wrong_value(line: &Line<'_>, long: &str) -> Option<Advice> {
         ));
     }
     let value = typed.flag.value.as_deref()?;
-    let is_revision = value.parse::<u32>().is_ok_and(|revision| revision > 0) && value.len() < 9;
+    let is_revision = value.parse::<u32>().is_ok_and(|revision| revision > 0) && value.len() < 10;
     let advice = match long {
         "--write-out" | "--output" if value.contains(['.', '/']) => typed.output(value)?,
         "--write-out" | "--output" if is_among(value, KUBECTL_FORMATS) => typed.format()?,
@@ -274,23 +297,88 @@ fn elsewhere(line: &Line<'_>, name: &str) -> Option<Advice> {
         .command
         .get_positionals()
         .any(|it| is_among(it.get_id().as_str(), "key pattern question"));
-    let typed = name.trim_start_matches('-');
-    let visible = line.command.get_arguments().filter(|flag| !flag.is_hide_set());
-    let similar = visible.filter_map(Arg::get_long).find(|long| {
-        typed.len().min(long.len()) > 3 && (long.contains(typed) || typed.contains(long))
-    });
-    let hint = match (owners.split_last(), similar) {
-        (Some((last, [])), _) => format!(" It belongs to {last}."),
-        (Some((last, others)), _) => format!(" It belongs to {} and {last}.", others.join(", ")),
-        (None, Some(similar)) => format!(" Did you mean --{similar}?"),
-        (None, None) if takes_text => {
+    let similar = similar_flags(line, name);
+    let listed = |flags: &[&Arg], separator: &str| {
+        Vec::from_iter(flags.iter().filter_map(|it| it.get_long()).map(|long| format!("--{long}")))
+            .join(separator)
+    };
+    let mut hint = match owners.split_last() {
+        Some((last, [])) => format!(" It belongs to {last}."),
+        Some((last, others)) => format!(" It belongs to {} and {last}.", others.join(", ")),
+        None if takes_text && similar.is_empty() => {
             " If the argument is not a flag, put -- before it.".to_owned()
         }
-        (None, None) => String::new(),
+        None => String::new(),
     };
-    Some(Advice::new(format!(
-        "`{command}` has no such flag.{hint} For the supported flags, see `etcdsnap {command} --help`"
-    )).with_examples_of(line))
+    let main = main_flags(line);
+    if !similar.is_empty() {
+        hint += &format!(" Did you mean {}?", listed(&similar, " or "));
+    } else if !main.is_empty() {
+        hint += &format!(" Main flags of `{command}`: {}.", listed(&main, ", "));
+    }
+    let notes =
+        similar.iter().filter_map(|it| Some(format!("--{}: {}", it.get_long()?, it.get_help()?)));
+    let advice = Advice::new(format!(
+        "`{command}` has no such flag.{hint} For all flags, see `etcdsnap {command} --help`"
+    ));
+    Some(Advice { notes: notes.collect(), ..advice.with_examples_of(line) })
+}
+
+/// Returns the flags of the command that share a word with `name`, the most similar first.
+fn similar_flags<'p>(line: &Line<'p>, name: &str) -> Vec<&'p Arg> {
+    const MAX_SIMILAR: usize = 3;
+    let typed = name.trim_start_matches('-').to_lowercase();
+    let shared_letters = |flag: &Arg| -> usize {
+        let long = flag.get_long().unwrap_or_default();
+        let is_shared = |word: &&str| {
+            long.split('-').any(|own| match own.len().min(word.len()) {
+                0..=2 => false,
+                3 => own == *word,
+                _ => own.contains(*word) || word.contains(own),
+            })
+        };
+        typed.split(['-', '_']).filter(is_shared).map(str::len).sum()
+    };
+    let mut similar = Vec::from_iter(
+        line.command.get_arguments().filter(|flag| !flag.is_hide_set() && shared_letters(flag) > 0),
+    );
+    similar.sort_by_key(|flag| Reverse(shared_letters(flag)));
+    similar.truncate(MAX_SIMILAR);
+    similar
+}
+
+/// Answers restic's repository `dir`, which has already been removed from `line`.
+fn without_repository(line: &Line<'_>, dir: &str) -> Advice {
+    let advice = |fix: &str| Advice::new(format!("etcdsnap has no repository: {fix}"));
+    let verb = line.verb();
+    let latest = match line.operands()[..] {
+        [] => Some(0..0),
+        [(at, "latest"), ..] => Some(at..at + 1),
+        _ => None,
+    };
+    if is_among(&verb, "list prune verify") {
+        return advice("specify the backup directory as a positional argument")
+            .corrected(line.replaced(latest.unwrap_or(0..0), &[dir]));
+    }
+    if verb == "save" {
+        return advice("specify the file to write as the last positional argument")
+            .with_examples_of(line);
+    }
+    let Some(place) = latest.filter(|_| verb == "restore") else {
+        return advice("specify the path of a backup file. `etcdsnap list DIR` shows the backups in a directory").with_examples_of(line);
+    };
+    let paths = Vec::from_iter(
+        fs::read_dir(dir).into_iter().flatten().flatten().take(2).map(|it| it.path()),
+    );
+    if let [only] = paths.as_slice()
+        && only.is_file()
+    {
+        let corrected = line.replaced(place, &[&only.display().to_string()]);
+        return advice("specify the path of the backup file").corrected(corrected);
+    }
+    // Only `restore` itself can tell which backup is the newest intact one.
+    let fix = "specify the path of a backup file. If you specify a backup directory instead, `restore` prints the command for the newest intact backup";
+    advice(fix).corrected(line.replaced(place, &[dir]))
 }
 
 /// A wrong flag in its line.
@@ -387,6 +475,21 @@ impl<'l> Typed<'l> {
         let (.., sentence) = EXPLAINED.iter().find(|(names, commands, _)| {
             self.is_among(names) && (commands.is_empty() || is_among(command, commands))
         })?;
+        let paths = self.line.operands();
+        if self.is_among(REPAIR) && !paths.is_empty() {
+            let corrected = match command.as_str() {
+                "doctor" => self.word_replaced(&[]),
+                _ => ["doctor"]
+                    .into_iter()
+                    .chain(paths.iter().map(|(_, path)| *path))
+                    .map(str::to_owned)
+                    .collect(),
+            };
+            let advice = Advice::new(
+                "this command never changes anything. `doctor` prints repair instructions",
+            );
+            return Some(advice.corrected(corrected));
+        }
         (!names_input).then(|| Advice::new(*sentence))
     }
 
@@ -396,6 +499,13 @@ impl<'l> Typed<'l> {
             || self.value().is_some_and(is_input) && self.flag.name == "-i"
         {
             return None;
+        }
+        if self.is_among("--decrypt --decryption-key")
+            && self.line.flag("--encryption-config").is_some()
+        {
+            return Some(Advice::new(
+                "to decrypt Kubernetes Secrets, use --encryption-config FILE. To decrypt a backup, use --identity FILE",
+            ));
         }
         let rows = RENAMED.iter().filter(|(names, _)| self.is_among(names));
         let ours = rows.flat_map(|(_, ours)| ours.split(' '));
@@ -416,9 +526,13 @@ impl<'l> Typed<'l> {
         let others = Line::new(line.program, self.replaced(&[]));
         let has_input = others.operands().first().is_some_and(|(_, first)| is_input(first))
             || others.given(&["--endpoints", "--data-dir"]).is_some();
+        // -C is tar's output directory, but grep's context.
+        if self.flag.name == "-C" && !is_among(&line.verb(), "restore recover salvage") {
+            return None;
+        }
         let is_output = self.is_among(OUTPUT)
             || (self.is_among(EITHER) || self.is_among("--snapshot --backup --data-dir"))
-                && (has_input || line.verb() == "restore" && self.is_among("--dir --directory"))
+                && (has_input || line.verb() == "restore" && self.is_among("--dir --directory -D"))
                 && !is_input(value);
         if is_output {
             return self.output(value);
@@ -427,13 +541,7 @@ impl<'l> Typed<'l> {
         let is_repository =
             self.flag.name == "-r" && !has_input && !is_among(&line.verb(), "get keys find");
         if is_repository || self.is_among("--repo --repository") {
-            let advice = Advice::new(
-                "etcdsnap has no repository: specify the backup file or directory as a positional argument",
-            );
-            return Some(match is_among(&line.verb(), "list prune verify") {
-                true => advice.corrected(others.replaced(0..0, &[value])),
-                false => advice.with_examples_of(line),
-            });
+            return Some(without_repository(&others, value));
         }
         if !self.is_among(INPUT) && !self.is_among(EITHER) && self.flag.name != "-i" {
             return None;
@@ -452,7 +560,9 @@ impl<'l> Typed<'l> {
     /// Says how the command is told to write to `path`.
     fn output(&self, path: &str) -> Option<Advice> {
         let line = self.line;
-        let flags = match self.is_among("--dir --directory --output-dir --out-dir --target-dir") {
+        let flags = match self
+            .is_among("--dir --directory --output-dir --out-dir --target-dir --into -C")
+        {
             true => ["--data-dir", "--output"],
             false => ["--output", "--data-dir"],
         };

@@ -9,6 +9,7 @@ mod commands;
 mod examples;
 mod flags;
 mod operands;
+mod paths;
 mod values;
 
 use std::{env, ffi::OsString};
@@ -119,8 +120,14 @@ fn parsed(words: &[String]) -> (Vec<OsString>, Result<Arguments, Error>) {
 
 /// Applies the first rule that fits. The parser's `error` is missing if the parser accepts the line.
 fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
+    if error.is_none_or(Error::use_stderr)
+        && let Some(advice) = paths::advice(line)
+    {
+        return Some(advice);
+    }
     let of_any_line = || {
         flags::with_one_dash(line)
+            .or_else(|| commands::as_flag(line))
             .or_else(|| commands::of_other_tool(line))
             .or_else(|| commands::for_kubernetes(line))
     };

@@ -37,7 +37,7 @@ pub(super) fn is_input(word: &str) -> bool {
     likeness(word) >= EXISTS
 }
 
-fn is_data_dir(path: &Path) -> bool {
+pub(super) fn is_data_dir(path: &Path) -> bool {
     ["member", "snap/db"].iter().any(|inner| path.join(inner).exists())
 }
 
@@ -112,7 +112,7 @@ fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
 fn input_as_id(line: &Line<'_>) -> Option<Advice> {
     line.command.get_positionals().next().filter(|it| is_path(it))?;
     let &(_, first) = line.operands().first().filter(|(_, it)| !Path::new(it).exists())?;
-    Some(Advice::new(if first == "latest" || first.ends_with("/latest") {
+    Some(Advice::new(if first == "latest" || first.ends_with("/latest") || first.contains("::") {
         "pass the path of a backup file. `etcdsnap list DIR` shows the backups in a directory with their timestamps"
     } else if first.starts_with('~') || (first.contains('*') && likeness(first) > 0) {
         "etcdsnap does not expand * or ~ in a path. Pass the full path, or remove the quotes so that the shell expands the path"
@@ -186,13 +186,34 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
     }
     let &(at, word) = operands.get(places)?;
     let is_only_surplus = operands.len() == places + 1;
+    if let [(first_at, first), _] = operands[..]
+        && places == 1
+        && line.command.get_positionals().all(is_path)
+        && line.verb() != "explain"
+        && likeness(first) == 0
+        && is_input(word)
+    {
+        let mut swapped = line.clone();
+        swapped.rest.swap(first_at, at);
+        let advice = Advice::new("the file or data dir must come before the other arguments");
+        return Some(advice.corrected(swapped.words()));
+    }
+    if let Some((long, _)) = word.split_once('=')
+        && line.flag(&format!("--{long}")).is_some()
+    {
+        let advice = Advice::new(format!("write --{long} with two dashes"));
+        return Some(advice.corrected(line.replaced(at..at + 1, &[&format!("--{word}")])));
+    }
+    let is_number = word.parse::<u64>().is_ok();
     let flag = match line.verb().as_str() {
         "restore" if word == "latest" => "",
         "defrag" if Path::new(word).is_file() => "",
         "restore" | "defrag" => "--data-dir",
         "salvage" => "--output",
+        "top" if is_number && line.flag("--limit").is_some() => "--limit",
         "top" | "diff" | "put-back" | "wal" if likeness(word) == 0 => "--prefix",
-        "hashkv" if word.parse::<u64>().is_ok() => "--rev",
+        "hashkv" if is_number => "--rev",
+        "compact" if is_number => "--compaction",
         "demo" => "--keep",
         _ => "",
     };
@@ -211,8 +232,9 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
                 .to_owned()
         }
         "defrag" if Path::new(word).is_file() => "defrag requires a data dir. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`".to_owned(),
-_ if line.given(&["--compress"]).is_some_and(|flag| flag.words.end == at) => "snapshots are always compressed with zstd, so use --compress without a value".to_owned(),
-"hashkv" | "info" | "members" if is_input(word) => format!("`{name}` accepts only one input; run the command separately for each input"),
+        _ if line.given(&["--compress"]).is_some_and(|flag| flag.words.end == at) => "snapshots are always compressed with zstd, so use --compress without a value".to_owned(),
+        "hashkv" | "info" | "members" if is_input(word) => format!("`{name}` accepts only one input; run the command separately for each input"),
+        "prune" if is_number => format!("to keep the newest {word} backups, use --keep-last {word}, and test the rule with --dry-run first"),
         "explain" => "put the whole message in quotes".to_owned(),
         "find" => {
             "find accepts only one PATH and one PATTERN. Quote the pattern if it contains spaces".to_owned()
@@ -322,6 +344,12 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
             );
             return Some(Advice::new(sentence).with_examples_of(line));
         }
+    }
+    if operand.get_id() == "key"
+        && line.given(&["--prefix"]).is_some()
+        && line.operands().iter().any(|(_, it)| is_input(it))
+    {
+        return Some(Advice::new("KEY is missing: specify the prefix as the key, such as /registry/, or '' for all keys").with_examples_of(line));
     }
     if verb == "kube can-i"
         && line.operands().len() == 3

@@ -23,6 +23,22 @@ pub(super) fn not_a_number(line: &Line<'_>, name: &str, error: &Error) -> Option
     }
     let value = error.get(ContextKind::InvalidValue)?.to_string();
     let is_latest = is_among(&value.to_lowercase(), "latest last head current newest");
+    let for_time = match name {
+        "--rev" => "--at",
+        "--from" => "--since",
+        "--to" if line.flag("--until").is_some() => "--until",
+        "--to" => "--at",
+        _ => "",
+    };
+    if !is_latest && line.flag(for_time).is_some() {
+        let mut advice = Advice::new(format!(
+            "invalid value '{value}' for '{name}': specify a whole number. To select by time, use {for_time}, such as {for_time} 24h (24 hours ago) or {for_time} '2026-11-23 21:25'"
+        ));
+        if name == "--to" && line.verb() == "restore" {
+            advice.notes.push("to specify the output directory, use --data-dir".to_owned());
+        }
+        return Some(advice);
+    }
     let fix = match name {
         "--rev" | "--to" if is_latest => {
             "leave out the flag; the latest revision is used by default"
