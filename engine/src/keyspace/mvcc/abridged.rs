@@ -4,8 +4,8 @@
 
 use std::ops::Range;
 
-use crc_fast::CrcAlgorithm;
 use prost::encoding::{decode_varint, encode_varint, encoded_len_varint, fixed64};
+use twox_hash::XxHash3_64;
 
 use crate::{
     base::crc32c::{Crc32c, crc32c},
@@ -33,7 +33,7 @@ pub(crate) struct Sums(u32, u64);
 
 impl Sums {
     pub fn of(value: &[u8]) -> Self {
-        Self(crc32c(value), crc_fast::checksum(CrcAlgorithm::Crc64Nvme, value))
+        Self(crc32c(value), XxHash3_64::oneshot(value))
     }
 }
 
