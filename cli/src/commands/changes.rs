@@ -243,8 +243,8 @@ fn without_values(format: Format, values: Values) -> bool {
 
 /// Describes a jump in the version of a key; `None` if there is none.
 pub fn missing_versions(count: u64) -> Option<String> {
-    let versions = counted(count, "version is", "versions are");
-    (count > 0).then(|| format!("at least {versions} missing from the history before this change"))
+    let versions = (count > 0).then(|| counted(count, "version is", "versions are"))?;
+    Some(format!("at least {versions} missing from the history before this change"))
 }
 
 /// Marks a change that comes from an entry not known to be committed, or follows missing versions.
@@ -291,25 +291,34 @@ fn time(bound: Option<Bound>) -> String {
     bound.map(|bound| bound.time.to_string()).unwrap_or_default()
 }
 
+/// Formats a change for a pipe. A log can have millions of lines, so the parts are appended to one buffer.
 fn line(change: &Change, values: Values) -> String {
-    let (at, mark) =
-        (format!("{} {}", at(change), output::short_interval(&change.written)), mark(change));
-    let key = change.key.as_ref().map(|key| format!(" {}", shown_key(&key.0, values.hex)));
-    let key = key.unwrap_or_default();
-    let Some(put) = &change.record else {
-        let end = range_end(change, values).map(|end| format!(" up to {end}"));
-        return format!("{at} {}{key}{}{mark}\n", verb(change), end.unwrap_or_default());
-    };
-    let lease = lease(change, || format!("{:x}", put.lease));
-    let lease = if lease == "0" { String::new() } else { format!(" lease {lease}") };
-    let value = put.value.as_ref().map(|value| format!(" {}", shown_key(value, values.hex)));
-    format!(
-        "{at} put{key} version {} created {}{lease} {} bytes{mark}{}\n",
-        number(put.version),
-        number(put.create_revision),
-        put.value_bytes,
-        value.unwrap_or_default()
-    )
+    let mut line = String::with_capacity(192);
+    line.extend([
+        at(change).as_str(),
+        " ",
+        &output::short_interval(&change.written),
+        " ",
+        verb(change),
+    ]);
+    if let Some(key) = &change.key {
+        line.extend([" ", &shown_key(&key.0, values.hex)]);
+    }
+    if let Some(put) = &change.record {
+        line.extend([" version ", &number(put.version), " created ", &number(put.create_revision)]);
+        let lease = lease(change, || format!("{:x}", put.lease));
+        if lease != "0" {
+            line.extend([" lease ", &lease]);
+        }
+        line.extend([" ", &put.value_bytes.to_string(), " bytes"]);
+    } else if let Some(end) = range_end(change, values) {
+        line.extend([" up to ", &end]);
+    }
+    line += &mark(change);
+    if let Some(value) = change.record.as_ref().and_then(|put| put.value.as_ref()) {
+        line.extend([" ", &shown_key(value, values.hex)]);
+    }
+    line + "\n"
 }
 
 /// Pads the columns before the key.

@@ -7,7 +7,7 @@ use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::jobs::wal::{
     Branch, Line, Mark, MarkType, Options, Outcome, Record, wal_with,
 };
-use serde::Serialize;
+use serde::{Serialize, Serializer as _};
 use serde_json::{Map, Value};
 
 use super::Context;
@@ -189,7 +189,7 @@ fn proposer(record: &Record) -> Option<String> {
 
 /// Formats the beginning of the request as JSON text.
 fn request(record: &Record) -> String {
-    cut(&for_terminal(changes_first(record).as_bytes()), SHOWN)
+    cut(&for_terminal(&changes_first(record)), SHOWN)
 }
 
 /// Describes a record, beginning with what matters most.
@@ -211,7 +211,7 @@ fn words(record: &Record) -> Vec<String> {
 }
 
 /// Formats the request as JSON text. A transaction begins with the branch that ran, because the line is cut.
-fn changes_first(record: &Record) -> String {
+fn changes_first(record: &Record) -> Vec<u8> {
     let first = match record.branch {
         Some(Branch::Success) => "success",
         Some(Branch::Failure) => "failure",
@@ -219,8 +219,10 @@ fn changes_first(record: &Record) -> String {
     };
     let mut fields = Vec::from_iter(readable(&record.request, SHOWN));
     fields.sort_by_key(|(name, _)| name != first);
-    let fields = fields.iter().map(|(name, value)| format!("{}:{value}", json_text(name)));
-    format!("{{{}}}", Vec::from_iter(fields).join(","))
+    let mut json = Vec::with_capacity(4 * SHOWN);
+    // Writing JSON values to memory cannot fail.
+    let _ = serde_json::Serializer::new(&mut json).collect_map(fields);
+    json
 }
 
 /// Replaces base64 by text. A value that is binary or belongs to a Secret is replaced by its length, and any other is cut after
@@ -270,15 +272,17 @@ fn cut(text: &str, most: usize) -> String {
 
 /// Whether `text` contains a control character other than white space.
 fn is_binary(text: &str) -> bool {
-    // The compiler uses vector instructions for a block of fixed size, so most text needs no decoding.
-    let is_usual = |byte: u8| (b' '..=b'~').contains(&byte) | (byte == b'\n');
-    let is_usual_block =
-        |block: &&[u8; 32]| block.iter().fold(true, |all, byte| all & is_usual(*byte));
-    let usual_blocks = text.as_bytes().as_chunks().0.iter().take_while(is_usual_block).count();
-    text[usual_blocks * 32..].chars().any(|c| c.is_control() && !c.is_whitespace())
+    // Eight bytes are checked at once. A byte below ' ' or above '~' sets its highest bit in the difference or in the sum.
+    const ONES: u64 = u64::from_le_bytes([1; 8]);
+    let is_printable = |bytes: &&[u8; 8]| {
+        let word = u64::from_le_bytes(**bytes);
+        (word.wrapping_sub(0x20 * ONES) | word.wrapping_add(ONES)) & (0x80 * ONES) == 0
+    };
+    let printable_words = text.as_bytes().as_chunks().0.iter().take_while(is_printable).count();
+    text[printable_words * 8..].chars().any(|c| c.is_control() && !c.is_whitespace())
 }
 
-/// Formats a name as JSON text, which cannot fail.
+/// Formats a value as JSON text, which cannot fail.
 fn json_text(of: &impl Serialize) -> String {
     serde_json::to_string(of).unwrap_or_default()
 }

@@ -8,11 +8,10 @@ use std::fmt::Write;
 pub fn visible(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
-        if chunk.valid().bytes().all(|byte| (b' '..=b'~').contains(&byte)) {
-            out.push_str(chunk.valid());
-        } else {
-            push_escaped(&mut out, chunk.valid());
-        }
+        let printable = chunk.valid().bytes().take_while(|byte| (b' '..=b'~').contains(byte));
+        let (unchanged, rest) = chunk.valid().split_at(printable.count());
+        out.push_str(unchanged);
+        push_escaped(&mut out, rest);
         for &byte in chunk.invalid() {
             push_byte(&mut out, byte);
         }

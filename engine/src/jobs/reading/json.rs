@@ -2,14 +2,24 @@
 
 use std::path::Path;
 
-use base64::{display::Base64Display, engine::general_purpose::STANDARD};
+use base64::{Engine as _, engine::general_purpose};
 use serde::Serializer;
 
 use crate::input::v2store::Summary;
 
+/// Encodes `bytes` as base64, with vector instructions on x86-64.
+pub(crate) fn to_base64(bytes: &[u8]) -> String {
+    #[cfg(target_arch = "x86_64")]
+    static ENGINE: std::sync::LazyLock<base64::engine::Simd> =
+        std::sync::LazyLock::new(|| base64::engine::Simd::standard(general_purpose::PAD));
+    #[cfg(not(target_arch = "x86_64"))]
+    static ENGINE: general_purpose::GeneralPurpose = general_purpose::STANDARD;
+    ENGINE.encode(bytes)
+}
+
 /// Writes bytes as base64.
 pub(crate) fn base64<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_str(&Base64Display::new(bytes, &STANDARD))
+    serializer.serialize_str(&to_base64(bytes))
 }
 
 /// Writes bytes as base64, or `null`.

@@ -1,6 +1,8 @@
 //! Finds holes in the history of a key. etcd counts the puts of each key in its `version`, so a lost record leaves a jump.
 
-use hashbrown::HashMap;
+use std::hash::BuildHasher as _;
+
+use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
 
 use super::past::Merged;
 use crate::keyspace::mvcc::Record;
@@ -22,9 +24,17 @@ impl KeyVersion {
     }
 }
 
+/// The last version of a key. The hash is kept so that a growing table does not read every key from the file again.
+struct LastVersion<'a> {
+    hash: u64,
+    key: &'a [u8],
+    version: KeyVersion,
+}
+
 /// Follows the versions of keys through a list of changes.
 pub(crate) struct Versions<'a> {
-    last_of: HashMap<&'a [u8], KeyVersion>,
+    last_of: HashTable<LastVersion<'a>>,
+    hasher: DefaultHashBuilder,
     compact_revision: i64,
     /// The first revision of the list, if it does not begin with the first record.
     from: Option<i64>,
@@ -32,25 +42,46 @@ pub(crate) struct Versions<'a> {
 
 impl<'a> Versions<'a> {
     pub(crate) fn new(compact_revision: i64, from: Option<i64>) -> Self {
-        Self { last_of: HashMap::new(), compact_revision, from }
+        Self {
+            last_of: HashTable::new(),
+            hasher: DefaultHashBuilder::default(),
+            compact_revision,
+            from,
+        }
     }
 
     /// Takes the next change, and returns the minimum number of versions that are missing directly before it.
     pub(crate) fn missing_before(&mut self, change: &Merged<'_, 'a>) -> u64 {
         let record = &change.record;
         if !change.took_effect() {
-            self.last_of.insert(record.kv.key, KeyVersion::default());
+            self.replace(record.kv.key, Some(KeyVersion::default()));
             return 0;
         }
-        let previous = match record.key.tombstone {
-            true => self.last_of.remove(record.kv.key),
-            false => self.last_of.insert(record.kv.key, KeyVersion::of(record)),
-        };
+        let previous =
+            self.replace(record.kv.key, (!record.key.tombstone).then(|| KeyVersion::of(record)));
         match self.from {
             _ if !change.is_stored => missing_versions(previous, record, i64::MAX),
             Some(from) => missing_versions(previous, record, from),
             None => missing_from_db(previous, record, self.compact_revision),
         }
+    }
+
+    /// Records the new `version` of `key`, which is `None` after a deletion, and returns the previous one.
+    fn replace(&mut self, key: &'a [u8], version: Option<KeyVersion>) -> Option<KeyVersion> {
+        let hash = self.hasher.hash_one(key);
+        let entry =
+            self.last_of.entry(hash, |last| last.hash == hash && last.key == key, |last| last.hash);
+        let (previous, place) = match entry {
+            Entry::Occupied(entry) => {
+                let (last, place) = entry.remove();
+                (Some(last.version), place)
+            }
+            Entry::Vacant(place) => (None, place),
+        };
+        if let Some(version) = version {
+            place.insert(LastVersion { hash, key, version });
+        }
+        previous
     }
 }
 

@@ -1,6 +1,5 @@
 //! Describes the requests in WAL entries as JSON, and finds the keys that they touch.
 
-use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::{Map, Value, json};
 
 use crate::formats::pb::{
@@ -15,6 +14,7 @@ use crate::formats::pb::{
     requestpb::{AlarmAction, InternalRaftRequest, V2Request},
     txnpb::{Request, RequestOp, TxnRequest},
 };
+use crate::jobs::reading::json::to_base64;
 
 /// Replaces passwords.
 const MASK: &str = "***";
@@ -229,7 +229,7 @@ fn read(read: &RangeRequest) -> Map<String, Value> {
 
 fn put(put: &PutRequest) -> Map<String, Value> {
     let mut fields = range(&put.key, &[]);
-    fields.insert("valueBase64".into(), STANDARD.encode(&put.value).into());
+    fields.insert("valueBase64".into(), to_base64(&put.value).into());
     if put.lease != 0 {
         fields.insert("lease".into(), format!("{:x}", put.lease).into());
     }
@@ -314,7 +314,7 @@ fn compare(compare: &Compare) -> Value {
     fields.insert("result".into(), result);
     match &compare.target_union {
         Some(TargetUnion::Value(value)) => {
-            fields.insert("wantedBase64".into(), STANDARD.encode(value).into());
+            fields.insert("wantedBase64".into(), to_base64(value).into());
         }
         Some(
             TargetUnion::Version(number)
@@ -339,9 +339,9 @@ fn range(key: &[u8], range_end: &[u8]) -> Map<String, Value> {
     if let Ok(text) = std::str::from_utf8(key) {
         fields.insert("key".into(), text.into());
     }
-    fields.insert("keyBase64".into(), STANDARD.encode(key).into());
+    fields.insert("keyBase64".into(), to_base64(key).into());
     if !range_end.is_empty() {
-        fields.insert("rangeEndBase64".into(), STANDARD.encode(range_end).into());
+        fields.insert("rangeEndBase64".into(), to_base64(range_end).into());
     }
     fields
 }
