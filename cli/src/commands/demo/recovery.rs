@@ -25,7 +25,7 @@ pub fn run(context: &Context) -> Result<String> {
     let record = fs::read_to_string("clients.txt").context("read clients.txt")?;
     let (writes, expected) = (record.lines().count(), replay(&record)?);
     let mut text = wrapped(&format!(
-        "A real etcd server was killed after acknowledging {writes} writes. Its db is damaged and its backup is outdated."
+        "A real etcd was killed after acknowledging {writes} writes. Its db is damaged and its backup is old."
     ));
     text += &step(context, "doctor damaged old.db", &["cause"])?;
     text += &step(

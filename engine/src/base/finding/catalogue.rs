@@ -731,7 +731,7 @@ catalogue! {
     /// One backup in a directory was chosen as the input.
     BackupChosen("backup-chosen", Snapshot, [Warning, Note],
         "etcdsnap selected the intact backup that contains this cluster's most recent data. Any later backups were compared with the recovered data. Earlier backups were not read.",
-        "To use another backup, specify its path. If the finding lists damaged backups, check the process that creates your backups.", [Verify]),
+        "To use another backup, specify its path. If the finding lists damaged backups, check the job that creates them.", [Verify]),
     /// The backup contains encrypted objects, but not their encryption key.
     KeyNotKept("key-not-kept", Snapshot, [Note],
         "An API server has encrypted some objects, usually Secrets, with a key from a file on its node. If all control plane nodes are lost, these objects can no longer be decrypted.",

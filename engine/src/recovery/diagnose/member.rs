@@ -257,8 +257,8 @@ fn database(evidence: &Evidence<'_>, found: &mut Found) {
     if found.verdict == Verdict::SalvageOnly {
         found.ways.clear();
         // A plain copy of a db in use has a valid meta but pages of several transactions.
-        let message = "the files may have been copied while etcd was running. If so, take a snapshot from etcd instead, or copy the files \
-            again after etcd has stopped";
+        let message = "the files may have been copied while etcd was running. If so, take a snapshot instead, or recopy them \
+            after etcd has stopped";
         found.warn(Verdict::SalvageOnly, Code::HotCopy, message);
     }
     if !rebuilt {

@@ -248,7 +248,7 @@ fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> 
     let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
     let refusing = servers::refusing(starts)?;
     let mut message =
-        format!("the following etcd releases fail to start on the restored data: {refusing}");
+        format!("these tested etcd releases do not start with the restored data: {refusing}");
     if !accepting.is_empty() {
         message += &format!("; these do: {}", accepting.join(", "));
     }

@@ -113,7 +113,7 @@ pub const USAGE: &[Message] = &[
         id: "tool-arguments",
         text: "snapshot … requires exactly one argument",
         variants: &["snapshot save expects one argument"],
-        cause: "The command requires exactly one file argument but received none or more than one. Common causes are an empty variable, a stray space after `=` or after a backslash, and hyphens that turned into other characters when the command was pasted.",
+        cause: "The command requires exactly one file argument but received none or more than one. Common causes are an empty variable, an extra space after `=` or after a backslash, and hyphens that turned into other characters when the command was pasted.",
         advice: "Type the command on one line, with exactly one file argument. Then verify that the backup is intact.",
         commands: &[VERIFY],
     },
