@@ -89,7 +89,8 @@ mod tests {
                 fs::write(file, "").unwrap();
             }
             let (sentence, line) = suggested();
-            assert!(sentence.ends_with(name) && line.contains(ca), "{sentence}: {line}");
+            assert_eq!(sentence, format!("with the {name} certificates on this machine"));
+            assert!(line.contains(ca), "{line}");
             assert!(line.ends_with(&format!("{client}n1.example.key 'a b.db'")), "{line}");
         }
     }

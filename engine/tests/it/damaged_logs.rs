@@ -245,7 +245,7 @@ fn zeros_before_entries_that_nothing_commits_may_hide_a_loss() {
     assert!(said.contains("left out: entries 27 to 60"), "{said}");
     assert!(revision < Some(29) && said.contains("unsynced-wal"), "{revision:?}: {said}");
     assert!(
-        said.contains("The WAL shows no sign of a sync")
+        said.contains("the WAL does not show that this data was synced")
             && !said.to_lowercase().replace('"', ".").contains("no data is lost."),
         "{said}"
     );

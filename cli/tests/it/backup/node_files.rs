@@ -307,8 +307,8 @@ fn an_unsafe_tar_is_refused() {
     site.save("snapshot.db b.age", 0);
     let name = "etc/kubernetes/x";
     for (entries, why) in [
-        (&[("etc/kubernetes/../x", Regular, 0o600, "")][..], "escapes"),
-        (&[("/x", Regular, 0o600, "")], "escapes"),
+        (&[("etc/kubernetes/../x", Regular, 0o600, "")][..], "outside the target directory"),
+        (&[("/x", Regular, 0o600, "")], "outside the target directory"),
         (&[(name, Regular, 0o4755, "")], "setuid"),
         (&[(name, Char, 0o600, "")], "device"),
         (&[(name, Fifo, 0o600, "")], "device"),
@@ -363,6 +363,7 @@ fn a_kms_is_named_as_unchecked() {
         json!({"kms": {"apiVersion": "v2", "name": "myvault", "endpoint": "unix:///none"}});
     site.write(ENCRYPTION, keys.to_string());
     for told in [site.save("kms.db b.age", 0), site.verify("b.age", 0)] {
+        has(&told, "did not check the encryption key for");
         has(&told, ": encrypted by KMS v2 plugin \"myvault\", key id");
     }
 }

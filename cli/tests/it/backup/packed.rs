@@ -98,7 +98,7 @@ fn the_line_ends_of_a_terminal_are_named_and_undone() {
     for (line, code) in
         [("verify snapshot.db", 1), ("doctor snapshot.db", 0), ("convert snapshot.db whole.db", 0)]
     {
-        let told = shown(dir, line, code);
+        let told = Vec::from_iter(shown(dir, line, code).split_whitespace()).join(" ");
         assert!(
             told.contains("passed through a terminal")
                 && told.contains("result matches its SHA-256"),

@@ -159,7 +159,7 @@ fn the_history_before_an_empty_start_is_named_with_the_way_to_it() {
     sh(dir, "tar cf a.tar a");
     for (input, flag) in [("a", ""), ("a --before @1798431671", ""), ("a.tar", "a.tar --entry")] {
         let warning = told(&restores(dir, input, (4, 3)), "archive-history");
-        assert!(warning.contains("timeline 1 ends at revision 201 with 200 keys"), "{warning}");
+        assert!(warning.contains("Timeline 1 ends at revision 201 with 200 keys"), "{warning}");
         assert!(shown(dir, &format!("keys {input} -q"), 0).contains("[archive-history]"));
         restores(dir, &format!("{flag} {}", warning.rsplit(' ').next().unwrap()), (201, 200));
     }

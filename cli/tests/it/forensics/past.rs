@@ -178,7 +178,8 @@ fn a_compacted_time_points_to_the_flag_if_there_is_a_wal() {
 fn the_command_that_an_audit_log_names_lists_what_it_left_out() {
     let dir = case("purged-incidents");
     let notes = String::from_utf8(run(dir.path(), "kube audit kubernetes").stderr).unwrap();
-    let (_, advice) = notes.split_once("left out: 7 objects were deleted or expired").unwrap();
+    let (_, advice) = notes.split_once("left out: 7 objects were removed").unwrap();
+    assert!(advice.contains("does not show whether they were deleted or expired"), "{notes}");
     let command = advice.split('`').nth(1).unwrap().replace("PATH", "kubernetes");
     let listed = shown(dir.path(), command.strip_prefix("etcdsnap ").unwrap(), 0);
     assert_eq!(listed.matches("deleted or expired").count(), 7);

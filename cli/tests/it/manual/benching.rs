@@ -59,7 +59,7 @@ fn bench_measures_a_synthetic_file() {
         (["bench", text(&made), "--job", "nothing"].as_slice(), "no job nothing"),
         (&["bench", "--size", "1", "--make", text(&made)], "64KiB"),
         (&["bench", text(&made), "--etcd", text(&work)], "a directory with etcd"),
-        (&["bench", "--compare", text(&made), text(&made)], "valid JSON for a benchmark"),
+        (&["bench", "--compare", text(&made), text(&made)], "the JSON of a benchmark"),
     ] {
         let refused = etcdsnap(args);
         let said = String::from_utf8_lossy(&refused.stderr);

@@ -89,7 +89,7 @@ fn a_damaged_backup_in_a_copied_folder_is_not_called_compared() {
     fs::write(dir.join("plain/1.db"), bytes).unwrap();
     sh(dir, "touch plain/1.db plain/2.db");
     let told = shown(dir, "recover plain --output o.db", 0);
-    assert!(told.contains("based only on its revision (it is damaged"), "{told}");
+    assert!(told.contains("based only on its revision (this db is damaged"), "{told}");
 }
 
 #[test]

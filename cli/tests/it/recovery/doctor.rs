@@ -362,7 +362,7 @@ fn the_membership_comes_from_raft() {
     let codes = codes(&found);
     assert!(codes.contains(&"learner-flag"), "{found}");
     let said = found.to_string();
-    assert!(said.contains("newest 3.5") && said.contains("etcd 3.6"), "{said}");
+    assert!(said.contains("latest 3.5") && said.contains("etcd 3.6"), "{said}");
     // A restore turns them into voters, with their own names.
     let (_work, restored) = recovered(&found);
     assert!(restored.join("n3").is_dir());

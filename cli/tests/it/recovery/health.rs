@@ -59,7 +59,7 @@ fn a_db_with_the_members_of_an_old_cluster_is_not_healthy() {
 fn the_neighbouring_releases_that_refuse_a_dir_are_named() {
     let dir = case("refusing-release-unnamed");
     let text = shown(dir.path(), "doctor data", 0);
-    for words in ["HEALTHY", "3.5 (the cluster version is 3.6.0)", "3.7 (entry 3 ", "recover"] {
+    for words in ["HEALTHY", "3.5 (the cluster version is 3.6.0)", "3.7 (WAL entry 3 ", "recover"] {
         assert!(text.contains(words), "{words}: {text}");
     }
     let found = said(dir.path(), "doctor data", 0);

@@ -154,7 +154,7 @@ fn what_cannot_be_read_is_named() {
         ("restore backup --data-dir x", 2, "backup/snapshot.db"),
         ("recover backup --data-dir x", 2, "backup/snapshot.db"),
         ("recover data --output o.db", 1, "data/member/wal.bak: it cannot be read"),
-        ("verify data", 1, "data/member/wal.bak: it cannot be read"),
+        ("verify data", 1, "data/member/wal.bak cannot be read"),
         ("verify intact", 2, "intact/old: read: Permission denied"),
         ("recover chain/Full-*51-* --output p.db", 1, "chain: cannot search the directory"),
         ("status chain/Full-*51-*", 0, "chain: cannot search the directory"),

@@ -217,7 +217,7 @@ fn a_received_db_is_not_to_be_removed_if_the_own_db_is_missing() {
     let output = etcdsnap(&["doctor", text(&data), "--verbose"]);
     let shown = String::from_utf8(output.stdout).unwrap();
     let flat = shown.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(flat.contains("etcdsnap uses this db. etcd does not start"), "{shown}");
+    assert!(flat.contains("etcdsnap reads the received db, but etcd will not start"), "{shown}");
     assert!(!flat.contains("rm -r"), "{shown}");
 }
 
@@ -258,7 +258,7 @@ fn a_list_of_keys_says_how_many_more_there_are() {
     change_values(&data, 16);
     let shown = flat(&["doctor", text(&data)]);
     assert!(shown.contains(" records in the db differ from the WAL"), "{shown}");
-    assert!(shown.contains(" more. The WAL contains"), "{shown}");
+    assert!(shown.contains(" more. The WAL is complete"), "{shown}");
 }
 
 /// An entry that was acknowledged, although no file proves that it was committed.

@@ -255,7 +255,10 @@ fn equal_states_form_one_cluster_and_different_ones_do_not() {
     shown(dir, "save n1 b.db --to 18", 0);
     assert_ne!(id("a.db --name n1"), id("b.db --name n1"));
     assert!(shown(dir, "recover a.db --data-dir new", 2).contains("n1, n2, n3"));
-    assert!(shown(dir, "recover n1 --name n4 --data-dir new", 2).contains("no member \"n4\""));
+    assert!(
+        shown(dir, "recover n1 --name n4 --data-dir new", 2)
+            .contains("\"n4\" was not a voting member")
+    );
 }
 
 #[test]

@@ -105,5 +105,7 @@ fn a_voter_that_never_started_is_left_out() {
         );
     }
     let second = "--data-dir d --name cp2 --initial-advertise-peer-urls http://127.0.0.1:29293";
-    assert!(shown(dir, &format!("recover cp1 {second}"), 2).contains("no member \"cp2\""));
+    assert!(
+        shown(dir, &format!("recover cp1 {second}"), 2).contains("\"cp2\" was not a voting member")
+    );
 }

@@ -147,7 +147,7 @@ fn before_leaves_out_what_happened_at_that_time() {
         let ran = etcdsnap(&[command, &flags, &time].concat());
         let said = String::from_utf8(ran.stderr).unwrap();
         assert!(said.contains("before 2026-11-23T21:25:10Z: revision 560, written"), "{said}");
-        assert!(said.contains("left out: revisions 561 to 565 may have been"), "{said}");
+        assert!(said.contains("left out: revisions 561 to 565 may also have been"), "{said}");
         assert_eq!(serde_json::from_slice::<Value>(&ran.stdout).unwrap()["revision"], 560);
     }
 }

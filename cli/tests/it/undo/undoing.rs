@@ -45,7 +45,7 @@ fn owned_data_comes_back_before_its_owner_with_notes_on_helm_and_addresses() {
     );
     assert!(place("data-queue-0") < place("queue"));
     for words in [
-        "10 objects are left out",
+        "10 objects are omitted",
         "(ConfigMap, ControllerRevision, EndpointSlice, Endpoints, Pod, ReplicaSet)",
         "Secret shop/books-password",
         "Helm release shop/web",
