@@ -59,10 +59,10 @@ pub fn run(context: &Context, args: &args::Archive, connection: &Connection) -> 
             engine_sentence(error)
         ))),
         Event::Incident(Incident::OtherCluster { cluster, .. }) => say(&format!(
-            "if this cluster has replaced the one that was being archived, add --accept-cluster {cluster} to continue with the same archive"
+            "if this cluster has replaced the one that was being archived and should use the same archive, add --accept-cluster {cluster}"
         )),
         Event::Incident(Incident::HistoryKept { history, .. }) => say(&format!(
-            "when you no longer need to restore from timeline {history}, add --release-history {history} so that --keep can remove it"
+            "when you no longer need to restore from timeline {history} and want --keep to remove it, add --release-history {history}"
         )),
         _ => {}
     };

@@ -48,7 +48,7 @@ pub fn swap(context: &Context, db: &LockedDb) -> Result<()> {
     if let Err(error) = confirm(db, openers) {
         rename_back(db, &copy).with_context(|| {
             format!(
-                "failed to replace the db with the defragmented copy, and could not safely roll back. Stop etcd now if it is running, and rerun this command before starting etcd. The old db is at {} or {}",
+                "failed to replace the db with the new file, and could not safely roll back. Stop etcd now if it is running, and rerun this command before starting etcd. The old db is at {} or {}",
                 db.old_path().display(),
                 db.path().display()
             )

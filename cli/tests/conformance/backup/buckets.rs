@@ -210,7 +210,7 @@ fn unconditional(bucket: &Bucket) -> Result<()> {
     })?;
     for file in BOTH {
         let said = bucket.saves(&program, file)?;
-        ensure!(said.contains("an existing object could be overwritten"), "{said}");
+        ensure!(said.contains("an existing object with the same name could be replaced"), "{said}");
         bucket.desk.expect(
             &format!("{program} save {file} s3://bucket/{file}"),
             2,

@@ -122,7 +122,7 @@ fn several(dir: &Path) -> Result<()> {
         2,
         &["5 backups: all/1.db, all/2.db", "all/5.db", "--entry"],
     )?;
-    desk.expect("etcdsnap status all.tgz --entry 6.db", 2, &["no backup \"6.db\""])?;
+    desk.expect("etcdsnap status all.tgz --entry 6.db", 2, &["no backup named \"6.db\""])?;
     desk.ok("etcdsnap convert all.tgz - --entry 5.db | cmp - all/5.db; etcdsnap convert two.tar - | cmp - s.db")?;
     desk.expect(
         "etcdsnap doctor all.tgz --entry ./all/2.db",

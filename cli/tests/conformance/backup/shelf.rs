@@ -96,7 +96,7 @@ fn nights(dir: &Path) -> Result<()> {
         desk.ok(night)?;
     }
     ensure!(verified()?, "four quarters are not everything");
-    desk.expect("etcdsnap verify b --max-duration 0s", 0, &[": 1 of "])?;
+    desk.expect("etcdsnap verify b --max-duration 0s", 0, &["the metadata and 1 of "])?;
     desk.flip("b/a.zst", |len| len * 9 / 10)?;
     let codes: Vec<_> = (0..6).map(|_| Ok(desk.run(night)?.code)).collect::<Result<_>>()?;
     ensure!(codes[0] == Some(0) && codes[3..] == [Some(1); 3], "{codes:?}");

@@ -205,7 +205,7 @@ fn attributes(dir: &Path) -> Result<()> {
 
     // An etcd could not open a db that belongs to somebody else.
     let without_chown = format!("setpriv --bounding-set -chown \"$PROGRAM\" {DEFRAG}");
-    desk.expect(&without_chown, 2, &["not changed", "owner 1234:4321"])?;
+    desk.expect(&without_chown, 2, &["not changed", "owner of the new file to 1234:4321"])?;
     ensure!(desk.ok("stat -c '%n %u:%g' disk/*")? == "disk/etcd.db 1234:4321\n");
     Ok(())
 }

@@ -303,7 +303,7 @@ const STORIES: [Story; 5] = [
         name: "key",
         before: &[("PUT", "/foo/bar", "1")],
         behind: &[],
-        said: "1 key and 1 directory of the v2 API",
+        said: "1 key and 1 directory from the v2 API",
     },
     Story {
         name: "deleted",
@@ -315,13 +315,13 @@ const STORIES: [Story; 5] = [
         name: "log",
         before: &[],
         behind: &[("PUT", "/foo", "1")],
-        said: "1 key of the v2 API",
+        said: "1 key from the v2 API",
     },
     Story {
         name: "deleted-log",
         before: &[],
         behind: &[("PUT", "/foo", "1"), ("DELETE", "/foo", "")],
-        said: "the v2 store is empty, but the WAL has 2 requests of the v2 API",
+        said: "the v2 store is empty, but the WAL has 2 requests to the v2 API",
     },
 ];
 

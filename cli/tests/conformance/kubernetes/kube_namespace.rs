@@ -45,7 +45,7 @@ fn selected(dir: &Path) -> Result<()> {
     let expected = "namespace/shop serviceaccount/app serviceaccount/default configmap/settings \
         deployment.apps/web job.batch/migrate persistentvolumeclaim/data secret/db service/web \
         widget.example.com/w1";
-    let notes = ["7 objects are left out", "4 Events", "widgets.example.com", "patch pv vol1"];
+    let notes = ["7 objects are omitted", "4 Events", "widgets.example.com", "patch pv vol1"];
     desk.ok("etcdsnap convert backup.db packed.db.zst")?;
     for input in ["backup.db all", "packed.db.zst"] {
         let get = format!("etcdsnap kube get {input} -n shop --clean -o name {keys}");

@@ -115,7 +115,7 @@ fn hostile_names(dir: &Path) -> Result<()> {
     let desk = store(dir, &keys)?;
     desk.ok("mkdir -p a/b/c; cp s.db ..Zx; gzip ..Zx; LC_ALL=C sed '1s|\\.\\.Zx|../x|' ..Zx.gz > named.gz")?;
     let before = names(dir)?;
-    desk.expect("etcdsnap kube export s.db a/b/c/out", 1, &["2 objects are left out"])?;
+    desk.expect("etcdsnap kube export s.db a/b/c/out", 1, &["2 objects are omitted"])?;
     desk.expect("ls a/b/c/out/namespaces", 0, &["%2E."])?;
     desk.expect(
         "etcdsnap restore s.db --all-members a/b/c/all --initial-cluster ../x=http://a:1",

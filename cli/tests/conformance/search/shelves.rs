@@ -65,7 +65,7 @@ fn week(dir: &Path) -> Result<()> {
     desk.expect(
         "etcdsnap history b brief",
         0,
-        &["latest revision of 5 backups", "none of the backups"],
+        &["compared 5 backups", "only the latest revision of each", "none of the backups"],
     )?;
     let brief = events(
         &desk,

@@ -27,7 +27,7 @@ pub fn trials(suite: &mut Suite) {
     let needs = |line| Needs::lines(&[line]).and_abilities(&[Ability::Mounting]);
     // The member has the token `conformance`, so that one repeats its ids.
     for (name, wal_dir, token, script, why) in [
-        ("another_cluster", false, "new", "mv data old; mv new data", "it belongs to member"),
+        ("another_cluster", false, "new", "mv data old; mv new data", "the WAL belongs to member"),
         (
             "the_same_ids",
             false,

@@ -104,7 +104,7 @@ fn night(dir: &Path) -> Result<()> {
     desk.expect(
         alone,
         0,
-        &["deleted before termination began: rolebindings.rbac.authorization.k8s.io/dev."],
+        &["deleted before the namespace started terminating: rolebindings.rbac.authorization.k8s.io/dev."],
     )
     .map(drop)
 }

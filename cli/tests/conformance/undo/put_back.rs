@@ -131,7 +131,7 @@ fn quota(line: Line, dir: &Path) -> Result<()> {
         desk.expect(
             &format!("{back} {more}"),
             2,
-            &["nothing was written", "quota", "compaction", "defragmentation"],
+            &["nothing was written", "quota", "compacting", "defragmenting"],
         )?;
     }
     ensure!(put(&member.gateway(), "other", "client")? == revision + 1);

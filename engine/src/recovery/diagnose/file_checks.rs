@@ -289,6 +289,6 @@ fn against_detail(opened: &Opened, against: &Against) -> &'static str {
     } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
         "the db does not match the writes that are still recorded in the WAL"
     } else {
-        "the WAL does not start at the first entry, so only the newest records were compared"
+        "the WAL does not begin at the first entry, so only the newest records were compared"
     }
 }
