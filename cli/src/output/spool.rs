@@ -16,6 +16,8 @@ use super::{Table, json};
 
 /// Maximum number of bytes to keep in memory. The beginning of a longer answer goes to an unnamed temporary file.
 const IN_MEMORY: usize = 64 << 20;
+/// Number of bytes that are written to that file or read from it at once. They fit into the processor's cache.
+const BUFFER: usize = 1 << 20;
 
 /// Creates the temporary files. An answer from an encrypted backup must stay off the disk like the backup's content.
 static UNPACKING: OnceLock<Unpacking> = OnceLock::new();
@@ -39,7 +41,8 @@ impl Spool {
     /// # Errors
     /// If the temporary directory is full.
     pub fn push(&mut self, text: &[u8]) -> io::Result<()> {
-        if self.rest.len() + text.len() > IN_MEMORY {
+        let limit = if self.file.is_some() { BUFFER } else { IN_MEMORY };
+        if self.rest.len() + text.len() > limit {
             self.move_to_file().map_err(|error| match error.downcast() {
                 Ok(archive::Error::Spool { directory, source }) => {
                     let place = directory.display();
@@ -68,7 +71,7 @@ impl Spool {
     pub fn copy_to(self, out: &mut impl Write) -> io::Result<()> {
         if let Some(mut file) = self.file {
             file.rewind()?;
-            io::copy(&mut io::BufReader::with_capacity(1 << 20, file), out)?;
+            io::copy(&mut io::BufReader::with_capacity(BUFFER, file), out)?;
         }
         out.write_all(&self.rest)
     }

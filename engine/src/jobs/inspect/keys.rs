@@ -5,6 +5,7 @@ use std::{io, path::Path};
 use serde::Serialize;
 
 use crate::{
+    base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
     formats::pb::wire::KeyValueRef,
@@ -150,7 +151,13 @@ pub fn keys<T, S: Sink<T>>(
         found.into_iter().try_for_each(|kv| sink.push(render(kv))).map_err(full)?;
         return Ok(Answered { answer: Long { head, sink }, committed, state });
     }
-    let question = |input: &Input| list(input, options, progress, &render, &begin);
+    let question = |input: &Input| {
+        let mut sink = None;
+        let head = list(input, options, progress, &mut |head, kv| {
+            sink.get_or_insert_with(|| begin(head)).push(render(kv)).map_err(full)
+        })?;
+        Ok(Long { sink: sink.unwrap_or_else(|| begin(&head)), head })
+    };
     let reading = options.reading.at_revision(options.revision).needing(Unpack::Records);
     match options.which {
         Which::Prefix(_) if options.past => Err(Cause::Option(
@@ -206,13 +213,16 @@ fn by_index(
     Ok(found.map(|found| (options.head(facts.revision, count), found)))
 }
 
-fn list<T, S: Sink<T>>(
+/// Number of keys whose records are looked up in parallel.
+const LOOKUPS: usize = 1024;
+
+/// Calls `each` for the selected keys, in order.
+fn list(
     input: &Input,
     options: &Options,
     progress: &dyn Progress,
-    render: impl Fn(KeyValue) -> T,
-    begin: impl Fn(&Head) -> S,
-) -> Result<Long<Head, S>, Error> {
+    each: &mut dyn FnMut(&Head, KeyValue) -> Result<(), Error>,
+) -> Result<Head, Error> {
     let space = input.key_space(progress)?;
     let in_db = db_revision(input, &space, options.revision, options.past)?;
     let view = View::at(&space, Some(in_db), progress)?;
@@ -224,11 +234,10 @@ fn list<T, S: Sink<T>>(
         let stored = if options.revision < in_db { view.get(key)? } else { None };
         let found = past.value_at(key, options.revision, stored)?;
         let head = options.head(newest, usize::from(found.is_some()));
-        let mut sink = begin(&head);
         for record in found.iter().take(options.listed()) {
-            sink.push(render(KeyValue::of(&record.kv, !options.keys_only))).map_err(full)?;
+            each(&head, KeyValue::of(&record.kv, !options.keys_only))?;
         }
-        return Ok(Long { head, sink });
+        return Ok(head);
     }
     let one;
     let keys = match &options.which {
@@ -239,11 +248,12 @@ fn list<T, S: Sink<T>>(
         Which::Prefix(prefix) => view.keys(prefix),
     };
     let head = options.head(newest, keys.len());
-    let mut sink = begin(&head);
     let values = input.values();
-    let records = keys.iter().take(options.listed()).filter_map(|key| view.get(key).transpose());
+    let records = keys[..keys.len().min(options.listed())]
+        .chunks(LOOKUPS)
+        .flat_map(|keys| parallel::filter_map(keys, |key| view.get(key).transpose()));
     let records = records.map(|record| record.map(|record| record.kv));
-    let mut push = |kv| sink.push(render(kv)).map_err(full);
+    let mut push = |kv| each(&head, kv);
     if options.keys_only {
         for kv in records {
             let kv = kv?;
@@ -255,7 +265,7 @@ fn list<T, S: Sink<T>>(
             found.into_iter().try_for_each(&mut push)?;
         }
     }
-    Ok(Long { head, sink })
+    Ok(head)
 }
 
 impl KeyValue {

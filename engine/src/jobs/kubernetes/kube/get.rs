@@ -135,7 +135,12 @@ pub fn get<S: Sink<Vec<u8>>>(
         fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
     };
     let reading = options.objects.reading.needing(Unpack::Records);
-    let answer = |store: &Store<'_>| question.answer(store, begin());
+    let answer = |store: &Store<'_>| {
+        let mut text = begin();
+        let Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed } =
+            question.answer(store, &mut text)?;
+        Ok(Got { text, shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
+    };
     let state = (&options.objects, &reading);
     match options.clean {
         true => ask_checked_past_store(path, state, true, options.past, progress, answer),
@@ -207,7 +212,8 @@ struct Question<'o> {
 }
 
 impl Question<'_> {
-    fn answer<S: Sink<Vec<u8>>>(&self, store: &Store<'_>, sink: S) -> Result<Got<S>, Error> {
+    /// Prints the objects to `sink`. A generic function would be compiled in the caller's crate, which may be optimised for size.
+    fn answer(&self, store: &Store<'_>, sink: &mut dyn Sink<Vec<u8>>) -> Result<Got<()>, Error> {
         if self.options.objects.prefix.is_some() {
             store.require_objects()?;
         }
@@ -274,8 +280,8 @@ impl Question<'_> {
             selection.show(objects, &mut flaws, &mut print)?;
         }
         let (text, shown) = printer.finish().map_err(refused)?;
-        let text = text.into_inner().map_err(|error| full(error.into_error()))?.0;
-        Ok(Got { text, shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
+        text.into_inner().map_err(|error| full(error.into_error()))?;
+        Ok(Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
     }
 
     fn format(&self, has_several: bool) -> Result<Format, Error> {
@@ -352,9 +358,9 @@ pub(in crate::jobs) fn resources<'v>(
 }
 
 /// Writes to a sink.
-struct Text<S>(S);
+struct Text<'s>(&'s mut dyn Sink<Vec<u8>>);
 
-impl<S: Sink<Vec<u8>>> Write for Text<S> {
+impl Write for Text<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.push(bytes.to_vec())?;
         Ok(bytes.len())
