@@ -186,7 +186,7 @@ impl Connection {
                             .to_owned()
                     }
                     (_, "--key") => {
-                        "remove the flag. To decrypt a backup, use --identity FILE".to_owned()
+                        "remove the flag. To decrypt a backup, use --identity FILE. To decrypt Secrets in the `kube` commands, use --encryption-config FILE".to_owned()
                     }
                     (_, "--password") => {
                         "remove the flag. To specify a backup passphrase, set ETCDSNAP_PASSPHRASE"

@@ -46,6 +46,7 @@ pub(super) fn not_a_number(line: &Line<'_>, name: &str, error: &Error) -> Option
         "--compress" => {
             "snapshots are always compressed with zstd: use --compress with an optional level, such as --compress=3"
         }
+        "--bump-revision" => "specify a whole number using only digits, such as 1000000000",
         "--compaction" => {
             "specify the revision as a number; `etcdsnap info FILE` shows the latest revision"
         }

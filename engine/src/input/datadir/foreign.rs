@@ -275,7 +275,7 @@ fn raft(bytes: &[u8]) -> Option<Foreign> {
     }
     if bytes.len() <= LARGE && snapfile::decode(bytes).is_ok() {
         return Some(Foreign::new(
-            "a raft snapshot (.snap file), which contains no keys",
+            "a raft snapshot (a .snap file without v3 keys)",
             Advice::NameDataDir,
         ));
     }
@@ -483,7 +483,7 @@ mod tests {
         }
         let snapfile = include_bytes!("../../../tests/it/golden/restored-three-3.6.snap");
         let found = foreign(snapfile).unwrap();
-        assert_eq!(found.name, "a raft snapshot (.snap file), which contains no keys");
+        assert_eq!(found.name, "a raft snapshot (a .snap file without v3 keys)");
         let said = found.sentence(Path::new("a.snap"), Some(Path::new("/var/lib/etcd")));
         assert!(said.ends_with("pass the data dir instead: /var/lib/etcd"), "{said}");
     }
