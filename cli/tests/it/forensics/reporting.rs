@@ -77,6 +77,9 @@ fn only_a_damaged_member_gets_steps_that_move_data() {
     check(0, false);
     fs::write(data.join("member/snap/db"), [1; 1 << 16]).unwrap();
     check(1, true);
+    // The steps for lost nodes have their own list, which follows their condition.
+    let html = fs::read_to_string(&out).unwrap();
+    assert!(html.contains("</ol><p><b><bdi>Only if"), "{}", shown(&html));
 }
 
 #[test]

@@ -32,14 +32,17 @@ pub fn next(answer: &Answer) -> Markup {
         @if !answer.next.is_empty() {
             section.next {
                 h2 { "What to do next" }
-                ol.steps {
-                    @for steps in steps.chunk_by(|one, other| one.only_if == other.only_if) {
-                        @for (place, step) in steps.iter().enumerate() {
+                // Each situation has its own list, so that none of its steps looks unconditional.
+                @for (place, steps) in steps.chunk_by(|one, other| one.only_if == other.only_if).enumerate() {
+                    @if let Some(only_if) = steps.first().and_then(|step| step.only_if.as_ref()) {
+                        p { b { (strange(super::verdict::titled_sentence(only_if).as_bytes())) ":" } }
+                    } @else if place > 0 {
+                        p { b { "In every case:" } }
+                    }
+                    ol.steps {
+                        @for step in steps {
                             @for (number, action) in (1..).zip(step.actions()) {
                                 li {
-                                    @if let (0, 1, Some(only_if)) = (place, number, &step.only_if) {
-                                        p { b { (strange(super::verdict::titled_sentence(only_if).as_bytes())) ":" } }
-                                    }
                                     (strange(super::verdict::titled_sentence(action).as_bytes())) "."
                                     @if number == step.actions().count() {
                                         pre { code { (command(&step.command)) } }
