@@ -38,13 +38,15 @@ mod v2;
 pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
 pub(crate) use archived::{Archived, Changes, Goal, RunLog, Start};
+#[cfg(feature = "search")]
+pub(crate) use backups::may_share_members;
 pub(crate) use backups::{
-    BackupFacts, BackupOrder, Grouping, group_into_series, is_clearly_later, may_share_members,
-    set_times_from_paths,
+    BackupFacts, BackupOrder, Grouping, group_into_series, is_clearly_later, set_times_from_paths,
 };
 pub use committed::Committed;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kind::{InputKind, LogClaim};
+#[cfg(feature = "kube")]
 pub(crate) use new_wal::began_beside_db;
 pub use on_disk::Rebuilt;
 pub(crate) use on_disk::{DbOnDisk, WalComparison};

@@ -3,7 +3,9 @@
 //! Field numbers are those of etcd's `raft_internal.proto` and `rpc.proto`, as in `formats::pb`.
 
 use super::{Branch, WriteKind};
-use crate::base::collections::{SharedSort, set_of};
+use crate::base::collections::SharedSort;
+#[cfg(feature = "search")]
+use crate::base::collections::set_of;
 use crate::formats::{
     pb::{
         etcdserverpb::AlarmType,

@@ -9,4 +9,6 @@ mod series;
 
 pub(crate) use facts::BackupFacts;
 pub(crate) use order::{BackupOrder, is_clearly_later};
-pub(crate) use series::{Grouping, group_into_series, may_share_members, set_times_from_paths};
+#[cfg(feature = "search")]
+pub(crate) use series::may_share_members;
+pub(crate) use series::{Grouping, group_into_series, set_times_from_paths};
