@@ -61,7 +61,10 @@ impl Spool {
             .file
             .take()
             .map_or_else(|| UNPACKING.get_or_init(Unpacking::default).spool(), Ok)?;
-        self.file.insert(file).write_all(&self.rest).map(|()| self.rest.clear())
+        self.file.insert(file).write_all(&self.rest)?;
+        self.rest.clear();
+        self.rest.shrink_to(BUFFER);
+        Ok(())
     }
 
     /// Copies the whole answer to `out`.
@@ -267,6 +270,18 @@ mod tests {
         let empty = |tail, keeps| whole(LongText::list(&head, "of"), tail, keeps);
         assert_eq!(empty("", true), "{\"a\":{\"b\":1},\"of\":[]}\n");
         assert_eq!(empty("{\"n\":0}\n", false), "{\"a\":{\"b\":1},\"n\":0}\n");
+    }
+
+    #[test]
+    fn a_spool_frees_its_memory_once_it_has_a_file() {
+        let mut spool = Spool::default();
+        for _ in 0..=IN_MEMORY / BUFFER {
+            spool.push(&vec![b'a'; BUFFER]).unwrap();
+        }
+        assert!(spool.rest.capacity() <= 2 * BUFFER);
+        let mut out = Vec::new();
+        spool.copy_to(&mut out).unwrap();
+        assert_eq!(out.len(), IN_MEMORY + BUFFER);
     }
 
     #[test]
