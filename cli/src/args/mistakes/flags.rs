@@ -224,6 +224,12 @@ pub(super) fn with_one_dash(line: &Line<'_>) -> Option<Advice> {
         let at = flag.words.start;
         let long = format!("-{}", line.rest[at]);
         let name = long.split('=').next()?;
+        if name == "--json" {
+            let flag = Given { name: long.clone(), value: None, words: at..at + 1 };
+            let advice = Typed::new(line, flag).format()?;
+            let sentence = format!("unexpected argument '-json': {}", advice.sentence);
+            return Some(Advice { sentence, ..advice });
+        }
         line.flag(name)?;
         let advice = Advice::new(format!("write {name} with two dashes"));
         Some(advice.corrected(line.replaced(at..at + 1, &[&long])))

@@ -21,6 +21,7 @@ const CORRECTED: &[(&str, &str)] = &[
     ("kube data get pods", "kube get data pods"),
     // The format.
     ("verify snapshot.db --json", "verify snapshot.db -w json"),
+    ("verify snapshot.db -json", "verify snapshot.db -w json"),
     ("info --format json data", "info -w json data"),
     ("kube get data pods -w yaml", "kube get data pods -o yaml"),
     // The output.
