@@ -353,6 +353,10 @@ impl Message for TxnRequest {
         let len = decode_varint(buf)?;
         match usize::try_from(len) {
             Ok(len) if len <= buf.remaining() => {
+                // A buffer that is in one piece, such as a WAL entry, needs no copy.
+                if let Some(bytes) = buf.chunk().get(..len) {
+                    return self.read(0, tag, bytes).map(|()| buf.advance(len));
+                }
                 let bytes = buf.copy_to_bytes(len);
                 self.read(0, tag, &bytes)
             }
