@@ -70,23 +70,29 @@ pub(super) fn between(from: Time, to: Time) -> String {
 pub(super) fn human(seconds: i64) -> String {
     let (minutes, hours) = (seconds / 60, seconds / 3600);
     let (days, years) = (hours / 24, hours / 24 / 365);
-    let two = |whole, unit, rest, small| match rest {
-        0 => format!("{whole}{unit}"),
-        _ => format!("{whole}{unit}{rest}{small}"),
+    // Every row of a table has an age, and `format!` would be a large part of the time for a row.
+    let two = |whole: i64, unit, rest: i64, small| {
+        let mut text = String::with_capacity(8);
+        text.extend([itoa::Buffer::new().format(whole), unit]);
+        if rest != 0 {
+            text.extend([itoa::Buffer::new().format(rest), small]);
+        }
+        text
     };
+    let one = |whole, unit| two(whole, unit, 0, "");
     match seconds {
         // The clocks of two machines may differ slightly.
         ..=-2 => "<invalid>".to_owned(),
         -1 => "0s".to_owned(),
-        0..120 => format!("{seconds}s"),
-        _ if minutes < 10 => two(minutes, 'm', seconds % 60, 's'),
-        _ if minutes < 180 => format!("{minutes}m"),
-        _ if hours < 8 => two(hours, 'h', minutes % 60, 'm'),
-        _ if hours < 48 => format!("{hours}h"),
-        _ if days < 8 => two(days, 'd', hours % 24, 'h'),
-        _ if years < 2 => format!("{days}d"),
-        _ if years < 8 => two(years, 'y', days % 365, 'd'),
-        _ => format!("{years}y"),
+        0..120 => one(seconds, "s"),
+        _ if minutes < 10 => two(minutes, "m", seconds % 60, "s"),
+        _ if minutes < 180 => one(minutes, "m"),
+        _ if hours < 8 => two(hours, "h", minutes % 60, "m"),
+        _ if hours < 48 => one(hours, "h"),
+        _ if days < 8 => two(days, "d", hours % 24, "h"),
+        _ if years < 2 => one(days, "d"),
+        _ if years < 8 => two(years, "y", days % 365, "d"),
+        _ => one(years, "y"),
     }
 }
 

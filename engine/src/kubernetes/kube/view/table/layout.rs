@@ -148,20 +148,32 @@ pub(super) fn first_control(text: &[u8]) -> Option<usize> {
 }
 
 /// Splits a line into its cells.
-fn split(line: &[u8]) -> impl Iterator<Item = &[u8]> {
-    let mut rest = Some(line);
-    std::iter::from_fn(move || {
-        let line = rest.take()?;
+fn split(line: &[u8]) -> Cells<'_> {
+    Cells { rest: Some(line) }
+}
+
+/// The remaining cells of a line.
+struct Cells<'a> {
+    rest: Option<&'a [u8]>,
+}
+
+impl<'a> Iterator for Cells<'a> {
+    type Item = &'a [u8];
+
+    // A call costs as much as finding the end of a short cell.
+    #[inline(always)]
+    fn next(&mut self) -> Option<&'a [u8]> {
+        let line = self.rest.take()?;
         let mut end = 0;
         while let Some(at) = first_control(line.get(end..)?) {
             end += at + 1;
             if is_end(line.get(end - 1)?) {
-                rest = line.get(end..);
+                self.rest = line.get(end..);
                 return line.get(..end - 1);
             }
         }
         Some(line)
-    })
+    }
 }
 
 /// Returns the width of a column that only has this cell.
@@ -207,7 +219,8 @@ fn common_widths(parts: &[&[u8]]) -> Option<Vec<usize>> {
         let mut widths = vec![LEAST; columns];
         for line in lines(part) {
             let mut cells = split(line);
-            for (known, cell) in widths.iter_mut().zip(&mut cells) {
+            for known in &mut widths {
+                let cell = cells.next()?;
                 // A cell has no more characters than bytes, so few cells need to be counted.
                 if cell.len() + PADDING > *known {
                     *known = width(cell).max(*known);
@@ -235,7 +248,8 @@ fn aligned(part: &[u8], widths: &[usize]) -> Vec<u8> {
     let is_ascii = part.is_ascii();
     for cells in lines(part) {
         let mut cells = split(cells);
-        for (width, cell) in widths.iter().zip(&mut cells) {
+        for width in widths {
+            let Some(cell) = cells.next() else { break };
             line.cell(
                 cell,
                 width.saturating_sub(if is_ascii { cell.len() } else { characters(cell) }),
@@ -256,7 +270,7 @@ struct Line {
 
 impl Line {
     /// Appends a cell, and this many spaces.
-    #[inline]
+    #[inline(always)]
     fn cell(&mut self, cell: &[u8], space: usize) {
         let space = space.min(MOST - self.padding);
         self.padding += space;

@@ -200,10 +200,16 @@ pub(super) fn name(object: &Value) -> String {
 }
 
 /// Appends a cell like kubectl: its first line, without control characters.
+#[inline(always)]
 fn push_clean(row: &mut String, cell: &str) {
-    if first_control(cell.as_bytes()).is_none() {
-        return row.push_str(cell);
+    match first_control(cell.as_bytes()) {
+        None => row.push_str(cell),
+        Some(_) => push_first_line(row, cell),
     }
+}
+
+#[cold]
+fn push_first_line(row: &mut String, cell: &str) {
     let first = cell.split(['\u{c}', '\n', '\r']).next().unwrap_or_default();
     let cut = if first.len() < cell.len() { "..." } else { "" };
     row.push_str(&first.replace('\u{1b}', "^["));

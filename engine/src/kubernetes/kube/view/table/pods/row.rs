@@ -16,13 +16,13 @@ impl<'a> Pod<'a> {
     /// Returns the cells: Name, Ready, Status, Restarts, Age, IP, Node, Nominated Node, Readiness Gates.
     pub(in crate::kubernetes::kube::view::table) fn cells(&self, now: Now) -> [Cow<'a, str>; 9] {
         let found = Containers::of(self);
-        let mut restarts = Cow::Borrowed("0");
-        if found.restarts.count != 0 {
-            restarts = found.restarts.count.to_string().into();
-            if found.restarts.last != Stamp::Unset {
-                restarts = format!("{restarts} ({} ago)", now.of(found.restarts.last)).into();
+        let restarts: Cow<'a, str> = match found.restarts {
+            Restarts { count: 0, .. } => "0".into(),
+            Restarts { count, last: Stamp::Unset } => count.to_string().into(),
+            Restarts { count, last } => {
+                [itoa::Buffer::new().format(count), " (", &now.of(last), " ago)"].concat().into()
             }
-        }
+        };
         let or_none = |text: &'a str| Cow::Borrowed(if text.is_empty() { NONE } else { text });
         [
             self.name.into(),
@@ -82,10 +82,16 @@ impl<'a> Pod<'a> {
 
 /// Formats `part/all`. Nearly every row has a small fraction, which needs no allocation.
 fn fraction(part: usize, all: usize) -> Cow<'static, str> {
-    const WHOLE: [&str; 5] = ["0/0", "1/1", "2/2", "3/3", "4/4"];
-    match WHOLE.get(all) {
-        Some(whole) if part == all => Cow::Borrowed(whole),
-        _ => format!("{part}/{all}").into(),
+    const SMALL: [&[&str]; 5] = [
+        &["0/0"],
+        &["0/1", "1/1"],
+        &["0/2", "1/2", "2/2"],
+        &["0/3", "1/3", "2/3", "3/3"],
+        &["0/4", "1/4", "2/4", "3/4", "4/4"],
+    ];
+    match SMALL.get(all).and_then(|fractions| fractions.get(part)) {
+        Some(small) => Cow::Borrowed(small),
+        None => format!("{part}/{all}").into(),
     }
 }
 
