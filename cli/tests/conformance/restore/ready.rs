@@ -211,7 +211,7 @@ fn in_place(dir: &Path) -> Result<()> {
         for flags in '' '--quota-backend-bytes 99999' '--rev 500'; do
             for s in db zst; do
                 rm -r $s; etcdsnap recover s.$s --data-dir new $flags -w json > json; mv new $s
-                sed -E 's/s[.](db|zst)//g; s/available.: ?[0-9]+//' json > $s/json
+                sed -E 's/s[.](db|zst)//g; s/available.: ?[0-9]+//; s/.chunk-checksums.,//' json > $s/json
             done
             diff -r db zst >&2
         done"
