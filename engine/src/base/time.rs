@@ -156,17 +156,7 @@ impl fmt::Display for Time {
         let (year, civil) = self.civil();
         let (month, day) = (civil.month(), civil.day());
         let (hour, minute, second) = (civil.hour(), civil.minute(), civil.second());
-        // A listing has two times in each line, and padding a number with `write!` is slow.
-        let mut after_year = *b"-00-00T00:00:00";
-        let fields = after_year.as_chunks_mut().0.iter_mut();
-        for ([_, tens, ones], value) in fields.zip([month, day, hour, minute, second]) {
-            (*tens, *ones) = (b'0' + value.unsigned_abs() / 10, b'0' + value.unsigned_abs() % 10);
-        }
-        match year {
-            1000.. => f.write_str(itoa::Buffer::new().format(year))?,
-            _ => write!(f, "{year:04}")?,
-        }
-        f.write_str(str::from_utf8(&after_year).map_err(|_| fmt::Error)?)?;
+        write!(f, "{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}")?;
         if f.precision() == Some(0) {
             return f.write_str("Z");
         }
