@@ -159,6 +159,19 @@ fn members_of_several_clusters_are_not_compared() {
     assert_eq!(commands, doctors);
 }
 
+#[test]
+fn a_count_of_differing_keys_is_a_lower_bound_after_a_compaction() {
+    // The two have no key in common, and the member has compacted all revisions of the snapshot.
+    let (member, other) = (unpack("crashed-34"), unpack("kube-36"));
+    let (exit, found) = doctor(&[&member.path().join("data"), &other.path().join("snapshot.db")]);
+    let findings = found["findings"].to_string();
+    assert_eq!(exit, Some(1), "{findings}");
+    let expected = "or are from different clusters: up to revision 792, at least 4 keys differ";
+    assert!(findings.contains(expected), "{findings}");
+    // The member has more leases than a message lists.
+    assert!(findings.contains(", and possibly more: "), "{findings}");
+}
+
 /// Changes bits in the value of the latest record in the bucket `key`.
 fn alter(data: &Path, bits: u8) {
     rewrite(data, "key", |records| {

@@ -2,7 +2,7 @@
 
 use super::{
     folder::SkipCause,
-    line::{LedgerLine, Part},
+    line::{LedgerLine, MAX_LISTED, Part},
     reason::{LogEvidence, Reason},
 };
 use crate::base::finding::{counted, first_of};
@@ -295,6 +295,9 @@ impl LedgerLine {
             changed.push(format!("{} ({})", counted(count, "key", "keys"), first_of(count, &keys)));
         }
         changed.extend(self.others.iter().cloned());
+        if self.others.len() >= MAX_LISTED {
+            changed.push("and possibly more".to_owned());
+        }
         if !changed.is_empty() {
             text += &format!(", affecting {}", changed.join(", "));
         }

@@ -11,7 +11,7 @@ use super::{
     node_commands::{CONTAINERS, is_bitnami},
     roster::Roster,
     summary::{summary, verdict},
-    words::{NEWEST, key_list, listed, range, with_replacements},
+    words::{NEWEST, differing_keys, key_list, listed, range, with_replacements},
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
@@ -80,7 +80,7 @@ pub(crate) fn judge_checked(
                 .map(|(id, places)| format!("cluster {id}: {}", gathered.paths(places)))
                 .collect();
             let message = format!(
-                "these members belong to {} different clusters, so their data was not compared: {}",
+                "these members belong to {} different clusters: {}",
                 clusters.len(),
                 groups.join("; ")
             );
@@ -329,10 +329,9 @@ fn add_timeline_findings(gathered: &Gathered<'_>, findings: &mut Vec<Finding>) {
             Some(at) => format!("their committed entries differ from index {at} onwards"),
             None => match gathered.contents.between(parting.one, parting.other) {
                 Some(difference) => format!(
-                    "up to revision {}, {}{}",
+                    "up to revision {}, {}",
                     difference.compared_to,
-                    counted(difference.count, "key differs", "keys differ"),
-                    key_list(difference.count, &difference.keys)
+                    differing_keys(difference)
                 ),
                 None => match [parting.one, parting.other].map(is_restored) {
                     [true, false] => {
@@ -649,16 +648,18 @@ fn add_snapshot_findings(gathered: &Gathered<'_>, checked: &Checked, findings: &
             findings.push(Finding::note(Code::SnapshotOlder, Place::File, message));
         }
         if let Some(Differing { difference, .. }) = &file.differing {
-            let keys = key_list(difference.count, &difference.keys);
             let message = if difference.may_be_damage() {
+                let keys = key_list(difference.count, &difference.keys);
                 format!(
                     "{path} and {chosen} have different values at the same revision{keys}: one of them is damaged"
                 )
             } else {
+                let or_unrelated =
+                    if file.unrelated { " or are from different clusters" } else { "" };
                 format!(
-                    "{path} and {chosen} have diverged: up to revision {}, {}{keys}",
+                    "{path} and {chosen} have diverged{or_unrelated}: up to revision {}, {}",
                     difference.compared_to,
-                    counted(difference.count, "key differs", "keys differ"),
+                    differing_keys(difference),
                 )
             };
             findings.push(Finding::damage(Code::SnapshotDiffers, Place::File, message));

@@ -1,8 +1,8 @@
 //! The summary and the findings about members that have diverged.
 
-use super::{context::Gathered, words::key_list};
+use super::{context::Gathered, words::differing_keys};
 use crate::{
-    base::finding::{Code, Finding, Place, counted},
+    base::finding::{Code, Finding, Place},
     recovery::diagnose::cluster::comparison::{
         contents::Differing,
         divergence::{Divergence, Evidence},
@@ -111,8 +111,7 @@ fn details(gathered: &Gathered<'_>, pair: &Differing) -> String {
     };
     let difference = &pair.difference;
     let mut text = format!("As of revision {}, ", difference.keys_at);
-    text += &counted(difference.count, "key differs", "keys differ");
-    text += &key_list(difference.count, &difference.keys);
+    text += &differing_keys(difference);
     if let Some(revision) = difference.first_revision {
         text += &format!(", first at revision {revision}");
     }

@@ -1,8 +1,11 @@
 //! Small pieces of sentences and steps.
 
 use super::step::Step;
-use crate::base::finding::first_of;
 pub(super) use crate::base::finding::joined_with_and as listed;
+use crate::{
+    base::finding::{counted, first_of},
+    recovery::diagnose::compare::Difference,
+};
 
 /// The condition for every statement that several members have all acknowledged writes.
 pub(super) const NEWEST: &str = "these files are complete and current for each member";
@@ -84,6 +87,14 @@ pub(super) fn followed_by(text: &str, sentence: &str) -> String {
 pub(super) fn key_list(count: u64, keys: &[Vec<u8>]) -> String {
     let keys: Vec<String> = keys.iter().map(|key| key.escape_ascii().to_string()).collect();
     if keys.is_empty() { String::new() } else { format!(" ({})", first_of(count, &keys)) }
+}
+
+/// Says how many keys differ, and names the first ones. If the first differing revision is unknown, a compaction may have
+/// removed it. Only the keys that are unchanged since then could be compared, so the count is a lower bound.
+pub(super) fn differing_keys(difference: &Difference) -> String {
+    let bound = if difference.first_revision.is_none() { "at least " } else { "" };
+    let count = counted(difference.count, "key differs", "keys differ");
+    format!("{bound}{count}{}", key_list(difference.count, &difference.keys))
 }
 
 /// Describes an inclusive range with the singular noun `one` or the plural `many`, such as "entry 5" or "entries 5 to 9".
