@@ -49,7 +49,7 @@ pub fn said(hint: Hint) -> String {
         Hint::StopServer => diagnose::RUNNING.to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
         Hint::BumpAndMark => "pass both --bump-revision and --mark-compacted, or neither".to_owned(),
-        Hint::OtherDataDir => "choose another directory: --data-dir for restore, --output for salvage".to_owned(),
+        Hint::OtherDataDir => "choose another directory with --data-dir (or with --output for `salvage`)".to_owned(),
         Hint::OrphanLeases => ORPHANS.to_owned(),
         Hint::RecoverFolder => "run `etcdsnap recover` on the directory to compare all of its files and find the newest data".to_owned(),
         Hint::Recover => "run `etcdsnap recover` to rebuild the damaged values from the WAL".to_owned(),

@@ -53,11 +53,15 @@ fn main() -> ExitCode {
             Ok(pool) => pool,
             Err(error) => return exit::fail(&error, quiet),
         };
+        // `verify` prints the error of an input itself, and continues with the next input.
+        let prints_errors = matches!(arguments.command, args::Command::Verify(_));
         match pool.install(|| commands::run(arguments)) {
             Ok(answer) => {
+                let may_be_mistake = prints_errors && answer.exit == Exit::CouldNot;
                 let code = exit::finish(answer);
                 exit::offer_explanation(quiet);
-                code
+                let guess = may_be_mistake.then(args::mistake).flatten();
+                guess.map_or(code, |guess| say_mistake(&guess, "note"))
             }
             Err(error) => fail(&error, quiet),
         }

@@ -14,6 +14,7 @@ use super::{
     },
     Advice, is_among,
     operands::{is_input, is_path, likeness},
+    paths::ONLY_HTML,
 };
 
 /// What people call a flag, and our names for it. The first of ours that the command has is the answer.
@@ -203,6 +204,11 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "prune save",
         "use --keep-within 7d to keep all backups within a seven-day window, or --keep-daily 7 to keep one backup per day for seven days",
     ),
+    (
+        "--name --iname",
+        "find",
+        "`find` takes a regular expression, like grep. To list the keys that have a match, use `etcdsnap find FILE PATTERN --keys-only`",
+    ),
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];
 
@@ -224,15 +230,16 @@ pub(super) fn with_one_dash(line: &Line<'_>) -> Option<Advice> {
         let at = flag.words.start;
         let long = format!("-{}", line.rest[at]);
         let name = long.split('=').next()?;
-        if name == "--json" {
-            let flag = Given { name: long.clone(), value: None, words: at..at + 1 };
-            let advice = Typed::new(line, flag).format()?;
-            let sentence = format!("unexpected argument '-json': {}", advice.sentence);
-            return Some(Advice { sentence, ..advice });
+        let corrected = line.replaced(at..at + 1, &[&long]);
+        if line.flag(name).is_some() {
+            return Some(Advice::new(format!("write {name} with two dashes")).corrected(corrected));
         }
-        line.flag(name)?;
-        let advice = Advice::new(format!("write {name} with two dashes"));
-        Some(advice.corrected(line.replaced(at..at + 1, &[&long])))
+        // Two letters are more likely two short flags, such as -in.
+        let typed = name.strip_prefix('-').filter(|typed| typed.len() > "-in".len())?;
+        let line = Line::new(line.program, corrected);
+        let advice = Typed::new(&line, line.given(&[name])?).of_other_tool()?;
+        let sentence = format!("unexpected argument '{typed}': {}", advice.sentence);
+        Some(Advice { sentence, ..advice })
     })
 }
 
@@ -240,13 +247,7 @@ pub(super) fn with_one_dash(line: &Line<'_>) -> Option<Advice> {
 pub(super) fn unknown(line: &Line<'_>, name: &str) -> Option<Advice> {
     let advice = line.given(&[name]).and_then(|flag| {
         let typed = Typed::new(line, flag);
-        typed
-            .format()
-            .or_else(|| typed.renamed())
-            .or_else(|| typed.explained())
-            .or_else(|| typed.path())
-            .or_else(|| typed.needless())
-            .or_else(|| typed.misspelt())
+        typed.of_other_tool().or_else(|| typed.misspelt())
     });
     let advice = advice.or_else(|| elsewhere(line, name))?;
     let sentence = format!("unexpected argument '{name}': {}", advice.sentence);
@@ -437,6 +438,15 @@ impl<'l> Typed<'l> {
         Some(Advice::new(format!("use {ours}")).corrected(corrected))
     }
 
+    /// Answers a flag that people know from another tool.
+    fn of_other_tool(&self) -> Option<Advice> {
+        self.format()
+            .or_else(|| self.renamed())
+            .or_else(|| self.explained())
+            .or_else(|| self.path())
+            .or_else(|| self.needless())
+    }
+
     /// Answers `--json`, `--format json` and the like.
     fn format(&self) -> Option<Advice> {
         let is_format = |word: &&str| is_among(word, FORMATS) || is_among(word, KUBECTL_FORMATS);
@@ -457,6 +467,9 @@ impl<'l> Typed<'l> {
             "" if has_kubectl_formats => return Some(Advice::new("use -o, as in kubectl")),
             "json" | "table" | "yaml" | "wide" | "jsonl" | "name" if has_kubectl_formats => "-o",
             _ if is_among(format, FORMATS) => "-w",
+            _ if self.line.verb() == "report" => {
+                return Some(Advice::new(ONLY_HTML).with_examples_of(self.line));
+            }
             _ => {
                 return Some(Advice::new(
                     "use -w with one of these formats: simple, table, json or fields",

@@ -133,8 +133,13 @@ fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
     };
     let Some(error) = error else {
         let is_read = line.operands().first().is_some_and(|(_, first)| operands::is_input(first));
-        let misplaced =
-            if is_read { None } else { of_any_line().or_else(|| operands::misplaced(line)) };
+        let misplaced = if is_read {
+            flags::with_one_dash(line)
+                .or_else(|| operands::input_misspelt(line))
+                .map(|advice| Advice { is_guess: true, ..advice })
+        } else {
+            of_any_line().or_else(|| operands::misplaced(line))
+        };
         return misplaced.or_else(|| accepted::advice(line));
     };
     if !error.use_stderr() {

@@ -58,11 +58,14 @@ fn takes_input_and_text(line: &Line<'_>) -> bool {
 
 /// Answers a line that the parser accepts, but whose first operand is no input.
 pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
-    server_as_input(line).or_else(|| input_last(line)).or_else(|| {
-        let advice =
-            input_misspelt(line).or_else(|| input_as_id(line)).or_else(|| input_forgotten(line))?;
-        Some(Advice { is_guess: true, ..advice })
-    })
+    server_as_input(line).or_else(|| input_last(line)).or_else(|| backup_as_data_dir(line)).or_else(
+        || {
+            let advice = input_misspelt(line)
+                .or_else(|| input_as_id(line))
+                .or_else(|| input_forgotten(line))?;
+            Some(Advice { is_guess: true, ..advice })
+        },
+    )
 }
 
 /// Finds the input after the key, as grep and most other tools take it, or after the output.
@@ -92,15 +95,29 @@ pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
     Some(Advice::new(sentence).corrected(corrected.words()))
 }
 
+/// Finds the backup after --data-dir, and the new directory in the place of the backup.
+fn backup_as_data_dir(line: &Line<'_>) -> Option<Advice> {
+    let [(at, dir)] = line.operands()[..] else { return None };
+    let flag = line.given(&["--data-dir"]).filter(|_| line.verb() == "restore")?;
+    let backup = flag.value.filter(|it| Path::new(it).is_file() && likeness(dir) == 0)?;
+    let swapped = Line::new(line.program, line.replaced(at..at + 1, &[&backup]));
+    let advice = Advice::new("the backup and the new data dir are swapped");
+    Some(advice.corrected(swapped.replaced(flag.words, &["--data-dir", dir])))
+}
+
 /// Finds the only file whose name differs from that of the missing input by one typing error or by an extension. It does not correct the line, because
 /// the names of two backups may differ as little.
-fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
-    let &(_, first) = line.operands().first()?;
-    let path = Path::new(first);
-    let name = path.file_name()?.to_str().filter(|name| name.len() > 3 && !path.exists())?;
+pub(super) fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
+    let mut inputs = Vec::from_iter(line.operands().into_iter().map(|(_, it)| Path::new(it)));
+    if !is_among(&line.verb().replace(' ', "-"), "diff kube-diff doctor recover report verify") {
+        inputs.truncate(1);
+    }
+    let path = inputs.iter().find(|path| !path.exists())?;
+    let name = path.file_name()?.to_str().filter(|name| name.len() > 3)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let names = dir.read_dir().ok()?.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let similar = Vec::from_iter(names.filter(|other| {
+    let unused = names.filter(|other| !inputs.contains(&path.with_file_name(other).as_path()));
+    let similar = Vec::from_iter(unused.filter(|other| {
         strsim::damerau_levenshtein(name, other) == 1
             || other.strip_prefix(name).is_some_and(|rest| rest.starts_with('.'))
     }));

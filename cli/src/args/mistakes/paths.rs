@@ -8,12 +8,16 @@ use super::{
     operands::{is_data_dir, is_input},
 };
 
+pub(super) const ONLY_HTML: &str =
+    "`report` writes only HTML. Specify the output file with --output";
+
 /// Applies the first rule that fits, whether or not the parser accepts the line.
 pub(super) fn advice(line: &Line<'_>) -> Option<Advice> {
     let advice = match line.verb().as_str() {
         "recover" => data_dir_as_output(line),
         "salvage" => data_dir_to_salvage(line),
         "save" | "convert" => other_compression(line),
+        "report" => other_report_format(line),
         "compact" => revision_as_path(line),
         _ => None,
     };
@@ -84,6 +88,18 @@ fn other_compression(line: &Line<'_>) -> Option<Advice> {
     let new = unused(stem.trim_end_matches(".tar").trim_end_matches(".db"), ".db.zst")?;
     let advice = Advice::new(format!("etcdsnap compresses with zstd, so name the output {new}"));
     Some(advice.corrected(line.replaced(at..at + 1, &[&new])))
+}
+
+/// Finds the name of a document that is not HTML after the inputs of `report`.
+fn other_report_format(line: &Line<'_>) -> Option<Advice> {
+    let [_, .., (at, output)] = line.operands()[..] else { return None };
+    let (stem, extension) = output.rsplit_once('.')?;
+    if !is_among(extension, "pdf md txt docx") || line.given(&["-o", "--output"]).is_some() {
+        return None;
+    }
+    let new = unused(stem, ".html")?;
+    let advice = Advice::new(ONLY_HTML);
+    Some(advice.corrected(line.replaced(at..at + 1, &["--output", &new])))
 }
 
 /// Finds the revision as the first operand, as `etcdctl compact` takes it.

@@ -22,6 +22,8 @@ const CORRECTED: &[(&str, &str)] = &[
     // The format.
     ("verify snapshot.db --json", "verify snapshot.db -w json"),
     ("verify snapshot.db -json", "verify snapshot.db -w json"),
+    ("status snapshot.db -format json", "status snapshot.db -w json"),
+    ("kube get data pods -yaml", "kube get data pods -o yaml"),
     ("info --format json data", "info -w json data"),
     ("kube get data pods -w yaml", "kube get data pods -o yaml"),
     // The output.
@@ -32,10 +34,12 @@ const CORRECTED: &[(&str, &str)] = &[
     ("report data --html out.html", "report data --output out.html"),
     ("restore snapshot.db new", "restore snapshot.db --data-dir new"),
     ("report data out.html", "report data --output out.html"),
+    ("report data out.pdf", "report data --output out.html"),
     // The input.
     ("info --data-dir data", "info data"),
     ("get --db=snapshot.db /a", "get snapshot.db /a"),
     ("restore --snapshot snapshot.db --dir new", "restore snapshot.db --data-dir new"),
+    ("restore --data-dir snapshot.db new", "restore --data-dir new snapshot.db"),
     ("defrag data", "defrag --data-dir data"),
     // Commands of etcdctl, etcdutl and kubectl.
     ("endpoint status data", "info data"),
@@ -49,6 +53,7 @@ const CORRECTED: &[(&str, &str)] = &[
     ("deleted data -n shop", "kube deleted data -n shop"),
     // Flags of other tools, typing errors, and values that belong to another flag.
     ("get data /a --revision 5", "get data /a --rev 5"),
+    ("get data /a -revision 5", "get data /a --rev 5"),
     ("get data /a --rev 2h", "get data /a --at 2h"),
     (
         "kube get data secrets --encryption-key k.json",
@@ -94,6 +99,10 @@ const CORRECTED: &[(&str, &str)] = &[
 /// What was typed, and a part of the fix.
 const EXPLAINED: &[(&str, &str)] = &[
     ("info snapshot.bd", "did you mean snapshot.db?"),
+    ("verify snapshot.bd", "did you mean snapshot.db?"),
+    ("diff data snapshot.bd", "did you mean snapshot.db?"),
+    ("verify *.db", "does not expand"),
+    ("find snapshot.db -name shop", "like grep"),
     ("get data /a --limit ten", "specify a whole number"),
     ("get /a", "usage: etcdsnap get FILE-OR-DATA-DIR /a\n"),
     ("kube get pods -n shop", "usage: etcdsnap kube get FILE-OR-DATA-DIR pods -n shop\n"),
@@ -101,6 +110,7 @@ const EXPLAINED: &[(&str, &str)] = &[
     ("recover data", "pass --output FILE for a snapshot"),
     ("restore snapshot.db --yes", "only works with --apply"),
     ("save data out.db --encrypt", "public key"),
+    ("report data --format pdf", "only HTML"),
     ("info data -o out.txt", "redirect"),
     ("get data /a /b", "use --prefix"),
     ("explain crc mismatch", "in quotes"),

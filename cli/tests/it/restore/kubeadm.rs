@@ -99,7 +99,7 @@ fn a_node_gets_a_data_dir_beside_its_old_one_and_a_manifest_for_it() {
         assert_eq!(fs::read_dir(node.lib("etcd")).unwrap().count(), 0);
         let (exit, _, said) = node.restore(&[]);
         assert_eq!(exit, Some(2), "{name}: {said}");
-        assert!(said.contains("choose another directory: --data-dir"), "{said}");
+        assert!(said.contains("choose another directory with --data-dir"), "{said}");
     }
 }
 
