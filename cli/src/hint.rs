@@ -58,7 +58,7 @@ pub fn said(hint: Hint) -> String {
         Hint::DeltasTo(to) => format!("add --to {to} to `restore` or `save` to use the deltas up to that revision"),
         Hint::Plaintext => "give etcdsnap more memory, or omit --no-plaintext-temp and set TMPDIR to a trusted directory".to_owned(),
         Hint::Identity => "pass its key with --identity FILE".to_owned(),
-        Hint::Stores => "`cargo install --path cli --features stores` builds etcdsnap with support for object stores".to_owned(),
+        Hint::Stores => "`cargo install --locked --path cli --features stores` builds etcdsnap with support for object stores".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
     }
 }
