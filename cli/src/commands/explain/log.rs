@@ -18,7 +18,7 @@ use super::{
     line::Line,
     messages::{self, DOCTOR, ELECTIONS, INDEX_PANIC, Message},
     panic::Panic,
-    speaker::Speaker,
+    speaker::{Speaker, announced_errors},
 };
 use crate::{
     args::Format,
@@ -168,6 +168,8 @@ struct Tally {
     has_cause: bool,
     /// The last server or tool that a line gave away, and that line.
     running: Option<(Speaker, u64)>,
+    /// The last line of the errors that a tool has announced. The list can be longer than [`NEAR_LINES`].
+    list_end: u64,
     /// Messages that a stack trace may still follow, each with its line and its likely speaker.
     open: Vec<(&'static Message, u64, Option<Speaker>)>,
     panic: Option<Panic>,
@@ -182,6 +184,9 @@ impl Tally {
         }
         if let Some(speaker @ (Speaker::Server | Speaker::Tool)) = own {
             self.running = Some((speaker, number));
+            self.list_end = number.saturating_add(announced_errors(line).unwrap_or(0));
+        } else if let Some((_, at)) = self.running.as_mut().filter(|_| number <= self.list_end) {
+            *at = number;
         }
         // Every healthy member starts an election too.
         if line.has(&["raft.node: ", " elected leader "]) {

@@ -21,12 +21,15 @@ const FRAMES: &[(Speaker, &[&str])] = &[
     (Speaker::Server, &["etcdserver.", "etcdmain.", "embed.startetcd"]),
 ];
 
+/// The beginning of the line after which `snapshot status` lists the errors of bbolt. One of them may be a panic.
+const CHECK_FAILED: &str = "snapshot file integrity check failed";
+
 const MARKS: &[(Speaker, &[&str])] = &[
     (
         Speaker::Server,
         &["etcdmain", "embed/", "\"etcdserver/", "| etcdserver:", " etcd[", "restored snapshot"],
     ),
-    (Speaker::Tool, &["restoring snapshot", "snapshot restore", "snapshot status"]),
+    (Speaker::Tool, &["restoring snapshot", "snapshot restore", "snapshot status", CHECK_FAILED]),
     (
         Speaker::Validation,
         &[
@@ -74,6 +77,12 @@ impl Speaker {
         let name = rest.split(|letter: char| !letter.is_ascii_alphanumeric()).next()?;
         OWN_NAMES.split(' ').all(|own| own != name).then_some(Self::ApiServer)
     }
+}
+
+/// Returns the number of errors that `snapshot status` announces in `line`. Each follows on a line of its own.
+pub fn announced_errors(line: &Line) -> Option<u64> {
+    let rest = line.text.split_once(CHECK_FAILED)?.1.strip_prefix(". ")?;
+    rest.split_once(" errors found")?.0.parse().ok()
 }
 
 fn first(table: &[(Speaker, &[&str])], line: &Line) -> Option<Speaker> {

@@ -58,6 +58,24 @@ fn the_text_around_an_error_tells_who_printed_it() {
 }
 
 #[test]
+fn the_errors_that_snapshot_status_lists_are_about_the_backup() {
+    let failed =
+        |count| format!("Error: snapshot file integrity check failed. {count} errors found.\n");
+    let panic = "panic: assertion failed: Page expected to be: 10, but self identifies as 0\n";
+    let pages = "page 7: unreachable unfreed\n".repeat(300);
+    for (said, wanted) in [
+        (failed(1) + panic, "backup-damaged"),
+        (failed(301) + &pages + panic, "backup-damaged"),
+        // The user has shortened the list, and has added the log of a server.
+        (failed(301) + "I | etcdmain: etcd Version\n" + panic, "page-header backup-damaged"),
+        (failed(301) + panic + "etcdserver.NewServer()", "page-header backup-damaged"),
+        (failed(1) + &"other\n".repeat(300) + panic, "page-header backup-damaged"),
+    ] {
+        assert_eq!(ids(&said).join(" "), wanted, "{said}");
+    }
+}
+
+#[test]
 fn symptoms_follow_their_cause() {
     let log = "walpb: crc mismatch\netcdserver: no leader\nError:  context deadline exceeded";
     assert_eq!(ids(log), ["wal-checksum", "no-leader", "no-answer"]);
