@@ -71,7 +71,7 @@ pub fn trials(suite: &mut Suite) {
     for name in ["kube-36", "kube-37-secretbox"] {
         suite.add(
             format!("serve::an_api_server_reads_{}", name.replace('-', "_")),
-            Needs::default().and_fixtures().and_exact_kube(),
+            Needs::lines(&[Line::V36]).and_fixtures().and_exact_kube(),
             move |dir| api_server(name, dir),
         );
     }
