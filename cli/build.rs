@@ -27,6 +27,7 @@ fn main() {
     println!("cargo::rerun-if-env-changed=ETCDSNAP_COMMIT");
     let commit = env::var("ETCDSNAP_COMMIT").ok().or_else(head);
     println!("cargo::rustc-env=COMMIT={}", commit.as_deref().unwrap_or("unknown"));
+    println!("cargo::rustc-env=BUILD_OPT_LEVEL={}", env::var("OPT_LEVEL").unwrap_or_default());
     // `strip` in a profile would miss an install from the package, which has none of the workspace's profiles.
     let is = |name, value| env::var(name).is_ok_and(|set| set == value);
     if is("PROFILE", "release") && is("DEBUG", "false") && is("CARGO_CFG_TARGET_ENV", "gnu") {

@@ -8,6 +8,7 @@ mod commands;
 mod context;
 mod exit;
 mod hint;
+mod host_guard;
 mod input;
 #[cfg(feature = "live")]
 mod live;

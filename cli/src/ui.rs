@@ -20,10 +20,14 @@ use crate::output;
 const PATIENCE: Duration = Duration::from_millis(500);
 /// Minimum time between two updates of the bar, or two lines of JSON.
 const TICK: Duration = Duration::from_millis(200);
+/// From this size on, an unoptimised build is noticeably slow. A new WAL segment is smaller.
+const LARGE_INPUT_BYTES: u64 = 100_000_000;
 
 /// Shows progress, and checks whether the user wants to stop.
 pub struct Ui {
     quiet: AtomicBool,
+    /// Whether a large input should still cause the note about an optimised build.
+    suggests_install: AtomicBool,
     started: Instant,
     interrupt: Arc<AtomicBool>,
     /// The same for object stores, which `serve` and `archive` still need after the signal that ends them.
@@ -83,8 +87,11 @@ impl Ui {
     }
 
     fn showing(how: How, quiet: bool) -> Self {
+        let is_unoptimised = env!("BUILD_OPT_LEVEL") == "0";
+        let is_on_terminal = matches!(how, How::Bar(_));
         Self {
             quiet: quiet.into(),
+            suggests_install: AtomicBool::new(is_unoptimised && is_on_terminal),
             started: Instant::now(),
             interrupt: Arc::default(),
             stops_transfers: Arc::default(),
@@ -185,6 +192,12 @@ impl Ui {
 
 impl Progress for Ui {
     fn begin(&self, stage: &'static str, total_bytes: u64) {
+        if total_bytes >= LARGE_INPUT_BYTES && self.suggests_install.swap(false, Ordering::Relaxed)
+        {
+            self.note("note: this build is not optimised, so it is slow on large inputs");
+            self.note("note: to install the fast one, run: cargo install --locked --path cli");
+        }
+
         let mut shown = self.lock();
         self.done.store(0, Ordering::Relaxed);
         shown.complete_stage();

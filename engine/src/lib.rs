@@ -99,6 +99,13 @@
 #[cfg(test)]
 extern crate self as etcdsnap_engine;
 
+#[cfg(test)]
+#[path = "../tests/it/cpu_time.rs"]
+mod cpu_time;
+#[cfg(test)]
+#[path = "../tests/it/sweep.rs"]
+mod sweep;
+
 mod base;
 mod error;
 mod forensics;

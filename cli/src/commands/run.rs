@@ -14,7 +14,7 @@ use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot, documented},
     context::Context,
     exit::{Answer, say_command},
-    input, output, suggest,
+    host_guard, input, output, suggest,
     ui::Ui,
 };
 
@@ -27,6 +27,9 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     let ui = Ui::new(arguments.global.progress, arguments.global.quiet);
     ui.catch_signals()?;
     let note = arguments.connection.decide(&arguments.command)?;
+    if arguments.command.is_on_node() {
+        host_guard::before_examining_node();
+    }
     let unpacking = input::unpacking(&arguments.global, &ui)?;
     output::set_verbose(arguments.global.verbose);
     output::spool_with(unpacking.clone());

@@ -76,6 +76,7 @@ impl Endpoint {
         if self.is_unix {
             return Ok(Box::new(UnixStream::connect(&self.address).await?));
         }
+        crate::host_guard::before_using_address(&self.address);
         let stream = TcpStream::connect(&self.address).await?;
         stream.set_nodelay(true)?;
         Ok(Box::new(stream))

@@ -59,6 +59,7 @@ impl Running {
             served.start_leases()?;
             runtime.spawn(lease::expire(api.clone()));
         }
+        crate::host_guard::before_using_address(&settings.listen.to_string());
         let stop = api.end();
         let (address, server) = runtime.block_on(async {
             let listener = TcpListener::bind(settings.listen).await;

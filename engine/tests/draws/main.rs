@@ -10,6 +10,8 @@ mod answers;
 mod harness;
 mod nights;
 mod packed;
+#[path = "../it/sweep.rs"]
+mod sweep;
 
 use etcdsnap_engine::{
     jobs::{PlainWords, recover},
@@ -28,18 +30,12 @@ fn draws_from_recorded_lives_exit_with_0_only_if_nothing_is_lost() {
     }
 
     // The answers of the fixed draws may only change on purpose.
-    let mut lines = Vec::new();
+    let mut described = Vec::new();
     for (seed, (exit, json)) in &tally.answers {
         answers::keep(&format!("draw {seed}"), json);
         let answer = serde_json::from_str(json).unwrap();
-        lines.push(format!("{seed}: exit {exit} {}", answers::describe(&answer)));
+        described.push(format!("draw {seed}\n  exit {exit}\n{}", answers::describe(&answer)));
     }
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/draws/answers.txt");
-    if std::env::var_os("ETCDSNAP_BLESS").is_some() {
-        std::fs::write(path, lines.join("\n") + "\n").unwrap();
-    }
-    let pinned = std::fs::read_to_string(path).unwrap();
-    let changed = Vec::from_iter(pinned.lines().zip(&lines).filter(|(old, new)| old != new));
-    assert!(changed.is_empty(), "ETCDSNAP_BLESS=1 accepts these changes: {changed:#?}");
-    assert_eq!(pinned.lines().count(), lines.len());
+    answers::assert_pinned(path.as_ref(), &described);
 }

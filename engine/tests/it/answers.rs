@@ -1,46 +1,96 @@
-//! Describes an answer in one line, so that a file can pin many of them. Sentences are left out, because their wording may change.
+//! Pins the decisions in many answers, in a form that a reviewer can read. Sentences are left out,
+//! because their wording may change.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeMap, fs, path::Path};
 
 use serde_json::Value;
 
-/// The field with the free space, which depends on the machine.
-const FREE_SPACE: &str = "available";
+use super::sweep::TestLevel;
 
 /// The finding that depends on the second in which the test has copied each file.
 const FILE_TIMES: &str = "written-last";
 
-/// The fields that a line shows. Its checksum also covers the others.
-const SHOWN: [&str; 6] = ["verdict", "rule", "revision", "status", "code", "removed"];
+/// The fields that are pinned wherever they occur, in the order of the output.
+const FIELDS: &str = "path paths heldBy part status verdict doubt rule base logs recoverFrom dbFrom \
+    kind revision bumpRevision keys entriesApplied entriesUncommitted entries writes firstRevision \
+    damaged removed findings warnings holes repairs";
 
-/// The most important values of `answer`, and a checksum of all values that are not sentences.
+/// The objects and lists of objects that get lines of their own.
+const SECTIONS: &str =
+    "members differences lacking recovery salvage choices taken ledger leftOut backups companions";
+
+/// The lists of advised commands.
+const STEPS: [&str; 3] = ["next", "nextShort", "settle"];
+
+/// Lists the verdict, the findings, the chosen inputs, the status of each file and the advised
+/// commands.
 pub fn describe(answer: &Value) -> String {
-    let mut fields = Vec::new();
-    collect("", answer, &mut fields);
-    let mut shown = Vec::new();
-    for (name, value) in fields.iter().filter(|(name, _)| SHOWN.contains(name)) {
-        let word = if *name == "removed" { format!("removed={value}") } else { value.clone() };
-        if !shown.contains(&word) {
-            shown.push(word);
-        }
-    }
-    let all = String::from_iter(fields.iter().map(|(name, value)| format!("{name}={value};")));
-    // FNV-1a.
-    let sum = all
-        .bytes()
-        .fold(0x811c_9dc5_u32, |sum, byte| (sum ^ u32::from(byte)).wrapping_mul(0x0100_0193));
-    format!("{} #{sum:08x}", shown.join(" "))
+    describe_object("answer", answer, "  ")
 }
 
-fn collect<'v>(name: &'v str, value: &'v Value, fields: &mut Vec<(&'v str, String)>) {
-    match value {
-        _ if name == FREE_SPACE || value.get("code").is_some_and(|code| code == FILE_TIMES) => {}
-        Value::Object(all) => all.iter().for_each(|(name, value)| collect(name, value, fields)),
-        Value::Array(all) => all.iter().for_each(|value| collect(name, value, fields)),
-        Value::String(text) if text.contains(' ') => fields.push((name, String::new())),
-        Value::String(text) => fields.push((name, text.clone())),
-        other => fields.push((name, other.to_string())),
+fn describe_object(label: &str, object: &Value, indent: &str) -> String {
+    let fields = FIELDS.split(' ').filter_map(|name| describe_field(name, &object[name]));
+    let fields = String::from_iter(fields);
+    let mut text =
+        if fields.is_empty() { String::new() } else { format!("{indent}{label}:{fields}\n") };
+
+    let inner_indent = format!("{indent}  ");
+    for section in SECTIONS.split(' ') {
+        for item in items(&object[section]) {
+            text += &describe_object(section, item, &inner_indent);
+        }
     }
+
+    for list in STEPS {
+        let commands = items(&object[list]).iter().filter_map(|step| step["command"].as_str());
+        for command in commands.filter(|command| !command.is_empty()) {
+            text += &format!("{inner_indent}{list}: {}\n", command.replace('\n', "\\n"));
+        }
+    }
+    text
+}
+
+fn describe_field(name: &str, value: &Value) -> Option<String> {
+    let words = items(value).iter().filter_map(|item| match item.get("code").unwrap_or(item) {
+        Value::String(text) => (text != FILE_TIMES).then(|| text.escape_debug().to_string()),
+        Value::Number(number) if number.as_u64() != Some(0) => Some(number.to_string()),
+        Value::Bool(true) => Some("true".to_owned()),
+        _ => None,
+    });
+    let mut words = Vec::from_iter(words);
+    words.dedup();
+    (!words.is_empty()).then(|| format!(" {name}={}", words.join(",")))
+}
+
+fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(items) => items,
+        single => std::slice::from_ref(single),
+    }
+}
+
+/// Compares `answers` with those in the file at `path`. Each begins with a line that names it. The
+/// README's command passes only a sample.
+pub fn assert_pinned(path: &Path, answers: &[String]) {
+    let is_sample = TestLevel::selected() == TestLevel::Sample;
+    if !is_sample && std::env::var_os("ETCDSNAP_BLESS").is_some() {
+        fs::write(path, answers.join("\n")).unwrap();
+    }
+
+    let file = fs::read_to_string(path).unwrap();
+    let pinned =
+        BTreeMap::from_iter(file.split("\n\n").map(|answer| (answer.lines().next(), answer)));
+    let mut changes = String::new();
+    for answer in answers {
+        let expected = pinned.get(&answer.lines().next()).map_or("nothing", |text| text.trim_end());
+        if expected != answer.trim_end() {
+            changes += &format!("expected: {expected}\nfound: {answer}\n");
+        }
+    }
+
+    assert!(changes.is_empty(), "{changes}ETCDSNAP_TESTS=gate ETCDSNAP_BLESS=1 accepts this");
+    assert!(is_sample || pinned.len() == answers.len(), "some pinned answers were not checked");
 }
 
 /// Writes the whole `text` of an answer into the directory that `ETCDSNAP_ANSWERS` names.

@@ -1,10 +1,7 @@
 //! Small files that claim to be huge. Guards against files of a few MiB that take hours or all memory, because many
 //! references make the engine read the same bytes again.
 
-use std::{
-    collections::HashSet,
-    time::{Duration, Instant},
-};
+use std::{collections::HashSet, time::Duration};
 
 use etcdsnap_engine::{
     bolt::{Db, check::check, layout, map::PageMap},
@@ -18,6 +15,8 @@ use etcdsnap_engine::{
     snapshot::{Image, verify},
 };
 use prost::Message;
+
+use crate::cpu_time::within_cpu_time;
 
 const PAGE: usize = 4096;
 
@@ -123,10 +122,12 @@ fn slow_value(len: usize) -> Vec<u8> {
 /// Reads a file in every way that a command reads an unknown one, including salvage. Returns the findings of the page
 /// check.
 fn read(name: &str, bytes: &[u8]) -> Vec<Finding> {
-    let began = Instant::now();
+    within_cpu_time(Duration::from_secs(5), || read_in_every_way(name, bytes))
+}
+
+fn read_in_every_way(name: &str, bytes: &[u8]) -> Vec<Finding> {
     let db = Db::from_bytes(bytes, Limits::default()).unwrap();
     let findings = check(&db, &Silent).unwrap();
-    let checked = began.elapsed();
     let verification = verify(&Image::split(bytes), Limits::default(), &Silent).unwrap();
     assert!(!verification.is_sound(), "{name} is called sound");
     let store = Store::new(db);
@@ -142,9 +143,6 @@ fn read(name: &str, bytes: &[u8]) -> Vec<Finding> {
         }
     }
     Carver::new(bytes, Limits::default(), &Silent).unwrap().run(&Silent, &mut |_| true).unwrap();
-    let took = began.elapsed();
-    println!("{name}: {} bytes, check {checked:?}, all {took:?}", bytes.len());
-    assert!(took < Duration::from_secs(5), "{name} took {took:?}");
     let said: usize = findings.iter().map(|finding| finding.message.len()).sum();
     assert!(said < 16 * bytes.len() + (1 << 20), "{name}: {said} bytes of messages");
     findings.into_iter().filter(|finding| finding.severity == Severity::Damage).collect()

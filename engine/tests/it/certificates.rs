@@ -1,6 +1,7 @@
 //! Compares certificates in objects with the results of Go's crypto/x509. Guards against an expiring certificate that
 //! is missed, and a private key that is shown.
 
+use std::time::Duration;
 use std::{collections::BTreeMap, fs, path::PathBuf};
 
 use etcdsnap_engine::kube::{
@@ -9,7 +10,10 @@ use etcdsnap_engine::kube::{
 };
 use serde_json::Value;
 
-use crate::sweep::positions;
+use crate::{
+    cpu_time::within_cpu_time,
+    sweep::{positions, sample_or, sampled},
+};
 
 fn vectors() -> Value {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../testdata/kube/certificates.json");
@@ -126,7 +130,7 @@ fn changed_certificates_do_not_panic_and_lose_their_signer() {
         STANDARD.decode(der["data"]["cert"].as_str().unwrap()).unwrap()
     };
     let mut parsed = 0;
-    for at in positions(der.len(), 4) {
+    for at in sampled(8, positions(der.len(), 4)) {
         for change in [1, 0x80, 0xff] {
             let mut changed = der.clone();
             changed[at] ^= change;
@@ -140,22 +144,22 @@ fn changed_certificates_do_not_panic_and_lose_their_signer() {
             }
         }
     }
-    assert!(parsed > 100, "{parsed}");
+    assert!(parsed > sample_or(10, 100), "{parsed}");
 }
 
 #[test]
 fn hostile_texts_are_searched_quickly() {
     use base64::{Engine as _, engine::general_purpose::STANDARD};
-    let start = std::time::Instant::now();
-    // PEM headers without an end, and base64 nested three times.
-    let mut certificates = Certificates::default();
-    certificates.add(&secret(&b"-----BEGIN CERTIFICATE-----\n".repeat(50_000)));
-    certificates.add(&secret(&b"LS0tLS1CRUdJTi".repeat(100_000)));
-    let mut layers = b"-----BEGIN CERTIFICATE-----".to_vec();
-    for _ in 0..12 {
-        layers = STANDARD.encode([b"-----BEGIN ", &layers[..]].concat()).into_bytes();
-    }
-    certificates.add(&secret(&layers));
-    assert_eq!(certificates.finish(0, 0), []);
-    assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+    within_cpu_time(Duration::from_secs(20), || {
+        // PEM headers without an end, and base64 nested three times.
+        let mut certificates = Certificates::default();
+        certificates.add(&secret(&b"-----BEGIN CERTIFICATE-----\n".repeat(50_000)));
+        certificates.add(&secret(&b"LS0tLS1CRUdJTi".repeat(100_000)));
+        let mut layers = b"-----BEGIN CERTIFICATE-----".to_vec();
+        for _ in 0..12 {
+            layers = STANDARD.encode([b"-----BEGIN ", &layers[..]].concat()).into_bytes();
+        }
+        certificates.add(&secret(&layers));
+        assert_eq!(certificates.finish(0, 0), []);
+    });
 }

@@ -26,7 +26,7 @@ use etcdsnap_engine::{
     synthetic::Workload,
 };
 
-use crate::sweep::{amount, positions};
+use crate::sweep::{amount, positions, sampled};
 
 /// A generated snapshot, and the same compressed.
 pub struct Pair {
@@ -94,7 +94,7 @@ fn every_changed_byte_is_found_in_its_frame() {
     let table = zeekstd::SeekTable::from_seekable(&mut Cursor::new(&pair.bytes)).unwrap();
     let ends: Vec<u64> =
         (1..table.num_frames()).map(|one| table.frame_end_comp(one).unwrap()).collect();
-    for at in positions(pair.bytes.len(), 6) {
+    for at in sampled(8, positions(pair.bytes.len(), 6)) {
         let path = pair.flipped(at);
         let frame = ends.iter().copied().rfind(|end| *end <= at as u64).unwrap_or(0);
         let Verified { sound, findings, .. } = verified(&path);
@@ -160,7 +160,7 @@ fn the_index_answers_as_the_snapshot_does() {
     let (path, all) = (pair.file(&pair.bytes), read(&pair.plain, Which::default()).unwrap());
     let some = all.iter().step_by(997).chain(all.last());
     let keys = some.flat_map(|kv| [12, 30, kv.key.len()].map(|len| kv.key[..len].to_vec()));
-    for key in keys.chain([vec![], vec![0], vec![0xff]]) {
+    for key in sampled(8, keys.chain([vec![], vec![0], vec![0xff]])) {
         let wanted: Vec<_> = all.iter().filter(|kv| kv.key.starts_with(&key)).cloned().collect();
         assert!(read(&path, Which::Prefix(key.clone())).unwrap() == wanted);
         let exact = wanted.into_iter().find(|kv| kv.key == key);
@@ -192,6 +192,7 @@ impl ReadAt for Counting {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn one_key_needs_one_chunk_and_one_block() {
     let file = Arc::new(Counting::new(Pair::new(12_000, (500, 900)).bytes));
     let container = Container::open(file.clone()).unwrap().unwrap();
@@ -237,6 +238,7 @@ fn a_false_manifest_or_index_with_right_checksums_is_found() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_earlier_revision_has_values_of_any_length() {
     for (keys, value_bytes) in [(3000, (0, 3)), (300, (0, 20_000)), (4, (1 << 20, 3 << 20))] {
         let (pair, revision) = (Pair::new(keys, value_bytes), 2 * keys as i64 - 1);

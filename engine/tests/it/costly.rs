@@ -1,6 +1,8 @@
 //! Guards against logs that are designed to be slow. The cost of a replay may grow with the log and the state, but
 //! not with their product. Each log has 100 kB of requests that are cheap to write and expensive to apply.
 
+use std::time::Duration;
+
 use etcdsnap_engine::{
     limits::Limits,
     pb::{
@@ -20,12 +22,15 @@ use etcdsnap_engine::{
 };
 use prost::Message;
 
-use crate::replay::made::{empty, from_empty};
+use crate::{
+    cpu_time::within_cpu_time,
+    replay::made::{empty, from_empty},
+};
 
 /// Size of a log in bytes.
 const LOG: usize = 100_000;
-/// Maximum processor time for a log in milliseconds. Most take 50 ms, but quadratic work takes seconds.
-const MOST: u64 = 700;
+/// Most logs take 50 ms, but quadratic work takes seconds.
+const CPU_LIMIT: Duration = Duration::from_millis(700);
 
 /// An entry's type and data.
 type Data = (i32, Vec<u8>);
@@ -174,31 +179,14 @@ fn applied(line: Line, log: &[u8]) -> Replayed {
     replay(&db, &log, &boot, Until::default(), &Silent).unwrap()
 }
 
-/// Returns the processor time of this thread in milliseconds, which does not depend on the load of the machine.
-fn processor_ms() -> u64 {
-    let stat = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
-    stat.split(' ').next().unwrap().parse::<u64>().unwrap() / 1_000_000
-}
-
-/// Applies `log` in this thread only. Fails if it takes too long.
+/// Applies `log`. Fails if that takes too long.
 fn is_quick(what: &str, line: Line, log: &[u8]) -> Replayed {
-    let pool = rayon::ThreadPoolBuilder::new().num_threads(1).use_current_thread().build();
-    let start = processor_ms();
-    let replayed = pool.as_ref().map_or_else(
-        // This thread was already turned into a pool of one.
-        |_| applied(line, log),
-        |pool| pool.install(|| applied(line, log)),
-    );
-    let took = processor_ms() - start;
-    println!(
-        "{what}: {took} ms, {} refused of {}",
-        replayed.report.refused, replayed.report.applied
-    );
-    assert!(took < MOST, "{what}: {took} ms");
-    replayed
+    println!("{what}");
+    within_cpu_time(CPU_LIMIT, || applied(line, log))
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn passwords_are_hashed_once_and_at_a_bounded_cost() {
     let user = |n: usize, password: usize| {
         let add =

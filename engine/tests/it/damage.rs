@@ -1,7 +1,7 @@
 //! Damages snapshots of a real member. Guards against undetected damage, panics, endless work, and reports that
 //! depend on the number of threads.
 
-use std::{sync::OnceLock, time::Instant};
+use std::{sync::OnceLock, time::Duration};
 
 use etcdsnap_engine::{
     bolt::{ReadError, check::check},
@@ -16,8 +16,9 @@ use proptest::prelude::*;
 use rayon::prelude::*;
 
 use crate::{
+    cpu_time::within_cpu_time,
     members::databases,
-    sweep::{amount, positions},
+    sweep::{amount, positions, sample_or, sampled},
 };
 
 /// The snapshot of a member with users, leases and a compaction; see `testdata/README.md`.
@@ -42,7 +43,7 @@ fn threads(count: usize) -> rayon::ThreadPool {
 fn every_flipped_byte_is_detected_and_located_if_possible() {
     let sound = snapshot();
     assert!(verified(sound).unwrap().is_sound());
-    let (located, digest_only) = Vec::from_iter(positions(sound.len(), 400))
+    let (located, digest_only) = Vec::from_iter(positions(sound.len(), sample_or(4000, 400)))
         .into_par_iter()
         .map(|at| {
             let mut bytes = sound.to_vec();
@@ -124,7 +125,7 @@ fn a_wrong_length_is_explained() {
 fn every_truncation_is_reported() {
     let sound = snapshot();
     let lengths = (0..sound.len()).step_by(509).chain(sound.len() - 600..sound.len());
-    for len in lengths.collect::<Vec<_>>() {
+    for len in sampled(8, lengths.collect::<Vec<_>>()) {
         let bytes = &sound[..len];
         let verification = verified(bytes);
         if len == sound.len() - 32 {
@@ -142,7 +143,10 @@ fn every_truncation_is_reported() {
 
 /// Reads bytes in every way, whatever they contain.
 fn read_all(bytes: &[u8]) -> String {
-    let began = Instant::now();
+    within_cpu_time(Duration::from_secs(10), || describe_all_results(bytes))
+}
+
+fn describe_all_results(bytes: &[u8]) -> String {
     let image = Image::split(bytes);
     let mut out = format!("{:?}", verify(&image, Limits::default(), &Silent));
     if let Ok(db) = image.db(Limits::default()) {
@@ -158,7 +162,6 @@ fn read_all(bytes: &[u8]) -> String {
             out += &hashes;
         }
     }
-    assert!(began.elapsed().as_secs() < 10, "took {:?}", began.elapsed());
     out
 }
 
@@ -184,7 +187,7 @@ fn seal(bytes: &mut [u8]) {
 
 /// ETCDSNAP_LONG runs thousands of cases.
 fn cases() -> ProptestConfig {
-    ProptestConfig::with_cases(amount(64, 4000))
+    ProptestConfig::with_cases(sample_or(8, amount(64, 4000)))
 }
 
 proptest! {

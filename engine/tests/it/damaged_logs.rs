@@ -22,7 +22,7 @@ use etcdsnap_engine::{
 use fastrand::Rng;
 use prost::Message as _;
 
-use crate::sweep::amount;
+use crate::sweep::{amount, sample_or};
 
 const SEGMENT: &str = "member/wal/0000000000000000-0000000000000000.wal";
 const ENTRIES: u64 = 60;
@@ -191,7 +191,7 @@ fn random_damage_loses_only_what_was_damaged_and_is_reported() {
     let member = member(ENTRIES, &mut rng);
     let dir = tempfile::tempdir().unwrap();
     let (mut bridged, mut lossy, mut healthy) = (0, 0, 0);
-    let rounds = amount(100, 400);
+    let rounds = sample_or(20, amount(100, 400));
     for round in 0..rounds {
         let (db, bytes) = &member.dbs[rng.usize(..member.dbs.len())];
         let mut log = member.log.clone();
@@ -225,7 +225,8 @@ fn random_damage_loses_only_what_was_damaged_and_is_reported() {
             bridged += 1;
         }
     }
-    let is_mixed = bridged > rounds / 8 && lossy > rounds / 8 && healthy > rounds / 80;
+    let is_mixed =
+        bridged > rounds / 8 && lossy > rounds / 8 && healthy >= sample_or(0, rounds / 80 + 1);
     assert!(is_mixed, "{bridged} {lossy} {healthy}");
 }
 

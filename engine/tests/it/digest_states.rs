@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 use serde_json::{Value, json};
 
 use crate::container::{Counting, Pair, verified};
-use crate::sweep::positions;
+use crate::sweep::{positions, sampled};
 
 const SPAN: usize = 64 << 10;
 const FIELD: &str = "sha256States";
@@ -125,7 +125,7 @@ fn a_change_in_any_span_is_found_whatever_the_states_say() {
         changed.as_chunks_mut::<SPAN>().0.swap(first, second);
         (second, changed)
     });
-    for (span, changed) in flipped.chain(swapped) {
+    for (span, changed) in sampled(4, flipped.chain(swapped)) {
         let mut forged = Vec::new();
         container::write(
             Contents::File { bytes: &changed, sha256: None },
@@ -172,7 +172,9 @@ fn wrong_states_on_intact_data_give_only_a_note() {
         .into_iter()
         .chain(unfit)
         .map(|states| (Some(states), vec![(Code::DigestStates, Severity::Note)]));
-    for (states, wanted) in wrong.chain([(None, vec![]), (Some(encoded(&right)), vec![])]) {
+    for (states, wanted) in
+        sampled(3, wrong.chain([(None, vec![]), (Some(encoded(&right)), vec![])]))
+    {
         let file = with_states(&pair.bytes, states);
         let found = verified(&pair.file(&file));
         assert_eq!(

@@ -18,7 +18,7 @@ use etcdsnap_engine::{
 use serde::Deserialize;
 use serde_json::Value;
 
-use crate::members::unpack;
+use crate::{members::unpack, sweep::sample_or};
 
 /// A value, and how API servers treat it, by the name of their configuration.
 #[derive(Deserialize)]
@@ -159,7 +159,8 @@ fn wrong_keys_never_decrypt_a_value() {
     let value = secret.value();
     let mut random = fastrand::Rng::with_seed(17);
     let mut wrong = 0;
-    for _ in 0..20_000 {
+    let tries = sample_or(1000, 20_000);
+    for _ in 0..tries {
         let key: [u8; 32] = std::array::from_fn(|_| random.u8(..));
         let text = format!(
             r#"{{"kind": "EncryptionConfig", "apiVersion": "v1", "resources": [{{"resources": ["secrets"],
@@ -169,7 +170,7 @@ fn wrong_keys_never_decrypt_a_value() {
         let refused = refused(&Configuration::parse(&text).unwrap(), &secret, &value);
         wrong += u32::from(matches!(refused, Refused::WrongKey { .. }));
     }
-    assert!(wrong > 19_990, "{wrong}");
+    assert!(wrong > tries - 10, "{wrong}");
 }
 
 #[test]

@@ -22,6 +22,7 @@ use proptest::prelude::*;
 use crate::{
     cut::{Model, Modelled, model},
     members::databases,
+    sweep::sample_or,
 };
 
 fn on_threads<T: Send>(count: usize, work: impl FnOnce() -> T + Send) -> T {
@@ -186,7 +187,7 @@ fn predicted(file: &[u8], seen: &[Option<i64>], to: i64) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(150))]
+    #![proptest_config(ProptestConfig::with_cases(sample_or(20, 150)))]
 
     #[test]
     fn every_record_is_counted_once_in_its_category(

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     path::{Path, PathBuf},
-    time::{Duration, Instant},
+    time::Duration,
 };
 
 use etcdsnap_engine::{
@@ -25,6 +25,8 @@ use etcdsnap_engine::{
 };
 use prost::Message as _;
 use serde_json::{Value, json};
+
+use crate::cpu_time::within_cpu_time;
 
 /// Writes a database with these keys and values.
 fn store(path: &Path, records: impl IntoIterator<Item = (String, String)>) {
@@ -56,10 +58,9 @@ fn object(version: &str, kind: &str, name: &str) -> String {
 fn table(path: &Path, arguments: &[&str]) -> Vec<u8> {
     let mut options = GetOptions::new(Time::from_seconds(1_800_000_000));
     options.arguments = arguments.iter().map(|&word| word.to_owned()).collect();
-    let start = Instant::now();
-    let got = get(path, &options, &Silent, Vec::new).unwrap().answer;
-    println!("{arguments:?}: {} objects in {:?}", got.shown, start.elapsed());
-    assert!(start.elapsed() < Duration::from_secs(30), "{:?}", start.elapsed());
+    let got = within_cpu_time(Duration::from_secs(30), || {
+        get(path, &options, &Silent, Vec::new).unwrap().answer
+    });
     got.text.concat()
 }
 
@@ -108,6 +109,7 @@ fn every_object_is_exported_to_its_own_file_within_the_directory() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn columns_of_a_hostile_definition_fill_neither_memory_nor_disk() {
     let dir = tempfile::tempdir().unwrap();
     let input = dir.path().join("input.db");
@@ -138,6 +140,7 @@ fn columns_of_a_hostile_definition_fill_neither_memory_nor_disk() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_resource_for_each_key_takes_no_time() {
     let dir = tempfile::tempdir().unwrap();
     let input = dir.path().join("input.db");
@@ -148,6 +151,7 @@ fn a_resource_for_each_key_takes_no_time() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn certificates_in_fields_with_long_names_take_neither_time_nor_memory() {
     let dir = tempfile::tempdir().unwrap();
     let input = dir.path().join("input.db");
@@ -158,13 +162,13 @@ fn certificates_in_fields_with_long_names_take_neither_time_nor_memory() {
         "x".repeat(700_000): fields,
     });
     store(&input, [("/registry/configmaps/shop/c".to_owned(), text.to_string())]);
-    let start = Instant::now();
-    let now = (std::time::UNIX_EPOCH, Duration::ZERO);
-    let found = certs(&input, &kube::Options::default(), now, &Silent).unwrap().answer;
-    assert_eq!(found.unreadable.len(), 50_000);
-    let bytes: usize = found.unreadable.iter().map(String::len).sum();
-    assert!(bytes < 60_000_000, "{bytes} bytes");
-    assert!(start.elapsed() < Duration::from_secs(60), "{:?}", start.elapsed());
+    within_cpu_time(Duration::from_secs(60), || {
+        let now = (std::time::UNIX_EPOCH, Duration::ZERO);
+        let found = certs(&input, &kube::Options::default(), now, &Silent).unwrap().answer;
+        assert_eq!(found.unreadable.len(), 50_000);
+        let bytes: usize = found.unreadable.iter().map(String::len).sum();
+        assert!(bytes < 60_000_000, "{bytes} bytes");
+    });
 }
 
 #[test]

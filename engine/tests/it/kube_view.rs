@@ -20,12 +20,13 @@ use etcdsnap_engine::{
 use proptest::prelude::*;
 use serde_json::{Value, json};
 
-use crate::{kubectl::options, members::unpack};
+use crate::{kubectl::options, members::unpack, sweep::sample_or};
 
 const PRINTED: &str = include_str!("../../../testdata/kube/kubectl.txt");
 const TEMPLATES: &str = include_str!("../../../testdata/kube/templates.json");
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_output_equals_kubectls() {
     let dir = unpack("kube-36");
     let mut differences = String::new();
@@ -205,7 +206,7 @@ fn a_stored_pod_has_the_same_row_as_its_json() {
     let version = Version::new(36);
     let mut random = fastrand::Rng::with_seed(7);
     let (mut rows, mut damaged) = (std::collections::HashSet::new(), 0);
-    for _ in 0..5000 {
+    for _ in 0..sample_or(300, 5000) {
         let pod = Object::decode(random_pod(&mut random).to_string().as_bytes()).unwrap();
         let mut stored = version.encode(&pod).unwrap();
         let row =
@@ -219,7 +220,8 @@ fn a_stored_pod_has_the_same_row_as_its_json() {
             damaged += 1;
         }
     }
-    assert!(rows.len() > 1000 && damaged > 1000, "{} rows, {damaged}", rows.len());
+    let least = sample_or(30, 1000);
+    assert!(rows.len() > least && damaged > least, "{} rows, {damaged}", rows.len());
 }
 
 /// Generates nested JSON with few different names, so that random paths match something.
@@ -254,6 +256,7 @@ proptest! {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_path_that_selects_too_many_values_is_an_error() {
     let deep = (0..100).fold(Value::Null, |inner, _| json!({"a": inner}));
     let wide = Value::from(vec![deep; 2000]);

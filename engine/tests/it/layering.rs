@@ -10,6 +10,8 @@ use std::{
 use crate::paths::{modules_used, rooms_used, sources, table};
 
 const ARCHITECTURE: &str = include_str!("../../ARCHITECTURE.md");
+/// Modules that only exist for the unit tests, all of which may use them.
+const TEST_SUPPORT: [&str; 2] = ["cpu_time", "sweep"];
 const HEADER: &str = "| module | may use |";
 
 /// The folders in the picture, the lowest first, each with its modules. One without modules is a module itself.
@@ -45,7 +47,8 @@ fn the_picture_has_every_folder_and_module_and_no_folder_uses_a_later_one() {
         );
         for used in rooms_used(&fs::read_to_string(&path).unwrap(), module.len()) {
             assert!(
-                folders[..=at].iter().any(|(folder, _)| *folder == used),
+                TEST_SUPPORT.contains(&used.as_str())
+                    || folders[..=at].iter().any(|(folder, _)| *folder == used),
                 "{} uses {used}",
                 path.display()
             );
@@ -79,6 +82,7 @@ fn every_module_uses_only_modules_that_the_table_allows() {
                 );
             }
         }
+        used.retain(|used| !TEST_SUPPORT.contains(&used.as_str()));
         used.retain(|used| !["collections", "parallel"].contains(&used.as_str()));
         for used in used.iter().filter(|used| *used != room && !table[room].contains(*used)) {
             wrong.push(format!("{}: room {room} uses {used}", path.display()));

@@ -11,6 +11,7 @@ mod clock;
 mod codes;
 mod container;
 mod costly;
+mod cpu_time;
 mod cut;
 mod damage;
 mod damaged_logs;

@@ -2,6 +2,7 @@
 //! threads, and endless work for hostile files.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use etcdsnap_engine::{
     bolt::{
@@ -17,7 +18,7 @@ use etcdsnap_engine::{
 };
 use proptest::prelude::*;
 
-use crate::{members::databases, sweep::amount};
+use crate::{cpu_time::within_cpu_time, members::databases, sweep::amount};
 
 const PAGE: usize = 4096;
 
@@ -195,9 +196,10 @@ fn pages_with_huge_overflow_claims_are_mapped_in_linear_time() {
         let overflow = (pages - id - 1) as u32;
         bytes[id * PAGE + 12..id * PAGE + 16].copy_from_slice(&overflow.to_le_bytes());
     }
-    let start = std::time::Instant::now();
-    let map = map_of(&bytes, 2).unwrap();
-    assert!(start.elapsed().as_secs() < 5, "{:?}", start.elapsed());
+    let map = within_cpu_time(Duration::from_secs(5), || {
+        let db = Db::from_bytes(&bytes, Limits::default()).unwrap();
+        PageMap::read(&db, &Silent).unwrap()
+    });
     assert!(map.shared() as usize > pages / 2 && !map.is_whole());
     assert_eq!(map.counts().total(), pages as u64);
 }

@@ -16,7 +16,7 @@ use proptest::prelude::*;
 use crate::members::databases;
 use crate::{
     buckets::{Contents, Entry, all_options, assert_sound},
-    sweep::amount,
+    sweep::{amount, sample_or},
     write::buckets,
     write_bbolt::Bench,
 };
@@ -70,6 +70,7 @@ fn an_empty_patch_only_increments_the_transaction_id() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn entries_can_be_appended_to_trees_of_every_size() {
     // Pages of 1 KiB with small entries, from an empty inline bucket to three levels of branches.
     let options = Options { page_size: PageSize::new(1024).unwrap(), ..Options::default() };
@@ -177,7 +178,7 @@ fn change_all(bytes: &[u8]) -> (Vec<u8>, Contents) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(amount(4, 32)))]
+    #![proptest_config(ProptestConfig::with_cases(sample_or(1, amount(4, 32))))]
 
     #[test]
     fn any_buckets_can_be_patched_twice(
@@ -197,7 +198,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(256))]
+    #![proptest_config(ProptestConfig::with_cases(sample_or(16, 256)))]
 
     #[test]
     fn damaged_pages_give_an_error_or_a_patch_of_limited_size(

@@ -4,13 +4,15 @@
 //! `testdata/kube/rbac.json.zst` contains 40 clusters with random roles and bindings, 50 requests for each, and the
 //! answers.
 
-use std::{collections::BTreeSet, fs, path::PathBuf, time::Instant};
+use std::{collections::BTreeSet, fs, path::PathBuf, time::Duration};
 
 use etcdsnap_engine::kube::{
     Object,
     rbac::{Action, Grant, Policy, Request, User, list},
 };
 use serde_json::{Value, json};
+
+use crate::cpu_time::within_cpu_time;
 
 fn vectors() -> Vec<Value> {
     let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../testdata/kube/rbac.json.zst");
@@ -194,17 +196,17 @@ fn huge_roles_are_evaluated_in_linear_time() {
         objects.push(binding(&number.to_string(), "huge", subject));
     }
     let policy = policy(&objects);
-    let start = Instant::now();
-    let action = Action::Resource {
-        group: "r1",
-        resource: "r2",
-        subresource: "",
-        namespace: "shop",
-        name: "r3",
-    };
-    let request = Request { verb: "r4", action };
-    assert_eq!(policy.who_can(&request).len(), 5_001);
-    assert!(policy.can(&User::new("ann", &[]), &request).is_some());
-    assert_eq!(list(&policy, &User::new("ann", &[]), "shop").len(), 1);
-    assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+    within_cpu_time(Duration::from_secs(20), || {
+        let action = Action::Resource {
+            group: "r1",
+            resource: "r2",
+            subresource: "",
+            namespace: "shop",
+            name: "r3",
+        };
+        let request = Request { verb: "r4", action };
+        assert_eq!(policy.who_can(&request).len(), 5_001);
+        assert!(policy.can(&User::new("ann", &[]), &request).is_some());
+        assert_eq!(list(&policy, &User::new("ann", &[]), "shop").len(), 1);
+    });
 }

@@ -32,6 +32,7 @@ impl Progress for Stages {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn three_questions_cost_one_replay() {
     let (dir, stages) = (unpack("crashed-36"), Stages::default());
     let data = dir.path().join("data");
@@ -59,6 +60,7 @@ fn three_questions_cost_one_replay() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_compressed_snapshot_is_unpacked_once_and_a_changed_file_is_opened_again() {
     let (dir, stages) = (unpack("crashed-36"), Stages::default());
     let [data, plain, packed] = ["data", "s.db", "s.zst"].map(|name| dir.path().join(name));

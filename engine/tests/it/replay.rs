@@ -43,6 +43,7 @@ fn hash(source: &Source) -> HashKv {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn crashed_members_have_the_hash_of_their_restarted_server() {
     for (name, line) in [
         ("crashed-34", Line::V3_4),
@@ -70,6 +71,7 @@ fn crashed_members_have_the_hash_of_their_restarted_server() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn members_of_clusters_and_clean_ones_have_the_hash_of_the_live_server() {
     for (name, data) in [
         ("cluster3-35", "n0"),

@@ -24,7 +24,10 @@ use etcdsnap_engine::{
     staging::remains,
 };
 
-use crate::{members::databases, sweep::amount};
+use crate::{
+    members::databases,
+    sweep::{amount, sampled},
+};
 
 /// Pass the scene, the directory and the step to the child.
 const SCENE: &str = "ETCDSNAP_TEST_SCENE";
@@ -191,7 +194,9 @@ fn a_kill_before_any_step_leaves_no_output_or_a_complete_one() {
     if let Ok(told) = std::env::var(SCENE) {
         return child(&told);
     }
-    for scene in SCENES.into_iter().filter(|scene| amount(USUAL.contains(&scene.name), true)) {
+    for scene in
+        sampled(3, SCENES.into_iter().filter(|scene| amount(USUAL.contains(&scene.name), true)))
+    {
         let whole = prepared(scene);
         assert!(run(scene.name, usize::MAX, whole.path()), "{}", scene.name);
         let wanted: Vec<_> =

@@ -1,8 +1,48 @@
-//! Sizes the sweeps. With `ETCDSNAP_LONG=1` they are exhaustive; otherwise they try a small part.
+//! Decides how many cases a sweep tries, and which slow tests run.
+#![allow(dead_code, reason = "several test binaries share this file")]
+
+/// How thorough a run of the tests is. Each level includes those before it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum TestLevel {
+    /// The README's command, which tries a small sample of each sweep.
+    #[default]
+    Sample,
+    /// `ETCDSNAP_TESTS=gate`
+    Gate,
+    /// `ETCDSNAP_TESTS=release`
+    Release,
+    /// `ETCDSNAP_LONG=1`, which makes the sweeps exhaustive.
+    Long,
+}
+
+impl TestLevel {
+    /// Returns the level that the environment selects.
+    pub fn selected() -> Self {
+        if std::env::var("ETCDSNAP_LONG").is_ok_and(|value| !value.is_empty() && value != "0") {
+            return Self::Long;
+        }
+        match std::env::var("ETCDSNAP_TESTS").unwrap_or_default().as_str() {
+            "" => Self::Sample,
+            "gate" => Self::Gate,
+            "release" => Self::Release,
+            other => panic!("ETCDSNAP_TESTS must be gate or release, not {other}"),
+        }
+    }
+}
 
 /// Returns `long` in a long run, and otherwise `usual`.
 pub fn amount<T>(usual: T, long: T) -> T {
-    if std::env::var_os("ETCDSNAP_LONG").is_some() { long } else { usual }
+    if TestLevel::selected() == TestLevel::Long { long } else { usual }
+}
+
+/// Returns `sample` for the README's command, and otherwise `whole`.
+pub fn sample_or<T>(sample: T, whole: T) -> T {
+    if TestLevel::selected() == TestLevel::Sample { sample } else { whole }
+}
+
+/// Returns one of every `stride` cases for the README's command, and otherwise all of them.
+pub fn sampled<T>(stride: usize, cases: impl IntoIterator<Item = T>) -> impl Iterator<Item = T> {
+    cases.into_iter().step_by(sample_or(stride, 1))
 }
 
 /// Returns every position below `len` in a long run. Otherwise returns one from each `stride` of them, the same in

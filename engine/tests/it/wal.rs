@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use crate::{
     members::{case, unpack},
-    sweep::amount,
+    sweep::{amount, sample_or},
 };
 
 /// Number of bytes at the end of a log to truncate and flip.
@@ -99,7 +99,7 @@ fn good_to(places: &[Place], end: usize) -> Option<u64> {
 fn a_truncated_log_is_intact_up_to_the_last_complete_record() {
     for name in swept() {
         let Tailed { bytes, places } = tail_of(name);
-        let (mut boundaries, stride) = (0, amount(7, 1));
+        let (mut boundaries, stride) = (0, sample_or(71, amount(7, 1)));
         let is_tried = |len: &usize| {
             len.is_multiple_of(stride) || places.iter().any(|place| place.end == *len)
         };
@@ -141,7 +141,7 @@ fn a_flipped_byte_ends_the_log_before_its_record_unless_it_is_padding() {
         let all = read(&bytes).last_index();
         let (mut damaged, mut lengths, mut harmless) = (0, 0, 0);
         for place in places.iter().rev().take(LAST_RECORDS) {
-            let (data, stride) = (place.start + 16..place.padding, amount(11, 1));
+            let (data, stride) = (place.start + 16..place.padding, sample_or(111, amount(11, 1)));
             for at in (place.start..place.end)
                 .filter(|at| !data.contains(at) || at.is_multiple_of(stride))
             {

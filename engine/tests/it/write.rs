@@ -15,7 +15,7 @@ use proptest::prelude::*;
 
 use crate::{
     buckets::{Contents, Entry, all_options},
-    sweep::amount,
+    sweep::{amount, sample_or},
 };
 
 fn numbered(count: u32, value: usize) -> Contents {
@@ -171,7 +171,7 @@ fn every_count_of_leaves_around_the_limits_of_branches_reads_back() {
     // levels.
     let options = Options { page_size: PageSize::new(1024).unwrap(), ..Options::default() };
     let fill = BucketOptions { fill: Fill::FULL, sequence: 0 };
-    for count in (1..=160).chain(2490..=2560) {
+    for count in (1..=160).chain(2490..=2560).step_by(sample_or(20, 1)) {
         let contents = in_bucket(numbered(count, 600));
         assert_eq!(Contents::read_file(&contents.write(options, fill, 3)), contents);
     }
@@ -305,7 +305,7 @@ pub fn buckets() -> impl Strategy<Value = Contents> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(amount(6, 48)))]
+    #![proptest_config(ProptestConfig::with_cases(sample_or(2, amount(6, 48))))]
 
     #[test]
     fn any_buckets_read_back_as_they_were_written(

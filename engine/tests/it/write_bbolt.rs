@@ -136,7 +136,7 @@ fn bbolt_accepts_every_shape_at_every_page_size() {
 }
 
 #[test]
-#[ignore = "needs bbolt from testdata/peers/build"]
+#[ignore = "slow: runs in the release checks, with bbolt from testdata/peers/build"]
 fn bbolt_accepts_300_000_entries_at_every_fill() {
     let bench = Bench::new();
     let contents = one(values(300_000, 17, 40));

@@ -57,8 +57,7 @@ fn the_json_fields_of_answers_do_not_change() {
         "dryRun path replaced kind bytes sha256 keys blankedPages blanked sameFindings findings lost gained \
          entriesUncommitted revisionCommitted files space"
     );
-    let mut options = restore::Options::default();
-    options.dry_run = true;
+    let mut options = dry_restore_in(dir.path());
     let one = "dryRun name memberId dataDir walDir start restored ";
     let all = "clusterId members revision keys sourceRevision compactRevision entriesReplayed entriesUncommitted \
                revisionCommitted v2Keys verified checked removed files space findings owner";
@@ -119,8 +118,7 @@ fn incompatible_options_are_refused_with_a_hint() {
     let dir = unpack("kube-36");
     let snapshot = dir.path().join("snapshot.db");
     let refused = |change: &dyn Fn(&mut restore::Options)| {
-        let mut options = restore::Options::default();
-        options.dry_run = true;
+        let mut options = dry_restore_in(dir.path());
         change(&mut options);
         let error = restore::restore(&snapshot, &options, &Silent).unwrap_err();
         assert!(!error.to_string().contains("--"), "{error}");
@@ -134,6 +132,18 @@ fn incompatible_options_are_refused_with_a_hint() {
     let Cause::Restore(Error::Orphans { orphans }) = undecided.cause() else { panic!() };
     assert_eq!(orphans.len(), 2);
     refused(&|options| options.plan.contents.keys.keep = vec![b"/nothing/".to_vec()]);
+}
+
+/// A dry run checks that it could write its target, which is in the current directory by default.
+fn dry_restore_in(dir: &Path) -> restore::Options {
+    let mut options = restore::Options::default();
+    options.plan = etcdsnap_engine::restore::Options::one_member(
+        "default",
+        "http://localhost:2380",
+        dir.join("new"),
+    );
+    options.dry_run = true;
+    options
 }
 
 /// Records the reported remains of killed runs.

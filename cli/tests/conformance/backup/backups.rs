@@ -30,12 +30,14 @@ const KEYS: &str = "age-keygen -o key; age-keygen -y key > public; age-keygen -o
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let name = format!("backups::standard_tools_restore_a_backup_of_{}", line.tag());
-        suite.add(name, Needs::lines(&[line]).and_tools(TOOLS), move |dir| {
-            standard_tools(line, dir)
-        });
+        suite.for_release_if(line != Line::V36).add(
+            name,
+            Needs::lines(&[line]).and_tools(TOOLS),
+            move |dir| standard_tools(line, dir),
+        );
     }
     let needs = || Needs::lines(&[Line::V36]).and_tools(TOOLS).and_fixtures();
-    suite.add("backups::every_command_reads_every_form", needs(), every_form);
+    suite.for_release().add("backups::every_command_reads_every_form", needs(), every_form);
     suite.add("backups::wrong_keys_tampering_and_damage_are_told_apart", needs(), told_apart);
     suite.add("backups::a_full_disk_leaves_the_old_backup", needs(), full_disk);
     suite.add("backups::metrics_with_labels_have_their_own_series", needs(), labelled);

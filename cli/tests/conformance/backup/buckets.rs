@@ -28,25 +28,32 @@ const BOTH: [&str; 2] = ["small.db", "big.db"];
 type Night = fn(&Bucket) -> Result<()>;
 
 pub fn trials(suite: &mut Suite) {
-    let nights: [(&str, Night); 12] = [
-        ("a_link_of_3_mbit_finishes", slow),
-        ("a_silent_store_is_asked_again", silent),
+    let quick_nights: [(&str, Night); 6] = [
         ("a_signal_ends_and_aborts_an_upload", terminated),
-        ("credentials_that_only_write_save", write_only),
         ("object_lock_gets_checksums", locked),
-        ("a_store_without_conditions_saves_and_warns", unconditional),
         ("a_lost_answer_is_a_success", lost_answer),
-        ("a_key_with_two_slashes_is_skipped", odd_key),
-        ("prune_goes_on_after_an_archived_object", archived),
         ("profiles_work_or_are_refused_by_name", profiles),
         ("another_region_is_named", region),
         ("mistakes_are_named_before_any_work", mistakes),
     ];
+    let slow_nights: [(&str, Night); 6] = [
+        ("a_link_of_3_mbit_finishes", slow),
+        ("a_silent_store_is_asked_again", silent),
+        ("credentials_that_only_write_save", write_only),
+        ("a_store_without_conditions_saves_and_warns", unconditional),
+        ("a_key_with_two_slashes_is_skipped", odd_key),
+        ("prune_goes_on_after_an_archived_object", archived),
+    ];
     for (server, needs) in s3_servers() {
-        for (name, night) in nights {
-            suite.add(format!("buckets::{name}_in_{server}"), needs.clone(), move |dir| {
-                night(&Bucket::new(server, dir, false)?)
-            });
+        for (nights, is_slow) in [(quick_nights, false), (slow_nights, true)] {
+            for (name, night) in nights {
+                let name = format!("buckets::{name}_in_{server}");
+                suite.for_release_if(is_slow && server == "moto_server").add(
+                    name,
+                    needs.clone(),
+                    move |dir| night(&Bucket::new(server, dir, false)?),
+                );
+            }
         }
         suite.add(format!("buckets::a_ca_bundle_is_trusted_in_{server}"), needs, move |dir| {
             Desk::new(dir).ok(CERTIFICATES)?;

@@ -22,16 +22,24 @@ pub fn trials(suite: &mut Suite) {
             needs.clone().and_tools(&["zstd"]),
             move |dir| chunks(name, dir),
         );
-        suite.add(format!("stores::a_shelf_in_{name}"), needs, move |dir| in_server(name, dir));
+        suite.for_release_if(name == "moto_server").add(
+            format!("stores::a_shelf_in_{name}"),
+            needs,
+            move |dir| in_server(name, dir),
+        );
     }
     let needs =
         Needs { stores: true, ..Needs::default() }.and_tools(&["azurite", "curl", "openssl"]);
-    suite.add("stores::a_shelf_in_azurite", needs, in_azure);
-    suite.add("stores::a_shelf_in_files", Needs { stores: true, ..Needs::default() }, |dir| {
-        let desk = Desk::new(dir);
-        shelf(&desk, "file://$PWD/shelf")?;
-        desk.ok("test -z \"$(find shelf -perm /077)\"").map(drop)
-    });
+    suite.for_release().add("stores::a_shelf_in_azurite", needs, in_azure);
+    suite.for_gate().add(
+        "stores::a_shelf_in_files",
+        Needs { stores: true, ..Needs::default() },
+        |dir| {
+            let desk = Desk::new(dir);
+            shelf(&desk, "file://$PWD/shelf")?;
+            desk.ok("test -z \"$(find shelf -perm /077)\"").map(drop)
+        },
+    );
 }
 
 fn in_azure(dir: &Path) -> Result<()> {

@@ -15,6 +15,7 @@ use super::node::Node;
 use crate::support::{
     api_server::Cluster,
     gateway::{bytes, list, text},
+    host_guard::guard_host,
     markdown::repository,
     ours,
     run::{Ran, run},
@@ -200,7 +201,7 @@ fn plain(words: &[String], variables: &Variables, mounts: &[Mount]) -> Result<Co
         Ok(format!("{flag}{}{}", mount.source.display(), &path[mount.target.len()..]))
     };
     let mut command = tied(ours::command().get_program().as_ref());
-    command.env_clear().env("TMPDIR", moved("/tmp")?);
+    guard_host(command.env_clear()).env("TMPDIR", moved("/tmp")?);
     for (name, value) in variables {
         command.env(name, moved(value)?);
     }

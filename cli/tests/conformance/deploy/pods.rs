@@ -35,7 +35,9 @@ const TOOLS: &[&str] = &["buildah", "moto_server", "curl", "openssl", "age-keyge
 pub fn trials(suite: &mut Suite) {
     let needs = || Needs { stores: true, ..Needs::lines(&[Line::V36]).and_kube() };
     let plain = needs().and_tools(&TOOLS[1..]);
-    suite.add("deploy::every_pod_does_its_job", plain, |dir| live(dir, Runtime::Plain));
+    suite
+        .for_release()
+        .add("deploy::every_pod_does_its_job", plain, |dir| live(dir, Runtime::Plain));
     if is_long() {
         let needs = needs().and_tools(TOOLS).and_abilities(&[Ability::Mounting]);
         suite.add("deploy::every_pod_does_its_job_in_the_image", needs, |dir| {

@@ -9,6 +9,7 @@ use super::{
     shipped,
 };
 use crate::support::{
+    host_guard::guard_host,
     ours,
     peers::{Line, Needs},
     run::run,
@@ -85,6 +86,6 @@ pub fn service(node: &Node, name: &str, settings: &[(&str, &str)]) -> Result<Com
             })),
         };
     }
-    command.env_clear().envs(variables).current_dir(node.path("/"));
+    guard_host(command.env_clear()).envs(variables).current_dir(node.path("/"));
     Ok(command)
 }

@@ -28,17 +28,17 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
         let tag = line.tag();
-        suite.add(
+        suite.for_release_if(line != Line::V37).add(
             format!("crashed::every_kind_of_request_is_replayed_as_{tag}_does"),
             Needs::lines(&[line, Line::V37]),
             move |dir| every_kind(line, dir),
         );
-        suite.add(
+        suite.for_release_if(line != Line::V34).add(
             format!("crashed::at_random_moments_{tag}"),
             Needs::lines(&[line, Line::V37]),
             move |dir| at_random_moments(line, dir),
         );
-        suite.add(
+        suite.for_release_if(line != Line::V36).add(
             format!("crashed::fixture_crashed_{tag}_is_what_the_server_serves"),
             Needs::lines(&[line, Line::V37]).and_fixtures(),
             move |dir| fixture(&format!("crashed-{tag}"), line, dir),
@@ -63,7 +63,7 @@ pub fn trials(suite: &mut Suite) {
             move |dir| fixture(name, line, dir),
         );
     }
-    suite.add(
+    suite.for_release().add(
         "crashed::a_member_upgraded_from_34_to_37_with_a_crash_in_every_step",
         Needs::lines(&Line::ALL),
         upgraded,

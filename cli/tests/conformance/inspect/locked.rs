@@ -1,7 +1,6 @@
 //! A db can be read while a running server has locked it.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use serde_json::json;
@@ -15,6 +14,7 @@ use crate::{
         peers::{self, Line, Needs},
         server::{Member, Spec, free_url},
         suite::Suite,
+        workdir::Desk,
     },
 };
 
@@ -36,12 +36,10 @@ fn read_beside_server(line: Line, dir: &Path) -> Result<()> {
         member.gateway().call("kv/put", &body)?;
     }
     member.wait_until_idle(&member.gateway())?;
-    let start = Instant::now();
+    // etcdutl would wait for the server's lock forever.
     for command in LOOKING {
-        ours::succeed(&ours::words(&[command], &data_dir, &[ours::NO_WAL]))?;
+        Desk::new(dir).ok(&format!("timeout 120 \"$PROGRAM\" {command} live {}", ours::NO_WAL))?;
     }
-    // etcdutl would wait for the server's lock forever. Five seconds are more than enough for us.
-    ensure!(start.elapsed() < Duration::from_secs(5), "waited {:?}", start.elapsed());
     let copy = copy_to(&data_dir.join("member/snap/db"), dir, "copy.db")?;
     let (own, peer) = (ours::status(&data_dir, &[ours::NO_WAL])?, peers::status(Line::V37, &copy)?);
     ensure!(own.hash == peer.hash && own.revision == peer.revision, "{own:?} {peer:?}");

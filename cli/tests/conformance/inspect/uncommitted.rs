@@ -29,14 +29,14 @@ const ALL: [&str; 2] = ["--commit", "all"];
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.add(
+        suite.for_release_if(line != Line::V36).add(
             format!("uncommitted::entries_of_a_{}_leader_are_shown_and_counted", line.tag()),
             Needs::lines(&[line]),
             move |dir| lonely_leader(line, dir),
         );
     }
     for line in [Line::V35, Line::V36] {
-        suite.add(
+        suite.for_release_if(line == Line::V35).add(
             format!("uncommitted::fixture_cluster3_{}_is_what_its_members_said", line.tag()),
             Needs::lines(&[line]).and_fixtures(),
             move |dir| fixture(line, dir),

@@ -25,13 +25,13 @@ use crate::support::{
 pub fn trials(suite: &mut Suite) {
     for line in [Line::V34, Line::V35] {
         for (how, snapshot_count) in [("log", 100_000), ("snapfiles", 50)] {
-            suite.add(
+            suite.for_release_if(line == Line::V34).add(
                 format!("v2data::keys_of_{}_from_{how}_are_those_it_serves", line.tag()),
                 Needs::lines(&[line]),
                 move |dir| random_requests(line, snapshot_count, dir),
             );
         }
-        suite.add(
+        suite.for_release_if(line == Line::V34).add(
             format!("v2data::etcd_3_6_starts_on_data_of_{}_as_said", line.tag()),
             Needs::lines(&[line, Line::V36]),
             move |dir| content_decides(line, dir),

@@ -34,7 +34,7 @@ const SECTOR: usize = 512;
 
 pub fn trials(suite: &mut Suite) {
     for line in Line::ALL {
-        suite.add(
+        suite.for_release_if(line != Line::V34).add(
             format!("power_cut::what_{}_synced_is_kept", line.tag()),
             Needs::lines(&[line]),
             move |dir| cuts(line, dir),

@@ -20,6 +20,7 @@ use tempfile::TempDir;
 
 use crate::support::{
     dataset,
+    host_guard::guard_host,
     peers::{self, Line, Needs},
     suite::Suite,
     workdir::Desk,
@@ -90,13 +91,23 @@ pub fn path() -> String {
         .unwrap_or_else(|| std::env::var("PATH").unwrap_or_default())
 }
 
-/// Gives `command` that `PATH`, unless the test has chosen one.
+/// Gives `command` that `PATH`, unless the test has chosen one, and guards the host's etcd.
 pub fn confine(command: &mut Command) -> &mut Command {
+    guard_host(command);
     let is_chosen = command.get_envs().any(|(name, _)| name == OsStr::new("PATH"));
     if is_chosen { command } else { command.env("PATH", path()) }
 }
 
 pub fn trials(suite: &mut Suite) {
+    let name = "declared::the_default_endpoint_is_refused_on_the_hosts_network";
+    suite.add_isolated(name.to_owned(), Needs::default(), |dir| {
+        let save = "etcdsnap snapshot save out.db --dial-timeout 100ms";
+        Desk::new(dir).expect(save, 2, &["127.0.0.1:2379"])?;
+
+        // The test's own network stands in for that of the host.
+        let as_on_host = format!("ETCDSNAP_TEST_HOST=$(readlink /proc/self/ns/net) {save}");
+        Desk::new(dir).expect(&as_on_host, 99, &["default endpoint"]).map(drop)
+    });
     suite.add(
         "declared::a_test_gets_no_program_that_it_has_not_declared",
         Needs::default(),

@@ -22,6 +22,8 @@ pub mod fleet;
 pub mod gateway;
 #[path = "../../../../engine/tests/it/holes.rs"]
 pub mod holes;
+#[path = "../../it/support/host_guard.rs"]
+pub mod host_guard;
 pub mod judge;
 pub mod kill_under_load;
 #[path = "../../../../engine/tests/it/kubectl.rs"]
@@ -48,6 +50,8 @@ pub mod steward;
 pub mod store_servers;
 pub mod story;
 pub mod suite;
+#[path = "../../../../engine/tests/it/sweep.rs"]
+pub mod sweep;
 pub mod tracer;
 pub mod workdir;
 pub mod writer;

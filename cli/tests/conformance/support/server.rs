@@ -57,11 +57,12 @@ fn program(line: Line) -> Result<Command> {
 /// Returns a command for `program`. The kernel kills the process if the test runner dies.
 pub fn tied(program: &Path) -> Command {
     let setpriv = Path::new("/usr/bin/setpriv");
-    if !setpriv.is_file() {
-        return Command::new(program);
+    let mut command = Command::new(program);
+    if setpriv.is_file() {
+        command = Command::new(setpriv);
+        command.args(["--pdeathsig", "KILL", "--"]).arg(program);
     }
-    let mut command = Command::new(setpriv);
-    command.args(["--pdeathsig", "KILL", "--"]).arg(program);
+    super::host_guard::guard_host(&mut command);
     command
 }
 

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, anyhow};
 use libtest_mimic::{Completion, Failed, Trial};
 
-use crate::support::{declared::confined, machine::Ability, peers::Needs};
+use crate::support::{declared::confined, machine::Ability, peers::Needs, sweep::TestLevel};
 
 /// Returns whether an environment variable is set to something other than `0`.
 pub fn flag(name: &str) -> bool {
@@ -18,16 +18,35 @@ pub fn flag(name: &str) -> bool {
 
 /// Returns whether this is a long run, which tests every byte and every combination.
 pub fn is_long() -> bool {
-    flag("ETCDSNAP_LONG")
+    TestLevel::selected() == TestLevel::Long
 }
 
 /// All tests of this binary.
 #[derive(Default)]
 pub struct Suite {
     trials: Vec<Trial>,
+    level_of_next_test: TestLevel,
 }
 
 impl Suite {
+    /// Marks the next test as too slow for the README's command.
+    pub fn for_gate(&mut self) -> &mut Self {
+        self.level_of_next_test = TestLevel::Gate;
+        self
+    }
+
+    /// Marks the next test as too slow for the gate. Unless it takes minutes in any form, the gate
+    /// needs a faster test of the same feature, for example with one release of etcd.
+    pub fn for_release(&mut self) -> &mut Self {
+        self.level_of_next_test = TestLevel::Release;
+        self
+    }
+
+    /// Like [`Suite::for_release`], for some variants of a test.
+    pub fn for_release_if(&mut self, condition: bool) -> &mut Self {
+        if condition { self.for_release() } else { self }
+    }
+
     /// Adds a test. `body` gets an empty directory, which is removed if the test succeeds.
     pub fn add(
         &mut self,
@@ -37,7 +56,14 @@ impl Suite {
     ) {
         let name = name.into();
         let title = name.clone();
+        let level = std::mem::take(&mut self.level_of_next_test);
         self.trials.push(Trial::ignorable_test(name, move || {
+            if level > TestLevel::selected() {
+                return Ok(Completion::ignored_with(match level {
+                    TestLevel::Gate => "slow: runs in the gate",
+                    _ => "slow: runs in the release checks",
+                }));
+            }
             if let Some(reason) = needs.unavailable() {
                 return Ok(Completion::ignored_with(reason));
             }

@@ -1,14 +1,14 @@
 //! Files that people edit, or mix up. Guards against a backup that stays locked because of a character that nobody sees,
 //! and against an error that hides the mix-up or prints a secret.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use age::secrecy::ExposeSecret as _;
 
-use crate::inspect::facts::case;
+use crate::{inspect::facts::case, support::program::etcdsnap_command, support::sweep::sampled};
 
 fn run(dir: &Path, line: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let ran = command.args(line.split(' ')).current_dir(dir).output().unwrap();
     (ran.status.code(), String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap())
 }
@@ -113,7 +113,7 @@ fn a_file_of_the_wrong_kind_is_named_as_what_it_is() {
     if cfg!(feature = "live") {
         flags.push(("save out --endpoints unix:none --cacert", &["a certificate"]));
     }
-    for (what, bytes) in &files {
+    for (what, bytes) in sampled(4, &files) {
         fs::write(dir.path().join("file"), bytes).unwrap();
         for (line, _) in flags.iter().filter(|(_, right)| !right.contains(what)) {
             let (code, said) = run(dir.path(), &format!("{line} file"));

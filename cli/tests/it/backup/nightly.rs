@@ -65,6 +65,7 @@ fn each_kind_of_output_has_the_digest_that_sha256sum_prints() {
 }
 
 #[test]
+#[ignore = "slow: runs in the release checks"]
 fn thirty_nights_never_lose_the_newest_sound_backup() {
     for flags in
         ["--keep-last 1", &format!("--keep-daily 3 --encrypt {RECIPIENT}"), "--keep-within 2d"]
@@ -274,6 +275,7 @@ fn an_archive_is_as_old_as_its_newest_moment() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn eight_shards_verify_each_backup_of_a_thousand_clusters_once() {
     let dir = two_clusters();
     let dir = dir.path();

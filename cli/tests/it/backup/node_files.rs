@@ -251,6 +251,7 @@ fn a_file_elsewhere_is_kept_but_written_only_on_request() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn files_that_do_not_fit_fail_the_run_and_prune_nothing() {
     let site = Site::new();
     site.save("snapshot.db b.age", 0);
@@ -386,6 +387,7 @@ fn without_node_files_one_line_names_the_key() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_folder_has_pairs_and_the_tar_is_no_backup() {
     let site = Site::new();
     site.save("data shelf/ --created 1000", 0);

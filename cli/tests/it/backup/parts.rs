@@ -1,18 +1,19 @@
 //! Inputs of many files. Guards against a part that no command looks at, while the exit code is 0.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::Value;
 
 use crate::{
     inspect::facts::case,
     recovery::recover::{said, shown},
+    support::program::guarded_command,
 };
 
 /// Runs a line of the shell in `dir`.
 pub fn sh(dir: &Path, line: &str) {
     assert!(
-        Command::new("sh").args(["-ec", line]).current_dir(dir).status().unwrap().success(),
+        guarded_command("sh").args(["-ec", line]).current_dir(dir).status().unwrap().success(),
         "{line}"
     );
 }

@@ -1,14 +1,17 @@
 //! Passphrases under a memory limit. Guards against an abort, and against a backup that is called damaged for it.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
-use crate::inspect::facts::case;
+use crate::{
+    inspect::facts::case,
+    support::program::{ETCDSNAP, guarded_command},
+};
 
 /// Runs a command that must be refused under a `limit` of `ulimit`, and returns what it prints.
 fn refused(dir: &Path, limit: &str, line: &str) -> String {
     let script = format!("ulimit {limit}; exec \"$0\" --threads 1 {line} 2>&1");
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", &script, env!("CARGO_BIN_EXE_etcdsnap")]).current_dir(dir);
+    let mut shell = guarded_command("sh");
+    shell.args(["-ec", &script, ETCDSNAP]).current_dir(dir);
     let ran = shell.env("ETCDSNAP_PASSPHRASE", "released").output().unwrap();
     assert_eq!(ran.status.code(), Some(2), "{line}: {ran:?}");
     String::from_utf8(ran.stdout).unwrap()

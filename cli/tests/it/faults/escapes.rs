@@ -7,7 +7,6 @@ use std::{
     fs::{self, File},
     os::unix::ffi::OsStrExt as _,
     path::Path,
-    process::Command,
     time::{Duration, UNIX_EPOCH},
 };
 
@@ -17,6 +16,7 @@ use tempfile::TempDir;
 use crate::{
     inspect::facts::{case, json},
     manual::terminal::on_terminal,
+    support::program::{etcdsnap_command, guarded_command},
 };
 
 /// The names in the case, and whether a command line can pass them. Each is the end of several keys, and names a user and a role.
@@ -54,7 +54,7 @@ fn is_raw(c: char) -> bool {
 
 /// Returns both outputs of a command, which must have nothing that a terminal obeys or hides.
 fn shown<W: AsRef<OsStr>>(dir: &Path, words: impl IntoIterator<Item = W>) -> String {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let ran = command.args(words).current_dir(dir).env_remove("COLUMNS").output().unwrap();
     let text = String::from_utf8([ran.stdout, ran.stderr].concat());
     let text = text.unwrap_or_else(|_| panic!("{command:?} prints invalid UTF-8"));
@@ -67,7 +67,7 @@ fn typed(text: &str, lead: &str, position: usize) -> BTreeSet<Vec<u8>> {
     let argument = |line: &str| {
         let [first, second] = ["sh", "bash"].map(|shell| {
             let script = format!("{PROGRAMS}\n{}", line.trim_start_matches("undo: "));
-            let ran = Command::new(shell).args(["-c", &script]).output().unwrap();
+            let ran = guarded_command(shell).args(["-c", &script]).output().unwrap();
             assert!(ran.status.success() && ran.stderr.is_empty(), "{line}: {ran:?}");
             ran.stdout.split(|byte| *byte == 0).nth(position).unwrap().to_vec()
         });

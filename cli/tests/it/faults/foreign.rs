@@ -1,16 +1,15 @@
 //! Paths and files that are not what the user expects. Guards against misleading messages.
 
-use std::{
-    fs,
-    os::unix::fs::PermissionsExt as _,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{fs, os::unix::fs::PermissionsExt as _, path::Path, process::Output};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::{bolt::Db, limits::Limits};
 
-use crate::inspect::facts::{case, etcdsnap, json, text, unpack};
+use crate::{
+    inspect::facts::{case, etcdsnap, json, text, unpack},
+    support::program::{ETCDSNAP, etcdsnap_command, guarded_command},
+    support::sweep::sampled,
+};
 
 /// Returns the exit code and standard error.
 fn said(out: &Output) -> (Option<i32>, String) {
@@ -27,13 +26,13 @@ fn missing_permissions_are_reported_as_such() {
     let data = dir.path().join("data");
     let program = dir.path().join("etcdsnap");
     set_mode(dir.path(), 0o755);
-    fs::copy(env!("CARGO_BIN_EXE_etcdsnap"), &program).unwrap();
+    fs::copy(ETCDSNAP, &program).unwrap();
     // Root can read everything. Other users cannot search a directory with mode 0700 or 0000.
     let root = rustix::process::geteuid().is_root();
     let run = |args: &[&str]| {
         if root {
             let nobody = ["--reuid=65534", "--regid=65534", "--clear-groups"];
-            Command::new("setpriv").args(nobody).arg(&program).args(args).output().unwrap()
+            guarded_command("setpriv").args(nobody).arg(&program).args(args).output().unwrap()
         } else {
             etcdsnap(args)
         }
@@ -161,14 +160,14 @@ fn other_file_types_are_identified() {
 fn the_printed_command_unpacks_a_file_whatever_its_name_is() {
     let dir = unpack("clean-36");
     let sh = |script: &str| {
-        Command::new("sh").arg("-c").arg(script).current_dir(dir.path()).output().unwrap()
+        guarded_command("sh").arg("-c").arg(script).current_dir(dir.path()).output().unwrap()
     };
     let snapshot = fs::read(dir.path().join("snapshot.db")).unwrap();
     for name in ["it's the backup", "-backup"] {
         for packer in ["lz4", "base64 -w0", "xxd -p"] {
             let packed = sh(&format!("{packer} < snapshot.db > \"./{name}\""));
             assert!(packed.status.success(), "{packer}: {}", said(&packed).1);
-            let mut verify = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+            let mut verify = etcdsnap_command();
             verify.args(["verify", "--", name]).current_dir(dir.path());
             let (code, told) = said(&verify.output().unwrap());
             assert_eq!(code, Some(2), "{told}");
@@ -223,7 +222,7 @@ fn only_pages_and_buckets_are_shown_for_other_programs_files() {
         ("deep-buckets", "deep.db", "it contains the bucket \"d\""),
         ("page-size-512", "ps512.db", "it contains the bucket \"v1\""),
     ];
-    for (name, file, buckets) in cases {
+    for (name, file, buckets) in sampled(3, cases) {
         let dir = case(name);
         let path = dir.path().join(file);
         let path = text(&path);
@@ -478,8 +477,8 @@ fn a_snapshot_in_a_tar_archive_is_no_damaged_snapshot() {
     let snapshot = fs::read(dir.path().join("snapshot.db")).unwrap();
     let archive = dir.path().join("snapshot.tar");
     // The snapshot then begins where another page size has the second meta page, or a valid meta page is found there.
-    for entries_before in [0, 1, 3, 7] {
-        for name in ["s.db".to_owned(), "long".repeat(60)] {
+    for entries_before in sampled(3, [0, 1, 3, 7]) {
+        for name in sampled(2, ["s.db".to_owned(), "long".repeat(60)]) {
             let mut tar = tar::Builder::new(Vec::new());
             let mut header = tar::Header::new_gnu();
             header.set_entry_type(tar::EntryType::Directory);

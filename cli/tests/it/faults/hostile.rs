@@ -5,7 +5,6 @@ use std::{
     fs::{self, File, FileTimes},
     io::Cursor,
     path::Path,
-    process::Command,
     time::{Duration, SystemTime},
 };
 
@@ -28,6 +27,8 @@ use prost::Message as _;
 use crate::{
     inspect::facts::{case, text},
     support::html::{Piece, is_alone, parse, report, shown},
+    support::program::etcdsnap_command,
+    support::sweep::{sample_or, sampled},
 };
 
 /// Keys with special characters, and how they must be shown.
@@ -171,10 +172,8 @@ fn data_dir(root: &Path, db: &[u8], wal: &[u8]) {
 fn survives(input: &Path, what: &str) -> Option<String> {
     let out = tempfile::tempdir().unwrap();
     let page = out.path().join("report.html");
-    let output = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
-        .args(["report", text(input), "-o", text(&page)])
-        .output()
-        .unwrap();
+    let output =
+        etcdsnap_command().args(["report", text(input), "-o", text(&page)]).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
     assert!(!said.contains("panicked"), "{what}: {said}");
     assert!(matches!(output.status.code(), Some(0..=2)), "{what}: {output:?}");
@@ -212,7 +211,7 @@ fn logs_with_hostile_indexes_have_a_report() {
         &[5, 5, 5],
     ];
     for (number, indexes) in logs.into_iter().enumerate() {
-        for index in [0, 6, u64::MAX] {
+        for index in sampled(3, [0, 6, u64::MAX]) {
             for commit in [5, u64::MAX] {
                 let root = dir.path().join(format!("{number}-{index}-{commit}"));
                 let db = database(vec![("key", Vec::new()), ("meta", meta(index, None))]);
@@ -223,7 +222,7 @@ fn logs_with_hostile_indexes_have_a_report() {
             }
         }
     }
-    assert!(pages > 50, "{pages} of 72 have a page");
+    assert!(pages > sample_or(12, 50), "only {pages} have a page");
 }
 
 #[test]
@@ -240,8 +239,8 @@ fn databases_with_hostile_numbers_have_a_report() {
         &[i64::MAX / 2, i64::MAX / 2 + 1],
     ];
     for revisions in histories {
-        for mark in [None, Some(i64::MIN), Some(-1), Some(0), Some(7), Some(i64::MAX)] {
-            for version in [i64::MIN, 0, i64::MAX] {
+        for mark in sampled(5, [None, Some(i64::MIN), Some(-1), Some(0), Some(7), Some(i64::MAX)]) {
+            for version in sampled(3, [i64::MIN, 0, i64::MAX]) {
                 let records: Pairs = revisions
                     .iter()
                     .map(|main| record(b"/registry/pods/a/b", *main, version, main % 3 == 1))
@@ -294,7 +293,7 @@ fn a_file_with_an_extreme_modification_time_has_a_report() {
     file.set_times(FileTimes::new().set_modified(before)).unwrap();
     let html = survives(&path, "a file of 1969").unwrap();
     assert!(shown(&html).contains("86,400 s before 1970"));
-    let output = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
+    let output = etcdsnap_command()
         .args(["report", text(&path), "-o", "-"])
         .env("SOURCE_DATE_EPOCH", "9000000000000")
         .output()

@@ -1,11 +1,14 @@
 //! Logs that are slow to apply or deeply nested. Guards against commands that never end, and against reporting damage
 //! in a log that a server reads.
 
-use std::{path::Path, time::Instant};
+use std::path::Path;
 
 use serde_json::Value;
 
-use crate::inspect::facts::{case, etcdsnap, json, text};
+use crate::{
+    inspect::facts::{case, etcdsnap, json, text},
+    support::program::{ETCDSNAP, guarded_command},
+};
 
 fn entries(data: &Path, flags: &[&str]) -> Vec<Value> {
     let mut args = vec!["wal", text(data), "-w", "json"];
@@ -20,11 +23,12 @@ fn entries(data: &Path, flags: &[&str]) -> Vec<Value> {
 fn a_password_that_changes_often_is_hashed_once() {
     let dir = case("fuzz-bcrypt-time");
     let data = dir.path().join("data-dir");
-    let start = Instant::now();
-    let users = json(&["auth", text(&data), "-w", "json"]);
+    // One hash takes 50 ms of CPU time.
+    let script = r#"ulimit -t 20; exec "$0" auth "$1" -w json"#;
+    let ran = guarded_command("sh").args(["-ec", script, ETCDSNAP, text(&data)]).output().unwrap();
+    assert!(ran.status.success(), "{ran:?}");
+    let users: Value = serde_json::from_slice(&ran.stdout).unwrap();
     assert_eq!(users["users"].as_array().unwrap().len(), 1, "{users}");
-    // One hash takes 50 ms. The limit is higher because the machine may be busy.
-    assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
 }
 
 /// A transaction with 60 levels, which etcd 3.5.35 applies. Its revision is then 2.

@@ -5,10 +5,13 @@ use std::{
     io::Write as _,
     os::unix::fs::FileExt as _,
     path::Path,
-    process::Command,
 };
 
-use crate::{inspect::facts::case, support::sweep::amount};
+use crate::{
+    inspect::facts::case,
+    support::program::{ETCDSNAP, guarded_command},
+    support::sweep::amount,
+};
 
 /// A compressed snapshot of 8 MiB with all sections.
 const COMPRESSED: &[u8] =
@@ -18,8 +21,8 @@ const PLAIN: &[u8] = include_bytes!("../../../../testdata/released/42d8be2/files
 /// Runs a command under a `limit` of `ulimit`. Returns its exit code, or `None` after a signal, and both outputs.
 fn limited(dir: &Path, limit: &str, line: &str) -> (Option<i32>, String) {
     let script = format!("ulimit -c 0; ulimit {limit}; exec \"$0\" --threads 1 {line} 2>&1");
-    let mut shell = Command::new("sh");
-    shell.args(["-ec", &script, env!("CARGO_BIN_EXE_etcdsnap")]).current_dir(dir);
+    let mut shell = guarded_command("sh");
+    shell.args(["-ec", &script, ETCDSNAP]).current_dir(dir);
     // glibc would otherwise reserve 64 MiB of address space for each thread, if it can.
     let ran = shell.env("MALLOC_ARENA_MAX", "1").env_remove("COLUMNS").output().unwrap();
     (ran.status.code(), String::from_utf8(ran.stdout).unwrap())

@@ -9,13 +9,16 @@ use std::{
         net::UnixListener,
     },
     path::{Path, PathBuf},
-    process::{Command, Output, Stdio},
+    process::{Output, Stdio},
 };
 
 use rustix::fs::{CWD, FileType, Mode};
 use serde_json::Value;
 
-use crate::inspect::facts::{etcdsnap, json, state, text, unpack};
+use crate::{
+    inspect::facts::{etcdsnap, json, state, text, unpack},
+    support::program::{ETCDSNAP, etcdsnap_command, guarded_command},
+};
 
 /// Returns every command that writes a file, with the arguments before the output path.
 fn writers(snapshot: &str) -> Vec<Vec<String>> {
@@ -103,6 +106,7 @@ fn no_device_is_ever_replaced() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn nothing_but_a_file_is_ever_replaced() {
     let dir = unpack("clean-36");
     let at = |name: &str| dir.path().join(name);
@@ -266,7 +270,7 @@ fn open_descriptors_are_written_to_and_never_resolved() {
     let at = |name: &str| dir.path().join(name);
     let snapshot = at("snapshot.db");
     let expected = fs::read(&snapshot).unwrap();
-    let program = env!("CARGO_BIN_EXE_etcdsnap");
+    let program = ETCDSNAP;
     for name in ["-", "/dev/stdout", "/dev/fd/1", "/proc/self/fd/1"] {
         // A pipe, and a file that a shell has opened and that already has contents.
         let piped = etcdsnap(&["save", text(&snapshot), name]);
@@ -277,7 +281,7 @@ fn open_descriptors_are_written_to_and_never_resolved() {
             snapshot.display(),
             at("out").display()
         );
-        let status = Command::new("sh").args(["-c", &script]).status().unwrap();
+        let status = guarded_command("sh").args(["-c", &script]).status().unwrap();
         assert!(status.success(), "{name}");
         assert!(
             fs::read(at("out")).unwrap() == [b"before", expected.as_slice()].concat(),
@@ -296,7 +300,7 @@ fn open_descriptors_are_written_to_and_never_resolved() {
             at("fd").display()
         );
         fs::write(at("fd"), "").unwrap();
-        let out = Command::new("sh").args(["-c", &script]).output().unwrap();
+        let out = guarded_command("sh").args(["-c", &script]).output().unwrap();
         assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
         assert!(String::from_utf8_lossy(&out.stdout).starts_with("Snapshot saved at "), "{name}");
         assert!(fs::read(at("fd")).unwrap() == expected, "{name}");
@@ -304,7 +308,7 @@ fn open_descriptors_are_written_to_and_never_resolved() {
     // The output must not be the input, or a descriptor that is not open.
     let own =
         format!("'{program}' save '{}' /dev/fd/3 3<> '{}'", snapshot.display(), snapshot.display());
-    let out = Command::new("sh").args(["-c", &own]).output().unwrap();
+    let out = guarded_command("sh").args(["-c", &own]).output().unwrap();
     assert_eq!(out.status.code(), Some(2));
     assert!(fs::read(&snapshot).unwrap() == expected);
     refused(
@@ -335,7 +339,7 @@ fn the_reader_of_a_fifo_sees_its_end_even_if_the_input_is_damaged() {
     assert_eq!(out.status.code(), Some(1), "{}", String::from_utf8_lossy(&out.stderr));
     assert_eq!(reader.join().unwrap().unwrap(), 0);
     // Without a reader, the program waits until it is interrupted.
-    let mut child = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
+    let mut child = etcdsnap_command()
         .args(["save", text(&snapshot), text(&fifo)])
         .stdout(Stdio::null())
         .stderr(Stdio::null())
@@ -394,9 +398,9 @@ fn a_dry_run_detects_missing_write_permissions() {
     let as_nobody = |words: &[&str]| {
         let program = dir.path().join("etcdsnap");
         if !program.exists() {
-            fs::copy(env!("CARGO_BIN_EXE_etcdsnap"), &program).unwrap();
+            fs::copy(ETCDSNAP, &program).unwrap();
         }
-        let mut command = Command::new("setpriv");
+        let mut command = guarded_command("setpriv");
         command.args(["--reuid", "65534", "--clear-groups", "--"]).arg(program).args(words);
         command.output()
     };
@@ -442,6 +446,7 @@ fn a_data_dir_is_created_at_the_target_of_a_link() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn save_takes_two_paths_and_prints_a_summary() {
     let dir = unpack("crashed-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("out.db"));
@@ -588,6 +593,7 @@ fn an_unused_prefix_and_a_too_high_revision_are_refused() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn progress_reaches_its_total_and_has_stages_for_writing_and_syncing() {
     let dir = unpack("crashed-36");
     let at = |name: &str| dir.path().join(name);
@@ -598,7 +604,7 @@ fn progress_reaches_its_total_and_has_stages_for_writing_and_syncing() {
         vec!["restore", text(&data), "--data-dir", "new"],
         vec!["restore", text(&data), "--data-dir", "newer", "--compact"],
     ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let mut command = etcdsnap_command();
         let out = command
             .current_dir(dir.path())
             .args(&words)

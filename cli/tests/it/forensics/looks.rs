@@ -1,7 +1,7 @@
 //! The layout of `report` in a browser, on a phone and on a desktop.
 //! Guards against truncated numbers and names, horizontal scrolling, and keys that run as scripts.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::Value;
 
@@ -9,6 +9,7 @@ use crate::{
     faults::hostile::{HOSTILE, hostile},
     inspect::facts::{etcdsnap, text, unpack},
     support::html::{report, report_all},
+    support::program::guarded_command,
 };
 
 /// Measures a page in a frame with the width of a screen.
@@ -36,7 +37,7 @@ addEventListener("load", () => {
 /// Finds an installed browser.
 fn browser() -> &'static str {
     let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find(|name| {
-        Command::new(name).arg("--version").output().is_ok_and(|output| output.status.success())
+        guarded_command(name).arg("--version").output().is_ok_and(|output| output.status.success())
     });
     found.expect("no chromium on PATH")
 }
@@ -44,7 +45,7 @@ fn browser() -> &'static str {
 /// Returns the document after `browser` has loaded `page`.
 fn dom(browser: &str, page: &Path, more: &[&str]) -> String {
     let profile = tempfile::tempdir().unwrap();
-    let output = Command::new(browser)
+    let output = guarded_command(browser)
         .args(["--headless", "--disable-gpu", "--disable-quic", "--no-first-run"])
         .args(["--disable-background-networking", "--disable-component-update", "--disable-sync"])
         // Chromium refuses to start its sandbox as root.

@@ -7,6 +7,7 @@ use crate::{
     inspect::facts::{case, unpack},
     kubernetes::kube_clients::{json_lines, versions},
     recovery::recover::{run, said, shown},
+    support::sweep::sampled,
 };
 
 const PAYMENTS: &str = "/registry/configmaps/shop/payments";
@@ -226,7 +227,7 @@ fn the_past_of_a_secret_stays_hidden() {
             "kube audit kubernetes -n shop",
             "find kubernetes secret-wor",
         ] {
-            for format in ["simple", "json"] {
+            for format in sampled(2, ["simple", "json"]) {
                 let line = format!("{question} --past --salvage -w {format}");
                 assert!(!shows_value(&line), "{line}");
                 assert!(shows_value(&format!("{line} --show-secrets")), "{line}");

@@ -20,6 +20,7 @@ fn shorten_log(data: &Path) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_report_of_a_sound_member_has_its_hashes() {
     let dir = unpack("crashed-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("report.html"));
@@ -53,6 +54,7 @@ fn the_report_of_a_sound_member_has_its_hashes() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn only_a_damaged_member_gets_steps_that_move_data() {
     let dir = unpack("clean-36");
     let (data, out) = (dir.path().join("data"), dir.path().join("report.html"));
@@ -83,6 +85,7 @@ fn only_a_damaged_member_gets_steps_that_move_data() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_report_does_not_depend_on_threads_and_is_written_atomically() {
     let dir = unpack("kube-36");
     let (snapshot, out) = (dir.path().join("snapshot.db"), dir.path().join("report.html"));
@@ -165,7 +168,8 @@ fn a_file_without_valid_metas_has_a_report() {
             && shown.contains(&Digest::of(&bytes).to_string())
     );
     // What can be salvaged, and how.
-    let dry = ["salvage", text(&damaged), "--output", "rescued", "--dry-run", "-w", "json"];
+    let rescued = dir.path().join("rescued");
+    let dry = ["salvage", text(&damaged), "--output", text(&rescued), "--dry-run", "-w", "json"];
     let dry: Value = serde_json::from_slice(&etcdsnap(&dry).stdout).unwrap();
     let revision = dry["revision"].as_u64().unwrap();
     let plain = shown.replace(',', "");
@@ -202,6 +206,7 @@ fn other_files_are_refused_without_reading_them_completely() {
 }
 
 #[test]
+#[ignore = "slow: runs in the release checks"]
 fn a_report_stays_small_with_many_findings() {
     let dir = tempfile::tempdir().unwrap();
     let (made, out) = (dir.path().join("made.db"), dir.path().join("report.html"));
@@ -315,6 +320,7 @@ fn counts_match_the_lists() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_report_shows_all_members_even_if_one_is_unreadable() {
     let dir = unpack("cluster3-36");
     let (out, missing) = (dir.path().join("report.html"), dir.path().join("missing"));

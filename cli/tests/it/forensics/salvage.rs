@@ -5,7 +5,10 @@ use std::{fs, path::Path};
 
 use serde_json::Value;
 
-use crate::inspect::facts::{etcdsnap, json, state, text, unpack};
+use crate::{
+    inspect::facts::{etcdsnap, json, state, text, unpack},
+    support::program::{ETCDSNAP, guarded_command},
+};
 
 fn salvage(path: &Path, output: &Path) -> (Option<i32>, Value) {
     let ran = etcdsnap(&["salvage", text(path), "--output", text(output), "-w", "json", "-q"]);
@@ -82,6 +85,7 @@ fn another_members_wal_does_not_replace_a_lost_meta() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_complete_wal_replaces_a_truncated_db_but_no_other_wal_does() {
     let (dir, other) = (unpack("crashed-36"), unpack("crashed-35"));
     let (data, saved) = (dir.path().join("data"), dir.path().join("saved.db"));
@@ -142,6 +146,7 @@ fn damage_wal(data: &Path) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_wal_finds_its_position_by_the_records_if_both_metas_are_lost() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -262,8 +267,8 @@ fn the_free_space_check_uses_the_size_of_the_output() {
 #[test]
 fn salvage_refuses_standard_output() {
     let dir = unpack("crashed-36");
-    let program = std::path::absolute(env!("CARGO_BIN_EXE_etcdsnap")).unwrap();
-    let ran = std::process::Command::new(program)
+    let program = std::path::absolute(ETCDSNAP).unwrap();
+    let ran = guarded_command(program)
         .args(["salvage", "data", "--output", "-"])
         .current_dir(dir.path())
         .output()

@@ -97,6 +97,7 @@ const QUESTIONS: [(&str, &str); 17] = [
 ];
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_refusal_prints_a_command_that_answers_and_changes_nothing() {
     let dir = old_member();
     let dir = dir.path();
@@ -117,6 +118,7 @@ fn each_refusal_prints_a_command_that_answers_and_changes_nothing() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_flag_changes_nothing_for_an_intact_input() {
     let dir = old_member();
     // The list of certificates has the current time.
@@ -161,6 +163,7 @@ fn a_db_alone_names_its_missing_revisions_and_keeps_the_earlier_ones() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_lost_branch_root_or_pair_of_meta_pages_costs_no_record() {
     for pages in [&[page::BRANCH][..], &[page::ROOT], &[0, 1]] {
         let dir = old_member();
@@ -302,6 +305,7 @@ fn incident_with_cut_wal() -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_flag_loses_no_deleted_object_of_the_wal() {
     let names = |dir: &Path, flag: &str| {
         let answer = said(dir, &format!("kube deleted kubernetes cm -n shop {flag}"), 1);

@@ -14,7 +14,10 @@ use etcdsnap_engine::{
 use prost::Message as _;
 use serde_json::Value;
 
-use crate::inspect::facts::{case, etcdsnap, text, unpack};
+use crate::{
+    inspect::facts::{case, etcdsnap, text, unpack},
+    support::sweep::sampled,
+};
 
 /// Returns the lines of `wal -w json` and the exit code.
 fn lines(path: &Path, flags: &[&str]) -> (Vec<Value>, Option<i32>) {
@@ -51,7 +54,7 @@ fn types(bytes: &[u8]) -> BTreeMap<&'static str, usize> {
 
 #[test]
 fn every_record_is_listed_once_for_each_way_to_name_the_log() {
-    for name in ["clean-34", "clean-35", "clean-36", "clean-37"] {
+    for name in sampled(4, ["clean-34", "clean-35", "clean-36", "clean-37"]) {
         let dir = unpack(name);
         let data = dir.path().join("data");
         let segment = segment(&data);
@@ -69,6 +72,7 @@ fn every_record_is_listed_once_for_each_way_to_name_the_log() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn filters_select_the_same_lines_as_filtering_the_full_output() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");
@@ -144,6 +148,7 @@ fn a_torn_record_is_the_last_line_and_not_damage() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn damage_is_located_and_later_records_are_listed_with_exit_code_1() {
     let dir = unpack("clean-36");
     let segment = segment(&dir.path().join("data"));
@@ -205,6 +210,7 @@ fn records_after_a_wrong_length_word_are_listed_and_marked() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_sector_of_zeros_before_committed_entries_is_damage_and_later_records_are_listed() {
     let dir = unpack("clean-36");
     let segment = segment(&dir.path().join("data"));
@@ -229,6 +235,7 @@ fn a_sector_of_zeros_before_committed_entries_is_damage_and_later_records_are_li
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn other_files_are_identified_with_exit_code_2() {
     let dir = unpack("clean-36");
     let other = case("not-a-wal");

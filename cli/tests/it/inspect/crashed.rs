@@ -8,7 +8,10 @@ use std::{
 
 use serde_json::Value;
 
-use crate::inspect::facts::{etcdsnap, facts, json, state, text, unpack};
+use crate::{
+    inspect::facts::{etcdsnap, facts, json, state, text, unpack},
+    support::sweep::sampled,
+};
 
 const CRASHED: [&str; 4] = ["crashed-34", "crashed-35", "crashed-36", "crashed-37"];
 
@@ -44,7 +47,7 @@ fn segment(data: &Path) -> (std::path::PathBuf, u64) {
 
 #[test]
 fn keys_of_a_crashed_member_equal_those_of_its_restarted_server() {
-    for name in CRASHED {
+    for name in sampled(4, CRASHED) {
         let dir = unpack(name);
         let data = dir.path().join("data");
         let before = state(&data);
@@ -73,6 +76,7 @@ fn keys_of_a_crashed_member_equal_those_of_its_restarted_server() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn output_does_not_depend_on_threads_or_mapping() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -91,6 +95,7 @@ fn output_does_not_depend_on_threads_or_mapping() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn doctor_calls_members_that_a_server_starts_on_healthy() {
     for name in CRASHED.iter().chain(&["clean-34", "clean-35", "clean-36", "clean-37", "kube-36"]) {
         let dir = unpack(name);
@@ -152,7 +157,7 @@ fn doctor_describes_damage_to_the_log() {
             fs::write(data.join("member/snap/db.tmp.123"), b"half").unwrap();
         }),
     ];
-    for (verdict, code, next, hurt) in cases {
+    for (verdict, code, next, hurt) in sampled(4, cases) {
         let dir = unpack("crashed-36");
         let data = dir.path().join("data");
         hurt(&data);
@@ -190,6 +195,7 @@ fn doctor_describes_damage_to_the_log() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn doctor_reports_a_damaged_db_and_a_torn_meta() {
     let dir = unpack("crashed-36");
     let db = dir.path().join("data/member/snap/db");
@@ -229,6 +235,7 @@ fn doctor_reports_a_damaged_db_and_a_torn_meta() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn doctor_chooses_the_most_up_to_date_member_and_recognises_removed_ones() {
     for name in ["cluster3-35", "cluster3-36"] {
         let dir = unpack(name);
@@ -248,6 +255,7 @@ fn doctor_chooses_the_most_up_to_date_member_and_recognises_removed_ones() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_truncated_record_is_torn_and_a_changed_one_is_damaged() {
     let dir = unpack("crashed-37");
     let data = dir.path().join("data");
@@ -268,6 +276,7 @@ fn a_truncated_record_is_torn_and_a_changed_one_is_damaged() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn records_are_selected_by_index_type_and_key_and_passwords_are_masked() {
     let dir = unpack("crashed-34");
     let data = dir.path().join("data");
@@ -371,6 +380,7 @@ pub fn rewrite(
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn doctor_reports_alarms_and_members_that_only_the_db_or_raft_has() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");

@@ -4,13 +4,17 @@ use std::{
     collections::BTreeMap,
     fs::{self, File},
     path::{Path, PathBuf},
-    process::{Command, Output},
+    process::Output,
     time::SystemTime,
 };
 
 use serde_json::Value;
 
-use crate::{support::holes, support::sweep::amount};
+use crate::{
+    support::holes,
+    support::program::etcdsnap_command,
+    support::sweep::{amount, sampled},
+};
 
 const SNAPSHOTS: [&str; 9] = [
     "authon-36",
@@ -61,7 +65,7 @@ pub fn facts(name: &str) -> Value {
 }
 
 pub fn etcdsnap(args: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_etcdsnap")).args(args).output().unwrap()
+    etcdsnap_command().args(args).output().unwrap()
 }
 
 pub fn json(args: &[&str]) -> Value {
@@ -153,7 +157,7 @@ fn commands_do_not_change_inputs_and_do_not_depend_on_threads() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
     let before = state(&data);
-    for command in ["status", "hashkv", "verify", "check", "info", "members"] {
+    for command in sampled(3, ["status", "hashkv", "verify", "check", "info", "members"]) {
         for format in ["json", "simple", "table", "fields"].into_iter().take(amount(1, 4)) {
             let run = |more: &[&str]| {
                 let output = etcdsnap(&[&[command, text(&data), "-w", format], more].concat());

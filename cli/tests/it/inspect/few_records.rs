@@ -60,6 +60,7 @@ fn total(data: &Path) -> Value {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_record_that_cannot_be_decoded_is_read_from_the_log() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");
@@ -77,6 +78,7 @@ fn a_record_that_cannot_be_decoded_is_read_from_the_log() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_absent_key_is_searched_in_the_log() {
     let dir = unpack("clean-36");
     let data = dir.path().join("data");

@@ -23,7 +23,7 @@ use serde_json::Value;
 
 use crate::{
     inspect::facts::{etcdsnap, json, state, text, unpack},
-    support::sweep::amount,
+    support::sweep::{amount, sampled},
 };
 
 const PAGE: usize = 4096;
@@ -162,16 +162,19 @@ fn answers_do_not_depend_on_threads_and_inputs_do_not_change() {
     let snapshot = dir.path().join("data/member/snap/db");
     let before = state(dir.path());
     let key = "/app/key-00154";
-    for args in [
-        ["top", text(&data)].as_slice(),
-        &["top", text(&data), "--separator", "", "--depth", "12", "--limit", "3"],
-        &["log", text(&data)],
-        &["history", text(&data), key],
-        &["diff", text(&snapshot), text(&data)],
-        &["pages", text(&data)],
-        &["page", text(&data), "5"],
-        &["buckets", text(&data)],
-    ] {
+    for args in sampled(
+        3,
+        [
+            ["top", text(&data)].as_slice(),
+            &["top", text(&data), "--separator", "", "--depth", "12", "--limit", "3"],
+            &["log", text(&data)],
+            &["history", text(&data), key],
+            &["diff", text(&snapshot), text(&data)],
+            &["pages", text(&data)],
+            &["page", text(&data), "5"],
+            &["buckets", text(&data)],
+        ],
+    ) {
         for format in ["json", "simple", "table", "fields"].into_iter().take(amount(1, 4)) {
             let run = |more: &[&str]| {
                 let output = etcdsnap(&[args, &["-w", format], more].concat());
@@ -207,6 +210,7 @@ fn uncertain() -> tempfile::TempDir {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_end_of_the_applied_wal_can_be_chosen() {
     let dir = uncertain();
     let (data, known) = (dir.path().join("data"), dir.path().join("known.db"));
@@ -251,6 +255,7 @@ fn the_end_of_the_applied_wal_can_be_chosen() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_member_that_changes_during_the_read_is_refused() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");
@@ -370,6 +375,7 @@ fn log(args: &[&str]) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_data_dir_is_read_with_its_wal_by_default() {
     let dir = unpack("crashed-36");
     let data = dir.path().join("data");

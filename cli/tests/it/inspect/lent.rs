@@ -2,7 +2,10 @@
 
 use std::{fs, path::PathBuf};
 
-use crate::inspect::facts::{etcdsnap, json, text, unpack};
+use crate::{
+    inspect::facts::{etcdsnap, json, text, unpack},
+    support::program::{ETCDSNAP, guarded_command},
+};
 
 /// Returns a member whose db lacks entries of its log: its data dir, its log, and a snapshot of the db alone.
 fn crashed(name: &str) -> (tempfile::TempDir, PathBuf, PathBuf) {
@@ -14,6 +17,7 @@ fn crashed(name: &str) -> (tempfile::TempDir, PathBuf, PathBuf) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_log_can_be_applied_to_a_snapshot() {
     let (_dir, data, snapshot) = crashed("crashed-36");
     let wal = data.join("member/wal");
@@ -63,8 +67,8 @@ fn a_member_with_very_many_files_can_be_read() {
         fs::write(snap.join(format!("00000000000000ff-{number:016x}.snap")), b"x").unwrap();
     }
     let line = "ulimit -Sn 256; exec \"$0\" hashkv \"$1\" -w json";
-    let mut shell = std::process::Command::new("sh");
-    shell.args(["-c", line, env!("CARGO_BIN_EXE_etcdsnap"), text(&data)]);
+    let mut shell = guarded_command("sh");
+    shell.args(["-c", line, ETCDSNAP, text(&data)]);
     let output = shell.output().unwrap();
     assert_eq!(output.status.code(), Some(0), "{output:?}");
     assert_eq!(serde_json::from_slice::<serde_json::Value>(&output.stdout).unwrap(), own);
@@ -88,6 +92,7 @@ fn records(segment: &[u8]) -> Vec<usize> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_log_damaged_before_the_end_of_the_db_loses_nothing() {
     for name in ["clean-34", "clean-35", "clean-36", "clean-37"] {
         let dir = unpack(name);

@@ -1,9 +1,11 @@
 //! `history`, `log`, `wal` and the diffs on a terminal and in a pipe. Guards against columns without a header, and against
 //! headers or colours in what scripts read.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
-use crate::{inspect::facts::unpack, manual::terminal::on_terminal};
+use crate::{
+    inspect::facts::unpack, manual::terminal::on_terminal, support::program::etcdsnap_command,
+};
 
 /// The key that the last entry of `kube-36` writes.
 const KEY: &str = "/registry/endpointslices/default/kubernetes";
@@ -11,7 +13,7 @@ const WIDE: [(&str, &str); 1] = [("COLUMNS", "200")];
 
 /// Returns standard output in a pipe. `COLUMNS` is set, which must not make it a terminal.
 fn piped(dir: &Path, command: &str) -> String {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut program = etcdsnap_command();
     program.args(command.split(' ')).current_dir(dir).env("COLUMNS", "40");
     String::from_utf8(program.output().unwrap().stdout).unwrap()
 }

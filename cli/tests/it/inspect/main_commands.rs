@@ -5,7 +5,7 @@ use std::{
     fs::{self, File},
     os::unix::fs::FileExt as _,
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use tempfile::TempDir;
@@ -14,6 +14,7 @@ use crate::{
     inspect::facts::unpack,
     recovery::recover::{run, shown},
     support::golden::assert_golden,
+    support::program::etcdsnap_command,
 };
 
 const ROWS: usize = 24;
@@ -40,7 +41,7 @@ fn damaged() -> TempDir {
 
 /// Returns standard output, standard error and the exit code of a command that wraps its output as on a terminal.
 fn on_screen(dir: &Path, line: &str) -> (String, String, i32) {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut program = etcdsnap_command();
     program.args(line.split(' ')).current_dir(dir).stdin(Stdio::null());
     let ran = program.env("COLUMNS", COLUMNS.to_string()).env("TZ", "UTC").output().unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();

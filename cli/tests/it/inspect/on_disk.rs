@@ -68,6 +68,7 @@ fn a_db_on_which_etcd_panics_is_not_said_to_start() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_command_says_once_what_it_rebuilt() {
     let dir = case("verify-blames-wal");
     for (line, code) in [
@@ -148,6 +149,7 @@ fn data_of_a_newer_release_is_not_judged_by_an_older_one() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_wal_that_was_cut_is_not_called_a_harmless_crash() {
     let dir = unpack("crashed-36");
     let segment =

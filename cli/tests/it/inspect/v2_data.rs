@@ -111,6 +111,7 @@ fn only(dir: &Path, extension: &str) -> std::path::PathBuf {
 
 /// Without the db, the log and a snapfile still have all keys. A damaged log has those before the damage.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn remaining_v2_keys_of_a_damaged_member_are_exported() {
     let dir = case("v2store-35");
     let member = dir.path().join("d/member");

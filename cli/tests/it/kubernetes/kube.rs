@@ -1,14 +1,14 @@
 //! `kube`: certificates, access and encryption in scripts. Guards against exit code 0 although a certificate has
 //! expired, and against Secrets on standard output.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use serde_json::Value;
 
-use crate::inspect::facts::unpack;
+use crate::{inspect::facts::unpack, support::program::etcdsnap_command};
 
 fn kube(args: &[&str], dir: &Path) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let output = command.arg("kube").args(args).current_dir(dir).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code(), text(output.stdout), text(output.stderr))
@@ -198,7 +198,7 @@ fn deleted_objects_come_from_the_history_and_else_from_the_wal() {
 
     // The same member after a compaction.
     let db = dir.path().join("data/member/snap/db");
-    let mut compact = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut compact = etcdsnap_command();
     compact.args(["compact", "data", "compacted.db", "--compaction", "792"]);
     assert!(compact.current_dir(dir.path()).output().unwrap().status.success());
     std::fs::rename(dir.path().join("compacted.db"), db).unwrap();

@@ -1,14 +1,14 @@
 //! `kube history`, `kube diff` and `kube audit`, as an examiner meets them. The dangers: a Secret on standard output, a change that is missing, and
 //! the name of a client that did not do it.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
 use serde_json::Value;
 
-use crate::{backup::parts::sh, inspect::facts::unpack};
+use crate::{backup::parts::sh, inspect::facts::unpack, support::program::etcdsnap_command};
 
 fn kube(args: &[&str], dir: &Path) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let output = command.arg("kube").args(args).current_dir(dir).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code(), text(output.stdout), text(output.stderr))
@@ -50,7 +50,7 @@ fn a_change_has_its_client_its_time_and_the_values_of_its_fields() {
 #[test]
 fn of_compacted_versions_is_told_who_last_wrote_what() {
     let dir = unpack("kube-36");
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let compact = command.args(["compact", "snapshot.db", "c.db", "--compaction", "600"]);
     assert!(compact.current_dir(dir.path()).output().unwrap().status.success());
     let (_, text, _) = kube(&["history", "c.db", "deploy/shop-app1", "-n", "shop"], dir.path());
@@ -84,6 +84,7 @@ fn of_compacted_versions_is_told_who_last_wrote_what() {
 
 /// The fixture's Secrets have passwords like `s3cr3t-shop-app0`, in base64 and in an annotation.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn secrets_are_shown_only_on_request() {
     let dir = unpack("kube-36");
     let open = ["--encryption-config", "encryption.json"];
@@ -137,6 +138,7 @@ fn what_is_no_cluster_ends_in_code_2() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_value_that_was_edited_in_the_db_is_not_attributed_in_silence() {
     let dir = unpack("kube-36");
     let dir = dir.path();

@@ -4,15 +4,19 @@ use std::{
     fs,
     io::{BufRead as _, BufReader, Read as _},
     os::unix::process::CommandExt as _,
-    process::{Command, Stdio},
+    process::Stdio,
 };
 
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::Value;
 
-use crate::inspect::facts::{etcdsnap, json, state, text};
+use crate::{
+    inspect::facts::{etcdsnap, json, state, text},
+    support::program::etcdsnap_command,
+};
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn bench_measures_a_synthetic_file() {
     let dir = tempfile::tempdir().unwrap();
     let made = dir.path().join("made.db");
@@ -24,8 +28,7 @@ fn bench_measures_a_synthetic_file() {
     fs::create_dir(&work).unwrap();
     let args = ["bench", text(&made), "--rounds", "2", "--dir", text(&work), "-w", "json"];
     // The conformance tests measure the other programs.
-    let ran =
-        Command::new(env!("CARGO_BIN_EXE_etcdsnap")).args(args).env("PATH", "").output().unwrap();
+    let ran = etcdsnap_command().args(args).env("PATH", "").output().unwrap();
     assert!(ran.status.success(), "{ran:?}");
     let said: Value = serde_json::from_slice(&ran.stdout).unwrap();
     let warns = String::from_utf8_lossy(&ran.stderr).contains("this build is not optimised");
@@ -74,7 +77,7 @@ fn an_interrupted_bench_prints_the_finished_rounds() {
     let (made, work) = (dir.path().join("made.db"), dir.path().join("work"));
     fs::create_dir(&work).unwrap();
     json(&["bench", "--size", "1MiB", "--make", text(&made), "-w", "json"]);
-    let mut bench = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
+    let mut bench = etcdsnap_command()
         .args(["bench", text(&made), "--dir", text(&work), "--rounds", "255", "-w", "json"])
         .env("PATH", "")
         .process_group(0)

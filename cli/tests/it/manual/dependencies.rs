@@ -1,15 +1,17 @@
 //! Guards against dependencies that nothing uses, or that need a newer compiler than we promise. `.ci/deny` checks their licences.
 
-use std::{collections::BTreeSet, fs, path::Path, process::Command};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use serde_json::Value;
+
+use crate::support::program::guarded_command;
 
 fn root() -> &'static Path {
     Path::new(concat!(env!("CARGO_MANIFEST_DIR"), "/.."))
 }
 
 fn packages() -> Vec<Value> {
-    let mut cargo = Command::new(env!("CARGO"));
+    let mut cargo = guarded_command(env!("CARGO"));
     cargo
         .args(["metadata", "--format-version", "1", "--locked", "--all-features"])
         .current_dir(root());
@@ -24,6 +26,7 @@ fn version(text: &str) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_dependency_needs_a_newer_compiler() {
     let packages = packages();
     let manifest = fs::read_to_string(root().join("Cargo.toml")).unwrap();

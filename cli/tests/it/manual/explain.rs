@@ -6,7 +6,10 @@ use std::{fs, path::Path};
 use etcdsnap_engine::finding::Code;
 use serde_json::Value;
 
-use crate::inspect::facts::{case, etcdsnap, json, text, unpack};
+use crate::{
+    inspect::facts::{case, etcdsnap, json, text, unpack},
+    support::program::etcdsnap_command,
+};
 
 const OFFER: &str = "To learn what a [code] means, run `etcdsnap explain CODE`.\n";
 
@@ -153,7 +156,7 @@ fn a_log_gives_each_message_once_and_the_latest_first() {
         b"crc mismatch",
     ];
     fs::write(&log, lines.join(&b'\n')).unwrap();
-    let mut explain = std::process::Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut explain = etcdsnap_command();
     let ran = explain.args(["explain", "-", "-w", "json"]).stdin(log.reopen().unwrap()).output();
     let found: Value = serde_json::from_slice(&ran.unwrap().stdout).unwrap();
     let each = found["messages"].as_array().unwrap().iter();

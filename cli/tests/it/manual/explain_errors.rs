@@ -3,7 +3,7 @@
 use std::{
     fs,
     io::Write as _,
-    process::{Command, Stdio},
+    process::Stdio,
     thread,
     time::{Duration, Instant},
 };
@@ -14,6 +14,7 @@ use crate::{
     backup::parts::sh,
     inspect::facts::{case, etcdsnap, json, text},
     recovery::recover::shown,
+    support::program::{ETCDSNAP, etcdsnap_command},
 };
 
 fn ids(said: &str) -> Vec<String> {
@@ -85,6 +86,7 @@ fn symptoms_follow_their_cause() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn no_wording_is_hidden_by_an_earlier_message() {
     for one in json(&["explain", "--messages", "-w", "json"]).as_array().unwrap() {
         let all = one["variants"].as_array().unwrap().iter().chain([&one["text"]]);
@@ -139,7 +141,7 @@ fn a_rotated_log_is_unpacked_from_a_file_or_a_pipe() {
     sh(dir, "(echo first | gzip; gzip < log) > log.gz; head -c -12 log.gz > cut.gz");
     for name in ["log.gz", "log.zst"] {
         assert_eq!(ids(text(&dir.join(name))), ["wal-checksum"]);
-        let program = env!("CARGO_BIN_EXE_etcdsnap");
+        let program = ETCDSNAP;
         sh(dir, &format!("cat {name} | {program:?} explain - | grep -q 'message: crc mismatch'"));
     }
     assert!(shown(dir, "explain cut.gz", 2).contains("failed to read the input to the end"));
@@ -179,7 +181,7 @@ fn the_first_signal_ends_the_wait_for_a_pipe_and_an_endless_line() {
         ("/dev/stdin", Signal::TERM, false),
         ("/dev/stdin", Signal::INT, true),
     ] {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let mut command = etcdsnap_command();
         let mut child = command.args(["explain", source]).stdin(Stdio::piped()).spawn().unwrap();
         let mut pipe = child.stdin.take().unwrap();
         pipe.write_all(&zeros).unwrap();

@@ -1,10 +1,10 @@
 //! The help as a person reads it. Guards against a list in which the way out of an emergency is hard to find, and against a
 //! `-h` that scrolls its examples off the screen.
 
-use std::process::Command;
+use crate::support::program::etcdsnap_command;
 
 fn run(words: &str, columns: &str) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let ran = command.args(words.split_whitespace()).env("COLUMNS", columns).output().unwrap();
     let [stdout, stderr] = [ran.stdout, ran.stderr].map(|bytes| String::from_utf8(bytes).unwrap());
     (ran.status.code(), stdout, stderr)
@@ -46,6 +46,7 @@ fn the_short_help_shows_the_main_commands_in_30_lines() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_short_help_of_a_command_begins_with_examples_and_fits_40_lines() {
     for command in commands() {
         let (code, help, stderr) = run(&format!("{command} -h"), "80");
@@ -88,6 +89,7 @@ fn a_narrow_terminal_gets_the_whole_overview() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn own_flags_come_before_the_global_ones() {
     let global = [
         "--write-out",

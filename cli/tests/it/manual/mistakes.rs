@@ -1,9 +1,13 @@
 //! Command lines that people type from habit. Guards against an error that does not name the fix, that repeats a password, or that
 //! suggests a line which fails too.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
-use crate::inspect::facts::{state, unpack};
+use crate::{
+    inspect::facts::{state, unpack},
+    support::program::etcdsnap_command,
+    support::sweep::sampled,
+};
 
 /// What was typed, and the whole line that the error suggests.
 const CORRECTED: &[(&str, &str)] = &[
@@ -234,7 +238,7 @@ const UNMATCHED: &[(&str, &str, &str)] = &[
 ];
 
 fn run(dir: &Path, line: &str) -> (Option<i32>, String, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let ran =
         command.args(line.split(' ')).current_dir(dir).env_remove("COLUMNS").output().unwrap();
     let [stdout, stderr] =
@@ -255,11 +259,11 @@ fn refusal(dir: &Path, line: &str) -> String {
 fn each_kind_of_mistake_gets_its_fix_and_nothing_is_run() {
     let dir = unpack("kube-36");
     let before = state(dir.path());
-    for (typed, corrected) in CORRECTED {
+    for (typed, corrected) in sampled(6, CORRECTED) {
         let said = refusal(dir.path(), typed);
         assert!(said.ends_with(&format!("\nnext: etcdsnap {corrected}\n")), "{typed}: {said}");
     }
-    for (typed, fix) in EXPLAINED {
+    for (typed, fix) in sampled(6, EXPLAINED) {
         let said = refusal(dir.path(), typed);
         assert!(said.contains(fix) && !said.contains("next: "), "{typed}: {said}");
     }
@@ -306,7 +310,7 @@ fn a_duration_means_that_long_ago_as_in_kubectl() {
 #[test]
 fn an_empty_answer_suggests_a_command_that_finds_something() {
     let dir = unpack("kube-36");
-    for (typed, note, next) in UNMATCHED {
+    for (typed, note, next) in sampled(4, UNMATCHED) {
         let [typed, next] = [typed, next].map(|line| line.replace("FILE", "snapshot.db"));
         let (code, stdout, said) = run(dir.path(), &typed);
         assert!(

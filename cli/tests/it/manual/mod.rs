@@ -5,6 +5,7 @@ pub mod dependencies;
 pub mod explain;
 pub mod explain_errors;
 pub mod help;
+pub mod host_guard;
 pub mod layering;
 pub mod mistakes;
 pub mod shell;

@@ -5,10 +5,10 @@ use std::fs::File;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::{Command, Output, Stdio};
 
-use crate::support::golden::assert_golden;
+use crate::{support::golden::assert_golden, support::program::etcdsnap_command};
 
 fn etcdsnap(args: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     command.args(args).env_remove("COLUMNS").stdin(Stdio::null());
     command
 }
@@ -19,6 +19,7 @@ fn run(args: &[&str]) -> (Option<i32>, String, String) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn help_of_every_command_is_on_stdout_with_code_0_and_has_an_example() {
     let commands = [
         "",
@@ -113,6 +114,7 @@ fn the_version_is_on_stdout_with_code_0() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn usage_errors_are_on_stderr_with_code_2() {
     let cases: &[&[&str]] = &[
         &[],

@@ -1,11 +1,14 @@
 //! Lines that were written for etcdctl or etcdutl. Guards against a script that fails when only the program's name changes.
 
-use std::{path::Path, process::Command};
+use std::path::Path;
 
-use crate::inspect::facts::{case, json, text};
+use crate::{
+    inspect::facts::{case, json, text},
+    support::program::etcdsnap_command,
+};
 
 fn run(dir: &Path, line: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let ran = command.args(line.split(' ')).current_dir(dir).output().unwrap();
     (ran.status.code(), String::from_utf8(ran.stderr).unwrap())
 }
@@ -66,7 +69,7 @@ fn an_endpoint_may_have_brackets() {
     }
 
     let dir = case("flag-before-command");
-    let mut serve = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut serve = etcdsnap_command();
     serve.args("serve backup.db --listen 127.0.0.1:0 -q -w json".split(' ')).current_dir(&dir);
     let mut server = Server(serve.stdout(Stdio::piped()).spawn().unwrap());
     let mut lines = BufReader::new(server.0.stdout.take().unwrap()).lines();

@@ -11,7 +11,9 @@ use std::{
 use nix::pty::{OpenptyResult, Winsize, openpty};
 use tempfile::TempDir;
 
-use crate::{inspect::facts::case_into, support::golden::assert_golden};
+use crate::{
+    inspect::facts::case_into, support::golden::assert_golden, support::program::etcdsnap_command,
+};
 
 /// Typical commands of an administrator with a broken cluster.
 const COMMANDS: [&str; 20] = [
@@ -50,7 +52,7 @@ fn members() -> TempDir {
 }
 
 fn program(dir: &Path, command: &str, more: &[&str], env: &[(&str, &str)]) -> Command {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut program = etcdsnap_command();
     program.args(command.split(' ')).args(more).current_dir(dir).stdin(Stdio::null());
     program.env_remove("COLUMNS").env_remove("NO_COLOR").env("TERM", "xterm");
     program.envs(env.iter().copied());
@@ -65,9 +67,12 @@ fn piped(dir: &Path, command: &str, more: &[&str], env: &[(&str, &str)]) -> Stri
 
 /// Returns the output on a terminal with 80 columns.
 pub fn on_terminal(dir: &Path, command: &str, env: &[(&str, &str)]) -> String {
+    run_on_terminal(program(dir, command, &["--progress", "none"], env))
+}
+
+fn run_on_terminal(mut program: Command) -> String {
     let size = Winsize { ws_row: 24, ws_col: 80, ws_xpixel: 0, ws_ypixel: 0 };
     let OpenptyResult { master: screen, slave: line } = openpty(&size, None).unwrap();
-    let mut program = program(dir, command, &["--progress", "none"], env);
     let mut child = program.stdout(line.try_clone().unwrap()).stderr(line).spawn().unwrap();
     // This closes the program's ends of the terminal. Otherwise the reading below would never end.
     drop(program);
@@ -125,6 +130,7 @@ fn anywhere(said: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn only_commands_and_records_are_wider_than_the_terminal() {
     let dir = members();
     for columns in ["60", "80"] {
@@ -168,4 +174,17 @@ fn a_terminal_has_colours_by_default() {
         let without = parts.map(|part| part.split_once('m').unwrap().1);
         assert_eq!(first + &without.collect::<String>(), plain);
     }
+}
+
+#[test]
+fn an_unoptimised_build_names_the_fast_one_for_a_large_input_on_a_terminal() {
+    let dir = members();
+    let dir = dir.path();
+    piped(dir, "bench --make large.db --size 300MB --value-size 10000-10000", &[], &[]);
+    let notes = |output: String| output.matches("cargo install --locked --path cli").count();
+
+    let expected = usize::from(env!("BUILD_OPT_LEVEL") == "0");
+    assert_eq!(notes(run_on_terminal(program(dir, "status large.db", &[], &[]))), expected);
+    assert_eq!(notes(run_on_terminal(program(dir, "verify n1", &[], &[]))), 0);
+    assert_eq!(notes(piped(dir, "status large.db", &[], &[])), 0);
 }

@@ -29,6 +29,7 @@ fn nightly(dir: &Path, inputs: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_log_continues_the_newest_backup_and_earlier_ones_are_not_read() {
     let dir = case("backup-folder-refused");
     let dir = dir.path();

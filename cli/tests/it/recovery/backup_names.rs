@@ -7,6 +7,7 @@ use crate::{
     inspect::facts::case,
     recovery::inventory::state,
     recovery::recover::{run, said, shown},
+    support::sweep::sampled,
 };
 
 const NAMES: [&str; 10] = [
@@ -56,7 +57,7 @@ fn an_encrypted_or_ruined_backup_has_the_same_exit_codes_under_any_usual_name() 
         "recover copy job --dry-run --output o.db",
         "doctor copy job",
     ];
-    for late in ["encrypted.age", "openssl", "empty", "zeros", "text", "headless"] {
+    for late in sampled(6, ["encrypted.age", "openssl", "empty", "zeros", "text", "headless"]) {
         let codes = exit_codes(dir, late, &commands);
         assert!(codes.iter().all(|it| *it == codes[0]), "{late}: {codes:?}");
         assert_eq!(codes[0][0], 1, "{late}");
@@ -87,6 +88,7 @@ fn dates_in_folder_names_order_a_copy_without_times() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn an_old_data_dir_raises_no_alarm_in_a_tar_or_two_recoveries_later() {
     for (name, others) in [("old-dir-in-tar", ""), ("log-of-two-recoveries-ago", " backups")] {
         let dir = case(name);

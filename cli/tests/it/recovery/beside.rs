@@ -98,6 +98,7 @@ fn a_snapshot_that_is_newer_than_a_majority_is_restored_only_if_the_dirs_are_los
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_full_last_segment_shows_that_the_next_one_is_missing() {
     let dir = case("newest-segment-missing");
     let paths = ["m1", "m2"].map(|name| dir.path().join(name));
@@ -154,6 +155,7 @@ fn a_member_is_not_started_on_a_log_that_its_server_refuses() {
 
 /// A compaction removed all revisions that both had. Only keys that did not change since show what happened.
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn histories_are_told_apart_after_a_compaction() {
     let dir = case("forced-and-compacted");
     let [n1, before, after] = ["n1", "before.db", "after.db"].map(|name| dir.path().join(name));

@@ -4,7 +4,6 @@
 use std::{
     fs::{self, File},
     path::{Path, PathBuf},
-    process::Command,
 };
 
 use serde_json::Value;
@@ -13,10 +12,11 @@ use crate::{
     inspect::crashed::{codes, doctor, rewrite},
     inspect::facts::{case, etcdsnap, json, text, unpack},
     recovery::odd_dirs::data_dir,
+    support::program::{ETCDSNAP, etcdsnap_command, guarded_command},
 };
 
 fn copy(from: &Path, to: &Path) {
-    let status = Command::new("cp").arg("-a").args([from, to]).status().unwrap();
+    let status = guarded_command("cp").arg("-a").args([from, to]).status().unwrap();
     assert!(status.success());
 }
 
@@ -28,14 +28,9 @@ pub fn run_next(found: &Value, dir: &Path) -> Vec<String> {
         if !command.starts_with("etcdsnap ") {
             continue;
         }
-        let finds_etcd = command.split(" --").next() == Some("etcdsnap doctor");
-        assert!(
-            !(finds_etcd || command.contains("etcdsnap node") || command.contains("--apply")),
-            "{command} would act on this machine's etcd"
-        );
-        let program = env!("CARGO_BIN_EXE_etcdsnap");
+        let program = ETCDSNAP;
         let script = format!("etcdsnap() {{ {program} -q \"$@\"; }}\n{command}");
-        let output = Command::new("sh").arg("-c").arg(script).current_dir(dir).output().unwrap();
+        let output = guarded_command("sh").arg("-c").arg(script).current_dir(dir).output().unwrap();
         assert!(output.status.success(), "{command}: {output:?}");
         ran.push(command.to_owned());
     }
@@ -105,7 +100,7 @@ fn commands_can_be_pasted_if_a_path_begins_with_a_dash() {
     fs::rename(at("n1"), at("-n1")).unwrap();
     fs::write(at("-n1/member/snap/db.tmp.1"), "left").unwrap();
     let doctor = |paths: &[&str]| -> Value {
-        let mut doctor = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let mut doctor = etcdsnap_command();
         doctor.args(["doctor", "-w", "json", "-q", "--"]).args(paths).current_dir(dir.path());
         serde_json::from_slice(&doctor.output().unwrap().stdout).unwrap()
     };
@@ -160,6 +155,7 @@ fn members_of_several_clusters_are_not_compared() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_count_of_differing_keys_is_a_lower_bound_after_a_compaction() {
     // The two have no key in common, and the member has compacted all revisions of the snapshot.
     let (member, other) = (unpack("crashed-34"), unpack("kube-36"));
@@ -241,7 +237,7 @@ fn a_command_that_retries_fails_if_every_try_fails() {
         for (tries, code) in [("false", 1), ("true", 0)] {
             let script = format!("etcdctl() {{ {tries}; }}; sleep() {{ true; }}; {command}");
             for flags in ["-c", "-ec"] {
-                let status = Command::new("sh").args([flags, &script]).status().unwrap();
+                let status = guarded_command("sh").args([flags, &script]).status().unwrap();
                 assert_eq!(status.code(), Some(code), "{script}");
             }
         }
@@ -280,7 +276,7 @@ fn missing_logs_are_looked_for_first() {
         fs::rename(wal, dir.path().join(format!("wal-{name}"))).unwrap();
     }
     let doctor = |args: &[&str]| {
-        let mut doctor = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let mut doctor = etcdsnap_command();
         doctor.args(["doctor", "-w", "json", "-q"]).args(args).current_dir(dir.path());
         doctor.output().unwrap()
     };
@@ -602,8 +598,8 @@ fn inside_a_data_dir_the_first_step_is_to_leave_it() {
     for (inside, given) in [("", "."), ("member", "..")] {
         let dir = case("db-gone");
         let place = data_dir(dir.path()).join(inside);
-        let program = env!("CARGO_BIN_EXE_etcdsnap");
-        let mut doctor = Command::new(program);
+        let program = ETCDSNAP;
+        let mut doctor = guarded_command(program);
         let output = doctor.args(["doctor", given, "-w", "json"]).current_dir(place).output();
         let found: Value = serde_json::from_slice(&output.unwrap().stdout).unwrap();
         let command = found["next"][0]["command"].as_str().unwrap();
@@ -820,7 +816,7 @@ fn cut_before(data: &Path, index: u64) {
 fn text_output_fits_the_terminal() {
     let dir = case("quorum-committed-37");
     for columns in ["60", "80"] {
-        let output = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
+        let output = etcdsnap_command()
             .args(["doctor", "n1", "n2", "n4"])
             .current_dir(dir.path())
             .env("COLUMNS", columns)
@@ -846,7 +842,7 @@ fn one_damaged_member_fits_one_screen_and_its_alternatives_need_verbose() {
     let db = File::options().write(true).open(dir.path().join("data/member/snap/db")).unwrap();
     db.write_all_at(&[0; 3 * 4096], 100 * 4096).unwrap();
     let screen = |args: &[&str]| {
-        let mut doctor = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+        let mut doctor = etcdsnap_command();
         let ran = doctor.arg("doctor").args(args).current_dir(&dir).env("COLUMNS", "80").output();
         let ran = ran.unwrap();
         String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap()

@@ -1,7 +1,7 @@
 //! Every file below an input counts, alike in a directory and in its tar. Guards against exit code 0 beside data that nobody
 //! looked at, and against alarms for harmless files.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::Value;
 
@@ -9,6 +9,7 @@ use crate::{
     backup::parts::sh,
     inspect::facts::case,
     recovery::recover::{said, shown},
+    support::program::{ETCDSNAP, guarded_command},
 };
 
 /// The statuses of the ledger's lines for the path with this `end`.
@@ -36,6 +37,7 @@ fn in_all_forms(dir: &Path, more: &str, code: i32) -> [Value; 3] {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_renamed_member_is_named_and_the_steps_lead_to_its_data() {
     for (name, more, revision) in
         [("member-set-aside", "backup.db", 1203), ("member-set-aside-no-backup", "", 61)]
@@ -140,8 +142,14 @@ fn what_cannot_be_read_is_named() {
     let first = &said(dir, "doctor data", 1)["next"][0];
     assert_eq!(state(&said(dir, arguments(first), 0)).0, 33);
 
-    fs::copy(env!("CARGO_BIN_EXE_etcdsnap"), dir.join("etcdsnap")).unwrap();
+    fs::copy(ETCDSNAP, dir.join("etcdsnap")).unwrap();
     said(dir, "restore backup/snapshot.db --data-dir intact", 0);
+    // A shell cannot expand a pattern in a directory that its user may not list.
+    let full_snapshot = fs::read_dir(dir.join("chain"))
+        .unwrap()
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
+        .find(|name| name.starts_with("Full-") && name.contains("51-"))
+        .unwrap();
     sh(
         dir,
         "chmod -R a+rwX .; mkdir -m 0 intact/old; chmod 0 backup/snapshot.db; chmod 644 data/member/wal.bak; chmod 311 chain",
@@ -156,11 +164,15 @@ fn what_cannot_be_read_is_named() {
         ("recover data --output o.db", 1, "data/member/wal.bak: it cannot be read"),
         ("verify data", 1, "data/member/wal.bak cannot be read"),
         ("verify intact", 2, "intact/old: read: Permission denied"),
-        ("recover chain/Full-*51-* --output p.db", 1, "chain: cannot search the directory"),
-        ("status chain/Full-*51-*", 0, "chain: cannot search the directory"),
+        (
+            &format!("recover chain/{full_snapshot} --output p.db"),
+            1,
+            "chain: cannot search the directory",
+        ),
+        (&format!("status chain/{full_snapshot}"), 0, "chain: cannot search the directory"),
     ] {
         let script = format!("{as_user} ./etcdsnap {line} 2>&1");
-        let output = Command::new("sh").args(["-c", &script]).current_dir(dir).output().unwrap();
+        let output = guarded_command("sh").args(["-c", &script]).current_dir(dir).output().unwrap();
         let told = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.code() == Some(code) && told.contains(words), "{line}: {output:?}");
     }
@@ -179,6 +191,7 @@ fn the_only_db_is_to_be_kept() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_segment_that_its_member_repaired_long_ago_is_no_alarm() {
     let dir = case("old-broken-segment");
     let dir = dir.path();
@@ -196,6 +209,7 @@ fn a_segment_that_its_member_repaired_long_ago_is_no_alarm() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_doubt_is_not_called_a_loss_and_its_command_settles_it() {
     let dir = case("members-replaced-since-backup");
     let dir = dir.path();

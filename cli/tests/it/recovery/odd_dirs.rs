@@ -13,6 +13,7 @@ use crate::{
     inspect::crashed::rewrite,
     inspect::facts::{case, etcdsnap, facts, json, text, unpack},
     recovery::histories::append_put,
+    support::sweep::sampled,
 };
 
 fn hash(path: &Path, flags: &[&str]) -> (Option<i32>, Value) {
@@ -79,7 +80,7 @@ fn a_complete_log_replaces_a_missing_or_blank_db() {
 
 #[test]
 fn a_damaged_db_is_rebuilt_from_a_complete_log() {
-    for name in ["crashed-34", "crashed-35", "crashed-36", "crashed-37"] {
+    for name in sampled(4, ["crashed-34", "crashed-35", "crashed-36", "crashed-37"]) {
         let dir = unpack(name);
         let data = dir.path().join("data");
         let db = data.join("member/snap/db");

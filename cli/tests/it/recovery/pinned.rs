@@ -4,16 +4,17 @@
 use std::{
     fs,
     path::Path,
-    process::{Command, Stdio},
+    process::Stdio,
     time::{Duration, SystemTime},
 };
 
-use serde_json::Value;
+use rayon::prelude::*;
 
 use crate::{
     inspect::facts::{case_into, testdata},
-    support::answers::{describe, keep},
-    support::golden::assert_golden,
+    support::answers::{assert_pinned, describe, keep},
+    support::program::etcdsnap_command,
+    support::sweep::sampled,
 };
 
 /// The names in `dir`, sorted. Keys and notes are no inputs.
@@ -29,6 +30,11 @@ fn inputs(dir: &Path) -> Vec<String> {
 
 fn commands(dir: &Path) -> Vec<String> {
     let names = inputs(dir);
+    // Some cases only have a log for `explain`. Without a path, `doctor` would examine the host.
+    if names.is_empty() {
+        return Vec::new();
+    }
+
     let all = names.join(" ");
     let mut commands =
         vec![format!("doctor {all}"), format!("recover {all} --dry-run --output ../out.db")];
@@ -39,6 +45,8 @@ fn commands(dir: &Path) -> Vec<String> {
         commands.push(format!("list {folder}"));
         commands.push(format!("prune {folder} --dry-run --keep-last 1 --by-file-time"));
     }
+    // The only input may be a directory.
+    commands.dedup();
     commands
 }
 
@@ -55,7 +63,7 @@ fn set_fixed_times(path: &Path, began: SystemTime) {
     }
 }
 
-fn answers_of_case(name: &str) -> String {
+fn answers_of_case(name: &str) -> Vec<String> {
     let root = tempfile::tempdir().unwrap();
     let dir = root.path().join("case");
     fs::create_dir(&dir).unwrap();
@@ -64,33 +72,48 @@ fn answers_of_case(name: &str) -> String {
     set_fixed_times(&dir, began);
     let without_root =
         |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(root.path().to_str().unwrap(), "");
-    let mut lines = String::new();
+    let mut answers = Vec::new();
     for command in commands(&dir) {
-        let ran = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
+        let ran = etcdsnap_command()
             .args(command.split_whitespace().chain(["-w", "json", "--threads", "1"]))
             .current_dir(&dir)
             .stdin(Stdio::null())
             .output()
             .unwrap();
-        let text = without_root(&ran.stdout);
-        let values = serde_json::Deserializer::from_str(&text).into_iter::<Value>();
-        let answer = Value::Array(values.map(Result::unwrap).collect());
         let title = format!("{name}: {command}");
+        let output = without_root(&ran.stdout);
         let errors = without_root(&ran.stderr);
-        keep(&title, &format!("{answer:#}\n{errors}"));
-        lines += &format!("{title}: exit {} {}\n", ran.status.code().unwrap(), describe(&answer));
+        keep(&title, &format!("{output}\n{errors}"));
+
+        let code = ran.status.code().unwrap();
+        let is_usage_error = errors.lines().any(|line| {
+            ["usage:", "Usage:", "example:"].iter().any(|label| line.starts_with(label))
+        });
+        assert!(code <= 2 && !is_usage_error, "{title}: {errors}");
+
+        let description = match output.is_empty() {
+            true => describe_refusal(&errors),
+            false => describe(&serde_json::from_str(&output).unwrap()),
+        };
+        answers.push(format!("{title}\n  exit {code}\n{description}"));
     }
-    lines
+    answers
+}
+
+/// A refusal has no JSON, so only its message shows a reviewer whether it is the intended one.
+fn describe_refusal(errors: &str) -> String {
+    let lines =
+        errors.lines().filter(|line| line.starts_with("error:") || line.starts_with("next:"));
+    String::from_iter(lines.map(|line| format!("  {line}\n")))
 }
 
 #[test]
 fn the_answers_on_the_stored_cases_stay_as_they_are() {
-    let names = inputs(&testdata().join("cases"));
-    let (first, second) = names.split_at(names.len() / 2);
-    let of = |names: &[String]| String::from_iter(names.iter().map(|name| answers_of_case(name)));
-    let found = std::thread::scope(|scope| {
-        let other = scope.spawn(|| of(second));
-        of(first) + &other.join().unwrap()
-    });
-    assert_golden("answers.txt", &found);
+    let names = Vec::from_iter(sampled(12, inputs(&testdata().join("cases"))));
+
+    let answers: Vec<String> =
+        names.par_iter().flat_map_iter(|name| answers_of_case(name)).collect();
+
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/answers.txt");
+    assert_pinned(path.as_ref(), &answers);
 }

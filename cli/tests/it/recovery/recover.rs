@@ -1,12 +1,7 @@
 //! `recover`, and the commands that share its judgement, on nights of real clusters. The right values are those that the
 //! servers and their clients reported.
 
-use std::{
-    collections::BTreeMap,
-    fs,
-    path::Path,
-    process::{Command, Output},
-};
+use std::{collections::BTreeMap, fs, path::Path, process::Output};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
@@ -15,11 +10,12 @@ use crate::{
     inspect::crashed::{codes, rewrite},
     inspect::facts::case,
     recovery::doctor::{keys, run_next},
+    support::program::etcdsnap_command,
 };
 
 /// Runs the program in `dir`.
 pub fn run(dir: &Path, line: &str) -> Output {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut program = etcdsnap_command();
     program.args(line.split_whitespace()).current_dir(dir).env_remove("COLUMNS").output().unwrap()
 }
 
@@ -136,6 +132,7 @@ fn a_backup_of_the_v2_api_is_not_taken_for_the_store() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_disk_that_filled_at_a_new_segment_has_lost_nothing() {
     let dir = case("disk-full-at-wal-cut");
     let found = said(dir.path(), "doctor cp1 cp2 cp3", 0);
@@ -180,6 +177,7 @@ fn the_history_that_filled_the_quota_is_left_out() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn two_of_five_members_are_no_majority() {
     let dir = case("no-majority-called-healthy");
     let dir = dir.path();
@@ -234,6 +232,7 @@ fn the_printed_command_has_the_key_of_an_encrypted_backup() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn equal_states_form_one_cluster_and_different_ones_do_not() {
     let dir = case("quorum-committed-37");
     let dir = dir.path();
@@ -366,6 +365,7 @@ fn a_data_dir_of_k3s_or_rke2_gets_their_steps() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_flipped_compaction_mark_is_damage_that_the_log_repairs() {
     let dir = crate::inspect::facts::unpack("clean-35");
     let dir = dir.path();

@@ -1,16 +1,20 @@
 //! How a diagnosis reads on a terminal. Guards against advice that scrolls off the screen, short advice that is unsafe, and steps
 //! that hide a second action. No printed command is run here.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
-use crate::inspect::facts::{case, testdata, unpack};
+use crate::{
+    inspect::facts::{case, testdata, unpack},
+    support::program::etcdsnap_command,
+    support::sweep::{amount, sample_or, sampled},
+};
 
 const VERBS: &str = "Add Change Check Compact Compare Correct Defragment Delete Disarm Export Find Free Join List Move Power Promote Put \
     Recover Rejoin Remove Replace Restore Salvage Save Set Start Stop Take Turn";
 
 /// Everything that a command prints on a terminal with 80 columns.
 fn screen(dir: &Path, line: &str) -> String {
-    let mut program = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut program = etcdsnap_command();
     let ran = program.args(line.split(' ')).current_dir(dir).env("COLUMNS", "80").output().unwrap();
     String::from_utf8([ran.stdout, ran.stderr].concat()).unwrap()
 }
@@ -74,6 +78,7 @@ fn a_damaged_voter_of_three_fits_one_screen_and_no_command_guesses_its_etcd() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn each_damaged_member_of_a_cluster_with_a_learner_fits_one_screen() {
     for name in ["cluster3-35", "cluster3-36"] {
         let dir = unpack(name);
@@ -104,8 +109,8 @@ fn each_step_for_the_stored_cases_starts_with_a_verb_and_has_one_action() {
     let mut cases = names(&testdata().join("cases"));
     cases.retain(|name| testdata().join("cases").join(name).is_dir());
     cases.sort();
-    let stride = if std::env::var_os("ETCDSNAP_LONG").is_some() { 1 } else { 6 };
-    for name in cases.into_iter().step_by(stride) {
+    let stride = amount(6, 1);
+    for name in sampled(3, cases.into_iter().step_by(stride)) {
         let dir = case(&name);
         let mut members = names(dir.path());
         members.retain(|member| dir.path().join(member).join("member").is_dir());
@@ -115,7 +120,7 @@ fn each_step_for_the_stored_cases_starts_with_a_verb_and_has_one_action() {
             count += assert_single_actions(&screen(dir.path(), &format!("doctor {arguments}")));
         }
     }
-    assert!(count > 50, "only {count} steps were checked");
+    assert!(count > sample_or(10, 50), "only {count} steps were checked");
 }
 
 #[test]

@@ -1,11 +1,10 @@
 //! Data that no server reads. Guards against calling a member healthy or empty while its data is in another file.
 
-use std::process::Command;
-
 use crate::{
     inspect::facts::{case, etcdsnap, json, text, unpack},
     recovery::histories::append_put,
     recovery::odd_dirs::{code, data_dir, doctor, next},
+    support::program::guarded_command,
 };
 
 #[test]
@@ -22,7 +21,7 @@ fn entries_that_a_server_cut_off_are_found() {
         assert!(said.contains(&format!("entries {entries}, which")), "{said}");
         assert!(!said.contains("rm -r"), "{said}");
         let steps = next(&data);
-        let copied = Command::new("sh").args(["-c", &steps[0].1]).status().unwrap();
+        let copied = guarded_command("sh").args(["-c", &steps[0].1]).status().unwrap();
         assert!(copied.success(), "{steps:?}");
         let whole = data.with_extension("whole");
         assert!(steps[1].1.ends_with(text(&whole)), "{steps:?}");

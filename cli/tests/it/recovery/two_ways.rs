@@ -21,6 +21,7 @@ fn recovery(dir: &Path, paths: &str, code: i32) -> Value {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_db_that_lost_a_page_gives_the_same_state_as_no_db() {
     for (name, key) in [(STALE, "/registry/pods/p073"), (EMPTIED, "/registry/secrets/s029")] {
         let (dir, without) = (case(name), case(name));

@@ -37,6 +37,7 @@ fn every_released_command_flag_and_value_is_accepted() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_program_has_every_released_command() {
     let is_name = |word: &str| word.starts_with(|first: char| first.is_ascii_lowercase());
     let mut tried = std::collections::HashSet::new();

@@ -13,6 +13,7 @@ use super::{
     desk::{Desk, untar},
     record::{Program, Release, recorded_by_running, with_archives, with_marks, with_nightly_jobs},
 };
+use crate::support::sweep::sampled;
 
 /// Where the backups were when the state file was written, and their modification time.
 const SHELF: (&str, Duration) = ("/tmp/backups", Duration::from_secs(1_700_000_000));
@@ -119,6 +120,7 @@ fn a_snapshot_encrypted_to_a_key_opens_whole() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_snapshot_encrypted_with_a_passphrase_opens_whole() {
     // Each command derives the key again, which is slow by design.
     each_release(|stored| {
@@ -131,6 +133,7 @@ fn a_snapshot_encrypted_with_a_passphrase_opens_whole() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_compressed_snapshot_opens_whole_and_restores() {
     assert_opens_whole("compressed.db.zst");
     each_release(|stored| {
@@ -175,14 +178,14 @@ fn a_restored_data_dir_opens_whole() {
 
 #[test]
 fn a_continuous_archive_gives_each_moment_as_the_server_had_it() {
-    for release in with_archives() {
+    for release in sampled(4, with_archives()) {
         let stored = Stored::of(release);
         untar(&release.path("archives.tar.zst"), "", stored.0.path());
         let moments = stored.read_json("moments.json");
         assert!(moments.as_array().unwrap().len() > 3);
         for input in ["plain", "encrypted --identity identity.txt"] {
             assert_eq!(stored.run(0, &format!("verify {input}"))["sound"], true);
-            for moment in moments.as_array().unwrap() {
+            for moment in sampled(3, moments.as_array().unwrap()) {
                 let time = format!("--before {}", moment["time"].as_str().unwrap());
                 for flag in [&time, &format!("--rev {}", moment["revision"])] {
                     assert_holds(
@@ -218,6 +221,7 @@ fn the_notes_of_an_archive_correct_a_clock_that_was_ahead() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_revisions_in_a_stored_index_spare_a_restore_its_second_pass() {
     let restored = |stored: &Stored, input: &str| {
         let mut command = Program::today().command(stored.0.path());
@@ -239,6 +243,7 @@ fn the_revisions_in_a_stored_index_spare_a_restore_its_second_pass() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn a_nightly_job_opens_and_prunes_the_backups_that_a_release_named() {
     for release in with_nightly_jobs() {
         let stored = Stored::of(release);

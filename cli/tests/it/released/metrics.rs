@@ -108,6 +108,7 @@ fn metrics(program: &Program) -> BTreeSet<String> {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_released_metric_keeps_its_name_type_and_labels() {
     let today = metrics(&Program::today());
     for release in with_nightly_jobs() {

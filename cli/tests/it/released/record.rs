@@ -10,6 +10,11 @@ use std::{
     process::{Command, Stdio},
 };
 
+use crate::{
+    support::host_guard::guard_host,
+    support::program::{ETCDSNAP, guarded_command},
+};
+
 /// The passphrase of the stored files.
 pub const PASSPHRASE: &str = "released";
 
@@ -95,15 +100,15 @@ pub struct Program(PathBuf);
 
 impl Program {
     pub fn today() -> Self {
-        Self(env!("CARGO_BIN_EXE_etcdsnap").into())
+        Self(ETCDSNAP.into())
     }
 
     /// Prepares a run in `dir` that does not depend on the variables or the tools of this machine.
     pub fn command(&self, dir: &Path) -> Command {
-        let mut command = Command::new(&self.0);
+        let mut command = guarded_command(&self.0);
         command.current_dir(dir).stdin(Stdio::null()).env_clear();
         command.env("PATH", dir.join("bin")).env("TMPDIR", env::temp_dir());
-        command.env("ETCDSNAP_PASSPHRASE", PASSPHRASE);
+        guard_host(&mut command).env("ETCDSNAP_PASSPHRASE", PASSPHRASE);
         command
     }
 }

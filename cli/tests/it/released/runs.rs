@@ -7,6 +7,15 @@ use super::{
     fields::Fields,
     record::{Program, Release, recorded_by_running},
 };
+use crate::support::sweep::sample_or;
+
+/// The README's command checks only a few groups of runs.
+fn selected_lines(release: &Release, record: &str) -> Vec<String> {
+    let groups: &[&str] = sample_or(&["get: ", "hashkv: ", "members: "], &[""]);
+    let mut lines = release.lines(record);
+    lines.retain(|line| groups.iter().any(|group| line.starts_with(group)));
+    lines
+}
 
 /// Returns the fields that `program` prints in the runs of `release`, and the runs that end differently. Releases share
 /// most of their lines, so `done` keeps the output of each.
@@ -17,7 +26,7 @@ fn run_all(
 ) -> (Fields, Vec<String>) {
     let (desk, mut fields, mut breaks) = (Desk::new(), Fields::default(), Vec::new());
     let out = desk.path().join("out");
-    for line in release.lines("runs.txt") {
+    for line in selected_lines(release, "runs.txt") {
         let (group, run) = line.split_once(": exit ").unwrap();
         let (code, words) = run.split_once(": ").unwrap();
         let ran = done.entry(words.to_owned()).or_insert_with(|| {
@@ -52,7 +61,7 @@ fn every_released_exit_code_and_json_field_stays() {
             fields.lines()
         });
         let (fields, mut breaks) = run_all(release, &Program::today(), &mut done);
-        breaks.extend(fields.breaks(&release.lines("fields.txt")));
+        breaks.extend(fields.breaks(&selected_lines(release, "fields.txt")));
         release.assert_kept(&breaks);
     }
 }

@@ -140,6 +140,7 @@ fn every_released_grpc_method_is_answered() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_released_json_field_of_a_server_stays() {
     for release in recorded_by_running() {
         release.record("served-fields.txt", |program| {

@@ -43,6 +43,7 @@ fn is_read(name: &str, dir: &Path) -> bool {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn every_released_variable_is_read() {
     for release in &RELEASES {
         let dir = tempfile::tempdir().unwrap();

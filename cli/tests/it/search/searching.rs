@@ -1,23 +1,20 @@
 //! Guards against readers that reassure without looking: a "none", a "still there", or an object from a damaged backup.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
 use serde_json::{Value, json};
 
 use crate::{
     inspect::facts::{case, etcdsnap, text},
     recovery::recover::{run, said, shown},
+    support::program::{ETCDSNAP, guarded_command},
+    support::sweep::sampled,
 };
 
 /// Runs a script, in which `$E` is the program.
 fn sh(dir: &Path, script: &str) {
-    let mut shell = Command::new("sh");
-    let ran = shell
-        .args(["-ec", script])
-        .env("E", env!("CARGO_BIN_EXE_etcdsnap"))
-        .current_dir(dir)
-        .output()
-        .unwrap();
+    let mut shell = guarded_command("sh");
+    let ran = shell.args(["-ec", script]).env("E", ETCDSNAP).current_dir(dir).output().unwrap();
     assert!(ran.status.success(), "{script}: {ran:?}");
 }
 
@@ -150,7 +147,7 @@ fn a_line_that_kubectl_prints_finds_its_field() {
     assert_eq!(fields("image: web:1.4"), json!(["spec.template.spec.containers[0].image"]));
     assert!(fields("app=web").to_string().contains("labels.app"));
     assert_eq!(fields("privileged: false"), json!([]));
-    for form in ["yaml", "json"] {
+    for form in sampled(2, ["yaml", "json"]) {
         let printed =
             shown(dir.path(), &format!("kube get backup.db deploy/web -n shop -q -o {form}"), 0);
         let lines =
@@ -184,20 +181,28 @@ fn every_backup_in_a_folder_is_searched_or_named() {
 
 #[test]
 fn data_beside_a_member_is_searched_or_named() {
-    for (change, name, now, past) in [
-        (":", "snapshot.db", 2, 0),
-        ("gzip snapshot.db; mv *.gz member/snap", "snapshot.db.gz", 2, 2),
-        ("mkdir member/.old; mv snapshot.db member/.old/x", ".old/x", 2, 0),
-        (
-            "$E restore snapshot.db --data-dir r; mv r/member member.bak; rm snapshot.db",
-            "member.bak",
-            2,
-            0,
-        ),
-        ("mv snapshot.db member/snap/db.tmp.1", "db.tmp.1", 1, 0),
-        ("mkdir etcdsnap-old-20261229T050907Z; mv snapshot.db etcdsnap-*", "etcdsnap-old", 1, 2),
-        ("rm snapshot.db; date > notes.txt; mkdir member/empty", "", 1, 1),
-    ] {
+    for (change, name, now, past) in sampled(
+        3,
+        [
+            (":", "snapshot.db", 2, 0),
+            ("gzip snapshot.db; mv *.gz member/snap", "snapshot.db.gz", 2, 2),
+            ("mkdir member/.old; mv snapshot.db member/.old/x", ".old/x", 2, 0),
+            (
+                "$E restore snapshot.db --data-dir r; mv r/member member.bak; rm snapshot.db",
+                "member.bak",
+                2,
+                0,
+            ),
+            ("mv snapshot.db member/snap/db.tmp.1", "db.tmp.1", 1, 0),
+            (
+                "mkdir etcdsnap-old-20261229T050907Z; mv snapshot.db etcdsnap-*",
+                "etcdsnap-old",
+                1,
+                2,
+            ),
+            ("rm snapshot.db; date > notes.txt; mkdir member/empty", "", 1, 1),
+        ],
+    ) {
         let dir = case("find-skips-files");
         sh(
             dir.path(),

@@ -1,8 +1,8 @@
 //! Parses HTML pages strictly: everything that a browser would have to correct is an error.
 
-use std::{fs, path::Path, process::Command};
+use std::{fs, path::Path};
 
-use crate::inspect::facts::text;
+use crate::{inspect::facts::text, support::program::etcdsnap_command};
 
 /// A piece of a page.
 #[derive(Debug)]
@@ -119,11 +119,8 @@ pub fn report_all(inputs: &[&Path], out: &Path, more: &[&str]) -> (Option<i32>, 
     args.extend(inputs.iter().map(|input| text(input)));
     args.extend(["-o", text(out)]);
     args.extend(more);
-    let output = Command::new(env!("CARGO_BIN_EXE_etcdsnap"))
-        .args(&args)
-        .env("SOURCE_DATE_EPOCH", "1700000000")
-        .output()
-        .unwrap();
+    let output =
+        etcdsnap_command().args(&args).env("SOURCE_DATE_EPOCH", "1700000000").output().unwrap();
     (output.status.code(), fs::read_to_string(out).unwrap_or_default())
 }
 

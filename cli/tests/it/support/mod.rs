@@ -5,9 +5,10 @@ pub mod answers;
 pub mod golden;
 #[path = "../../../../engine/tests/it/holes.rs"]
 pub mod holes;
+pub mod host_guard;
 pub mod html;
 #[path = "../../../../engine/tests/it/paths.rs"]
 pub mod paths;
+pub mod program;
 #[path = "../../../../engine/tests/it/sweep.rs"]
-#[expect(dead_code, reason = "no test here tries every byte")]
 pub mod sweep;

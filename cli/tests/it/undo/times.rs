@@ -3,18 +3,20 @@
 
 use std::{
     path::Path,
-    process::Command,
     time::{Duration, SystemTime},
 };
 
 use etcdsnap_engine::time::Time;
 use serde_json::Value;
 
-use crate::inspect::facts::{case, etcdsnap, json, text, unpack};
+use crate::{
+    inspect::facts::{case, etcdsnap, json, text, unpack},
+    support::program::etcdsnap_command,
+};
 
 /// Returns the exit code and the standard error of `hashkv --at`, for the local `zone`.
 fn at(path: &Path, zone: &str, time: &str) -> (Option<i32>, String) {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_etcdsnap"));
+    let mut command = etcdsnap_command();
     let ran = command.args(["hashkv", text(path), "--at", time]).env("TZ", zone).output().unwrap();
     (ran.status.code(), String::from_utf8(ran.stderr).unwrap())
 }
@@ -83,6 +85,7 @@ fn a_time_ago_counts_from_now() {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn impossible_and_ambiguous_times_are_refused_with_the_reason() {
     for (zone, time, reason) in [
         (

@@ -457,6 +457,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: runs in the gate"]
     fn what_is_read_back_is_what_was_written_and_the_rest_comes_from_the_disk() {
         let dir = tempfile::tempdir().unwrap();
         for all in [ReadBack::Ends, ReadBack::All] {

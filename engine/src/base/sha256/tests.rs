@@ -7,6 +7,7 @@ use super::{
     way::{Ways, available},
     *,
 };
+use crate::sweep::sampled;
 
 fn noise(rng: &mut Rng, len: usize) -> Vec<u8> {
     let mut bytes = vec![0; len];
@@ -88,7 +89,7 @@ fn no_hint_changes_a_digest() {
     let mut rng = Rng::with_seed(4);
     let bytes = noise(&mut rng, 19 * SPAN_BYTES + 4096);
     let right = hashed(&bytes, States::NONE);
-    for span in 0..19 {
+    for span in sampled(9, 0..19) {
         let mut wrong = right.states().clone();
         wrong.0[span][rng.usize(..8)] ^= 1;
         assert_eq!(hashed(&bytes, &wrong), right);

@@ -30,8 +30,11 @@ pub(super) struct Ways {
 
 impl Ways {
     pub fn fastest() -> Self {
-        static FASTEST: LazyLock<Ways> =
-            LazyLock::new(|| Ways::choose(available(), &env::var(OFF).unwrap_or_default()));
+        static FASTEST: LazyLock<Ways> = LazyLock::new(|| match env::var(OFF) {
+            // Without optimisation, our vector code is many times slower than the library.
+            Err(_) if cfg!(debug_assertions) => Ways::library(),
+            off => Ways::choose(available(), &off.unwrap_or_default()),
+        });
         *FASTEST
     }
 
@@ -77,7 +80,8 @@ pub(super) fn available() -> (Vec<Stream>, Vec<Spans>) {
 
 /// The instructions that compute SHA-256: `sha`, `avx512`, `avx2`, `ssse3` or `portable`.
 ///
-/// On x86-64, the variable `ETCDSNAP_CPU_OFF` switches some of them off, as in `sha,avx512`.
+/// On x86-64, the variable `ETCDSNAP_CPU_OFF` switches some of them off, as in `sha,avx512`. A debug
+/// build uses vector instructions only if that variable is set, even to an empty text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
 pub struct Instructions {

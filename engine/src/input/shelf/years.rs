@@ -170,7 +170,8 @@ fn faults(years: u64, planner: Planner) -> BTreeMap<&'static str, Vec<u64>> {
 /// `ETCDSNAP_YEARS=1000` takes minutes without full optimisation.
 #[test]
 fn seeded_years_keep_the_best_of_each_period_and_name_all_growth() {
-    let years = std::env::var("ETCDSNAP_YEARS").map_or(40, |text| text.parse().unwrap());
+    let years = std::env::var("ETCDSNAP_YEARS")
+        .map_or(crate::sweep::sample_or(4, 40), |text| text.parse().unwrap());
     assert_eq!(faults(years, Plan::new), BTreeMap::new());
     // In this year, a wrong clock dates a backup just before three runs that overlap.
     assert_eq!(Year::live(137, Plan::new), BTreeSet::new());

@@ -345,7 +345,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(40))]
+        #![proptest_config(ProptestConfig::with_cases(crate::sweep::sample_or(4, 40)))]
         /// Compares the result with the check and the hash of the finished file.
         #[test]
         fn what_is_followed_is_what_the_finished_file_holds(

@@ -167,10 +167,10 @@ mod tests {
         let container = json!({ "name": "etcd", "command": command, "volumeMounts": mounts });
         let pod =
             json!({ "kind": "Pod", "spec": { "containers": [container], "volumes": volumes } });
-        let start = std::time::Instant::now();
-        let manifest = Manifest::parse(pod.to_string()).unwrap();
-        let directory = manifest.directory("--data-dir").unwrap().unwrap();
-        assert_eq!(directory.on(Path::new("/new")), Path::new("/new/m"));
-        assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+        crate::cpu_time::within_cpu_time(std::time::Duration::from_secs(20), || {
+            let manifest = Manifest::parse(pod.to_string()).unwrap();
+            let directory = manifest.directory("--data-dir").unwrap().unwrap();
+            assert_eq!(directory.on(Path::new("/new")), Path::new("/new/m"));
+        });
     }
 }

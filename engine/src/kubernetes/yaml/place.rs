@@ -137,8 +137,8 @@ mod tests {
     #[test]
     fn a_key_that_repeats_all_the_time_is_found_quickly() {
         let text = "a: 1\n".repeat(150_000) + "a: 2\n";
-        let start = std::time::Instant::now();
-        assert_eq!(at(&text, &["a"]), Some("2"));
-        assert!(start.elapsed().as_secs() < 20, "{:?}", start.elapsed());
+        crate::cpu_time::within_cpu_time(std::time::Duration::from_secs(20), || {
+            assert_eq!(at(&text, &["a"]), Some("2"));
+        });
     }
 }

@@ -42,7 +42,12 @@ impl Outcome {
 
     /// The whole answer, or `null` after an error.
     pub fn json(&self) -> String {
-        serde_json::to_string_pretty(&self.0.as_ref().ok().map(|found| &found.answer)).unwrap()
+        match &self.0 {
+            Ok(found) => serde_json::to_string_pretty(&found.answer).unwrap(),
+            Err(error) => {
+                serde_json::json!({ "kind": format!("error:{:?}", error.kind()) }).to_string()
+            }
+        }
     }
 
     pub fn words(&self) -> String {

@@ -23,6 +23,7 @@ use super::{
     permissions::{Denied, chmod},
     tally::{Fault, Tally},
 };
+use crate::sweep::{TestLevel, amount, sample_or};
 
 /// Draws of kinds that are too rare for a short run.
 const RARE: &[u64] = &[
@@ -85,6 +86,7 @@ pub fn run(checks: Checks, find: Find<'_>) -> Tally {
 }
 
 /// Calls `draw` with the seeds that the environment selects. `counts` are those of the gate and of a long run.
+/// The README's command takes a tenth of the first.
 pub fn each_seed(counts: (u64, u64), draw: &(dyn Fn(u64) + Sync)) {
     each_of(seeds(counts), draw);
 }
@@ -107,8 +109,7 @@ fn seeds((short, long): (u64, u64)) -> Range<u64> {
     let number = |name| env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let (first, usual) = match number("ETCDSNAP_DRAW_SEED") {
         Some(seed) => (seed, 1),
-        None if env::var("ETCDSNAP_LONG").is_ok_and(|it| it == "1") => (0, long),
-        None => (0, short),
+        None => (0, sample_or(short / 10, amount(short, long))),
     };
     first..first + number("ETCDSNAP_DRAWS").unwrap_or(usual)
 }
@@ -116,8 +117,7 @@ fn seeds((short, long): (u64, u64)) -> Range<u64> {
 /// Whether the environment leaves the choice of the draws to the gate.
 fn has_fixed_seeds() -> bool {
     let names = ["ETCDSNAP_DRAW_SEED", "ETCDSNAP_DRAWS", "ETCDSNAP_DRAW_ONLY"];
-    names.iter().all(|name| env::var_os(name).is_none())
-        && !env::var("ETCDSNAP_LONG").is_ok_and(|it| it == "1")
+    names.iter().all(|name| env::var_os(name).is_none()) && TestLevel::selected() != TestLevel::Long
 }
 
 /// Removes the temporary directories from the paths in `text`.

@@ -1,10 +1,14 @@
 //! What must hold for every observation. The rules read the fields themselves, and use none of the planner's conclusions.
 
+#[path = "../../../../../engine/tests/it/sweep.rs"]
+mod sweep;
+
 use std::collections::BTreeSet;
 
 use etcdsnap_engine::jobs::node::{Action, Goal, OldDir, Phase, Relation};
 use rayon::prelude::*;
 
+use self::sweep::sample_or;
 use super::{
     generated::{Draw, REQUESTS},
     request,
@@ -287,10 +291,10 @@ fn no_plan_and_no_advice_breaks_a_rule() {
         );
         (rules, advice.state)
     };
-    let all: Vec<_> = (0..100_000).into_par_iter().map(check).collect();
+    let all: Vec<_> = (0..sample_or(10_000, 100_000)).into_par_iter().map(check).collect();
     for rule in 0..all[0].0.len() {
         assert!(
-            all.iter().filter(|(rules, _)| rules[rule].is_some()).count() > 500,
+            all.iter().filter(|(rules, _)| rules[rule].is_some()).count() > sample_or(20, 500),
             "rule {rule} hardly applies"
         );
     }

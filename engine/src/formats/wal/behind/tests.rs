@@ -398,10 +398,10 @@ fn bytes_that_look_like_records_everywhere_cost_no_more_than_others() {
         bytes.push(0);
     }
     let segments = [bytes];
-    let started = std::time::Instant::now();
-    assert!(read(&segments).behind.is_none());
     // Without running sums this would need checksums over 8 GB. With them it takes half a second.
-    assert!(started.elapsed().as_secs() < 60);
+    crate::cpu_time::within_cpu_time(std::time::Duration::from_secs(60), || {
+        assert!(read(&segments).behind.is_none());
+    });
 }
 
 /// Checks that every entry that was found equals the one that was written. Returns their number.

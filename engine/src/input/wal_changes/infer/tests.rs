@@ -25,6 +25,7 @@ use crate::{
     },
     keyspace::mvcc::sketch,
     keyspace::schema::{Store, bucket},
+    sweep::sampled,
 };
 
 /// A member, and the requests that it has applied.
@@ -328,7 +329,7 @@ fn any_request(random: &mut fastrand::Rng, member: &Member) -> InternalRaftReque
 #[test]
 fn no_result_contradicts_the_replay_whatever_clients_send() {
     let mut outcomes = Vec::new();
-    for seed in 0..600 {
+    for seed in sampled(20, 0..600) {
         let (random, mut member) = (&mut fastrand::Rng::with_seed(seed), Member::new());
         for _ in 0..random.usize(20..100) {
             member.apply(any_request(random, &member));

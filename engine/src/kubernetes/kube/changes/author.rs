@@ -221,8 +221,8 @@ mod tests {
         let set = (0..30_000).map(|id| (format!("k:{{\"id\":{id}}}"), json!({"f:v": {}})));
         let set: serde_json::Map<String, Value> = set.collect();
         let one = object(json!(items), vec![entry("ann", 1, json!({"f:data": set}))]);
-        let begun = std::time::Instant::now();
-        owned(&one, Shown::default(), false);
-        assert!(begun.elapsed().as_secs() < 20);
+        crate::cpu_time::within_cpu_time(std::time::Duration::from_secs(20), || {
+            owned(&one, Shown::default(), false);
+        });
     }
 }

@@ -44,8 +44,10 @@ struct Year<'y> {
 #[test]
 fn a_year_of_mishaps_loses_no_moment_and_misdates_none() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().unwrap());
-    let (first, years) =
-        (number("ETCDSNAP_SEED").unwrap_or(0), number("ETCDSNAP_YEARS").unwrap_or(16));
+    let (first, years) = (
+        number("ETCDSNAP_SEED").unwrap_or(0),
+        number("ETCDSNAP_YEARS").unwrap_or(crate::sweep::sample_or(1, 16)),
+    );
     // Handing such small work to other threads would cost more than the work.
     let pool = rayon::ThreadPoolBuilder::new().num_threads(1).build().unwrap();
     let fails = |seed: &u64| pool.install(|| std::panic::catch_unwind(|| live(*seed)).is_err());
