@@ -21,7 +21,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: archive
-          image: localhost/etcdsnap:0.1.6
+          image: localhost/etcdsnap:0.1.7
           command:
             - etcdsnap
             - archive
