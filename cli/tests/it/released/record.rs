@@ -26,13 +26,14 @@ pub fn testdata() -> PathBuf {
 pub struct Release(pub &'static str);
 
 /// Every release, the oldest first.
-pub const RELEASES: [Release; 6] = [
+pub const RELEASES: [Release; 7] = [
     Release("865084c"),
     Release("7475492"),
     Release("68d30ab"),
     Release("35720b8"),
     Release("207240a"),
     Release("42d8be2"),
+    Release("57ba02f"),
 ];
 
 /// The releases whose programs were run for their records. The JSON fields of the first are among those of the second.
