@@ -28,7 +28,7 @@ pub struct Context {
     pub salvage: bool,
     /// Whether an answer comes from a damaged WAL or archive, or from a salvage. The exit code is then 1.
     damaged: AtomicBool,
-    /// Whether an answer comes from a salvage that may lack records.
+    /// Whether an answer may lack records, because WAL entries are lost or it comes from a salvage.
     has_holes: AtomicBool,
     /// Whether an answer was made without a db, because that is damaged.
     skipped_db: AtomicBool,
@@ -78,7 +78,8 @@ impl Context {
             .archive_damage
             .iter()
             .for_each(|damage| say(&output::finding_message(damage).line(input)));
-        if state.losses.as_ref().is_some_and(|losses| !losses.complete) {
+        let has_lost_entries = state.lacking.as_ref().is_some_and(|lacking| !lacking.0.bridged);
+        if has_lost_entries || state.losses.as_ref().is_some_and(|losses| !losses.complete) {
             self.has_holes.store(true, Ordering::Relaxed);
         }
         if state.remarks.iter().any(|remark| remark.code == Code::DbDamaged) {

@@ -174,7 +174,7 @@ pub fn say_command(first: &str, command: &str) {
 }
 
 /// The kind of `error`, if it comes from the engine.
-pub fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
+fn kind(error: &anyhow::Error) -> Option<ErrorKind> {
     of_engine(error).map(Error::kind)
 }
 

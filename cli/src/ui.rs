@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::Context;
-use etcdsnap_engine::{progress::Progress, shell, source};
+use etcdsnap_engine::{progress::Progress, shell};
 use indicatif::{FormattedDuration, ProgressBar, ProgressDrawTarget, ProgressState, ProgressStyle};
 use serde::Serialize;
 use signal_hook::consts::{SIGINT, SIGTERM};
@@ -32,8 +32,6 @@ pub struct Ui {
     interrupt: Arc<AtomicBool>,
     /// The same for object stores, which `serve` and `archive` still need after the signal that ends them.
     stops_transfers: Arc<AtomicBool>,
-    /// Whether the work stops once a file could not be read for lack of memory.
-    stops_without_memory: AtomicBool,
     /// Bytes done in the current stage.
     done: AtomicU64,
     /// Time of the next update, in milliseconds since the start.
@@ -95,7 +93,6 @@ impl Ui {
             started: Instant::now(),
             interrupt: Arc::default(),
             stops_transfers: Arc::default(),
-            stops_without_memory: AtomicBool::new(false),
             done: AtomicU64::new(0),
             next_ms: AtomicU64::new(0),
             shown: Mutex::new(Shown { how, stage: None }),
@@ -143,11 +140,6 @@ impl Ui {
             signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::clone(&self.interrupt))?;
         }
         Ok(())
-    }
-
-    /// Cancels the work as soon as a file cannot be read for lack of memory.
-    pub fn stop_without_memory(&self) {
-        self.stops_without_memory.store(true, Ordering::Relaxed);
     }
 
     /// Drops all later notes, as `--quiet` does.
@@ -239,8 +231,6 @@ impl Progress for Ui {
 
     fn interrupted(&self) -> bool {
         self.interrupt.load(Ordering::Relaxed)
-            || (source::memory_shortage().is_some()
-                && self.stops_without_memory.load(Ordering::Relaxed))
     }
 }
 

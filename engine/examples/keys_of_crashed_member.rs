@@ -4,25 +4,18 @@
 //! cargo run -p etcdsnap-engine --example keys_of_crashed_member -- /var/lib/etcd /registry/
 //! ```
 
-use std::{error::Error, path::Path};
+use etcdsnap_engine::Reader;
 
-use etcdsnap_engine::{jobs, member::Options, progress::Silent};
-
-fn main() -> Result<(), Box<dyn Error>> {
+fn main() -> Result<(), Box<dyn std::error::Error>> {
     let args: Vec<String> = std::env::args().collect();
-    let [_, path, prefix] = args.as_slice() else {
+    let [_, path, prefix] = &args[..] else {
         return Err("usage: keys_of_crashed_member PATH PREFIX".into());
     };
-    let found = jobs::ask(Path::new(path), &Options::default(), &Silent, |input| {
-        let mut keys = Vec::new();
-        for found in input.view(None, &Silent)?.prefix(prefix.as_bytes()) {
-            let (key, record) = found?;
-            keys.push((key.to_vec(), record.kv.mod_revision));
-        }
-        Ok(keys)
-    })?;
-    for (key, revision) in found.answer {
-        println!("{} at revision {revision}", key.escape_ascii());
+
+    let kv = Reader::open(path)?.kv()?;
+    for item in kv.prefix(prefix) {
+        let item = item?;
+        println!("{} at revision {}", item.key.escape_ascii(), item.mod_revision);
     }
     Ok(())
 }

@@ -6,11 +6,7 @@
 
 use std::{error::Error, path::PathBuf};
 
-use etcdsnap_engine::{
-    jobs::restore::{Options, restore},
-    progress::Silent,
-    restore as plan,
-};
+use etcdsnap_engine::{Reader, jobs::restore::Options, restore as plan};
 
 fn main() -> Result<(), Box<dyn Error>> {
     let mut args = std::env::args_os().skip(1).map(PathBuf::from);
@@ -24,7 +20,7 @@ fn main() -> Result<(), Box<dyn Error>> {
     // Kubernetes drops its caches only if the revision is higher than any that it has seen.
     options.plan.bump_revision = 1_000_000_000;
     options.plan.mark_compacted = true;
-    let restored = restore(&snapshot, &options, &Silent)?;
+    let restored = Reader::open_mapped(snapshot)?.restore(&options)?;
     for finding in &restored.findings {
         eprintln!("{}: {}", finding.severity, finding.message);
     }

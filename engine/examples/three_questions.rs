@@ -7,7 +7,8 @@ fn main() -> Result<(), Error> {
     println!("intact: {}", member.verify()?.answer.sound);
     let top = member.top(&Default::default())?.answer;
     println!("{} keys at revision {}", top.keys, top.revision);
-    for kv in member.keys("")?.answer {
+    for kv in member.kv()?.prefix("") {
+        let kv = kv?;
         println!("{}: {} bytes", kv.key.escape_ascii(), kv.value.len());
     }
     Ok(())

@@ -4,16 +4,16 @@
 //! cargo run -p etcdsnap-engine --example verify -- backup.db
 //! ```
 
-use std::{error::Error, path::Path, process::ExitCode};
+use std::{error::Error, process::ExitCode};
 
-use etcdsnap_engine::{jobs::verify, progress::Silent};
+use etcdsnap_engine::Reader;
 
 fn main() -> Result<ExitCode, Box<dyn Error>> {
     let path = std::env::args_os().nth(1).ok_or("usage: verify PATH")?;
-    let verified = verify::verify(Path::new(&path), &verify::Options::default(), &Silent)?.answer;
+    let verified = Reader::open(path)?.verify()?.answer;
     for finding in &verified.findings {
         println!("{}: {}: {}", finding.severity, finding.place, finding.message);
     }
-    println!("{}: {}", verified.path.display(), if verified.sound { "sound" } else { "damaged" });
+    println!("{}: {}", verified.path.display(), if verified.sound { "intact" } else { "damaged" });
     Ok(if verified.sound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }

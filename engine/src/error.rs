@@ -1,6 +1,7 @@
 //! The error type of all jobs: what failed, on which file, and what the user can do next.
 
 mod fault;
+mod predicates;
 mod subject;
 
 use std::{

@@ -1,54 +1,65 @@
 //! Reads, verifies, snapshots and restores etcd's bbolt files directly, without etcd and without a network.
 //!
-//! # Open an input once, and ask it
+//! # Read keys
 //!
-//! A [`Reader`] opens a path as a server would: a data dir with its log applied, a db file, or a backup. It never changes the files.
-//! [`Reader::open`] loads the whole db into memory; [`Reader::open_with`] can map it.
+//! A [`Reader`] opens a data dir with its WAL applied, a db file, or a backup. It never changes the
+//! files. [`Reader::kv`] indexes them once, and returns a [`Kv`] for any number of reads.
 //!
-//! ```no_run
+//! ```
+//! # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
 //! use etcdsnap_engine::Reader;
 //!
-//! let member = Reader::open("/var/lib/etcd")?;
-//! let verified = member.verify()?.answer;
-//! println!("sound: {}", verified.sound);
-//! verified.findings.iter().for_each(|finding| println!("{finding}"));
-//! for kv in member.keys("/app/")?.answer {
-//!     println!("{} = {} at {}", kv.key.escape_ascii(), kv.value.escape_ascii(), kv.mod_revision);
+//! let kv = Reader::open("backup.db")?.kv()?;
+//!
+//! let colour = kv.get("/app/colour")?.ok_or("no such key")?;
+//! assert_eq!(colour.value, b"blue");
+//!
+//! for item in kv.at(3)?.prefix("/app/").take(10) {
+//!     let item = item?;
+//!     println!("{} was {}", item.key.escape_ascii(), item.value.escape_ascii());
 //! }
-//! # #[cfg(feature = "kube")]
-//! for (namespace, name, pod) in member.objects("pods", &Default::default())?.answer {
-//!     match pod {
-//!         Ok(pod) => println!("{namespace}/{name}: {}", pod.json()["spec"]),
-//!         Err(why) => eprintln!("{namespace}/{name}: {why}"),
-//!     }
-//! }
-//! # Ok::<(), etcdsnap_engine::Error>(())
+//! # Ok::<(), Box<dyn std::error::Error>>(())
 //! ```
 //!
-//! An answer is plain data, which serialises to the JSON of the program. Beside it, [`Answered`](jobs::Answered) says how much of the
-//! state is known to be committed. Options begin as `Default::default()`; then you set their fields.
+//! [`Reader::open`] loads the whole db into memory, and [`Reader::open_mapped`] maps it.
+//! [`Reader::open_with`] takes the keys for an encrypted backup. `Reader::objects` decodes
+//! Kubernetes objects, and the field `encryption_config` of its options opens encrypted Secrets.
 //!
-//! Reading and listing do not check a snapshot's digest; `verify` does, and it lists all damage. `objects` takes kubectl's names of a
-//! resource, and the field `encryption_config` of its options opens encrypted Secrets.
+//! # Save, verify and restore
 //!
-//! # Save, restore and recover
+//! [`Reader::save_to`] writes a snapshot to any stream, and [`Reader::from_reader`] opens one.
+//! Reading keys does not check a snapshot's SHA-256 checksum, but these three tasks do. A plain
+//! snapshot that ends just before its checksum looks like a db file: `verify` and `restore` accept
+//! it, and report [`NoTrailer`](finding::Code::NoTrailer) in their findings.
 //!
-//! [`jobs`] has one function for each task. An output gets its name only when it is complete. The directory of a
-//! snapshot, here `shelf`, must exist.
-//!
-//! ```no_run
-//! use etcdsnap_engine::{jobs::{list, restore, save}, progress::Silent, restore::Options as Plan};
-//!
-//! save::save("/var/lib/etcd".as_ref(), "shelf/night.db".as_ref(), &Default::default(), &Silent)?;
-//! for backup in list::list("shelf".as_ref(), &Default::default(), &Silent)? {
-//!     println!("{} {} {:?} {} bytes", backup.path.display(), backup.time, backup.revision, backup.bytes);
-//! }
-//! let mut options = restore::Options::default();
-//! options.plan = Plan::one_member("m1", "http://10.0.0.1:2380", "/var/lib/etcd-new");
-//! let restored = restore::restore("shelf/night.db".as_ref(), &options, &Silent)?;
-//! println!("start it with: {}", restored.restored[0].start.join(" "));
-//! # Ok::<(), etcdsnap_engine::Error>(())
 //! ```
+//! # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+//! use etcdsnap_engine::{Reader, jobs, progress::Silent, restore::Options as Plan};
+//!
+//! let mut upload = Vec::new();
+//! let mut options = jobs::save::Options::default();
+//! options.packing.level = Some(3); // Compresses with zstd.
+//! Reader::open("backup.db")?.save_to(&mut upload, &options)?;
+//!
+//! let download = upload.as_slice();
+//! let backup = Reader::from_reader(download, &Default::default(), &Silent)?;
+//! let verified = backup.verify()?.answer;
+//! assert!(verified.sound, "{:?}", verified.findings);
+//!
+//! let mut options = jobs::restore::Options::default();
+//! options.plan = Plan::one_member("m1", "http://localhost:2380", "restored");
+//! for member in backup.restore(&options)?.restored {
+//!     println!("start it with: {}", member.start.join(" "));
+//! }
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+//!
+//! # Other tasks
+//!
+//! [`jobs`] has one function for each task of the `etcdsnap` program, such as saving to a file that
+//! appears only when it is complete. Start their options with `Default::default()`, and then set
+//! the fields. An answer is plain data, which serialises to the JSON of the program. Beside it,
+//! [`Answered`](jobs::Answered) says which state was read, and what that state may lack.
 //!
 //! [`recover`](jobs::recover) builds the best state that the members and backups of a dead cluster give together. By default,
 //! each old voter gets a data dir, and the revision rises by a multiple of 1,000,000,000. `PlainWords` words the advice in the answer.
@@ -127,7 +138,12 @@ pub use error::{Cause, Error, ErrorKind, Hint};
 pub use forensics::{redact, salvage};
 pub use formats::{bolt, pb, snapfile, wal};
 pub use input::{archive, clock, container, datadir, member, replay, shelf, v2store};
-pub use jobs::reader::Reader;
+pub use jobs::{
+    ChangeType,
+    keys::KeyValue,
+    kv::{Events, KeyValues, Kv},
+    reader::Reader,
+};
 pub use keyspace::{mvcc, rewrite, schema, snapshot, status_hash, synthetic};
 #[cfg(feature = "kube")]
 pub use kubernetes::{kube, manifest, yaml};

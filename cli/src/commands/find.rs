@@ -4,7 +4,7 @@ use std::{collections::BTreeSet, os::unix::ffi::OsStrExt as _};
 
 use anyhow::{Result, anyhow, ensure};
 use etcdsnap_engine::{
-    finding::{Code, Severity, counted},
+    finding::{Code, counted},
     jobs::{
         find::{Location, Match, Options, Place, Unopened, find},
         trace::{self, Matches, Shelf},
@@ -78,16 +78,13 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     found.unopened.iter().for_each(|unopened| say_unopened("", unopened));
     say_flags(context, args, found.hidden > 0, found.unopened.iter());
     say_namespace(args, found.lacks_namespace);
-    // A remark above a note names a part of the input that was not read, or is damaged.
-    let lacks =
-        state.lacking.is_some() || state.remarks.iter().any(|it| it.severity != Severity::Note);
     let unusable_db = [Code::DbMissing, Code::DbBlank, Code::DbUnreadable, Code::DbDamaged];
     let has_skipped_db = state.remarks.iter().any(|it| unusable_db.contains(&it.code));
     let is_salvaged = context.salvage && context.exit(Exit::Sound) == Exit::Damage;
     let exit = if has_skipped_db || is_salvaged {
         Exit::CouldNot
     } else {
-        Exit::of_search(found.count > 0, found.unopened.is_empty() && !lacks)
+        Exit::of_search(found.count > 0, found.has_searched_everything(&state))
     };
     if found.count == 0 && exit == Exit::Damage {
         super::no_match::say_no_text(context, args);

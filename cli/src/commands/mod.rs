@@ -29,7 +29,6 @@ mod kube;
 mod leases;
 mod measured;
 mod members;
-mod memory;
 mod no_match;
 #[cfg(feature = "live")]
 mod node;

@@ -6,9 +6,8 @@ use anyhow::{Context as _, Result};
 use super::node::{self, Source};
 use super::{
     alarms, auth, bench, buckets, carve, changes, check, compact, completion, defrag, demo, diff,
-    doctor, explain, export_v2, hashkv, info, keys, kube, leases, members, memory::Policy, page,
-    pages, recover, redact, repair_membership, report, restore, salvage, save, shelf, status, top,
-    verify, wal,
+    doctor, explain, export_v2, hashkv, info, keys, kube, leases, members, page, pages, recover,
+    redact, repair_membership, report, restore, salvage, save, shelf, status, top, verify, wal,
 };
 use crate::{
     args::{Arguments, Command, Connection, Format, Snapshot, documented},
@@ -39,12 +38,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     let writes_in_clear = arguments.command.writes_in_clear();
     // Its exit codes are those of grep.
     let is_search = matches!(arguments.command, Command::Find(_));
-    let policy = Policy::of(&arguments.command);
-    if policy.stops {
-        context.ui.stop_without_memory();
-    }
-    let mut answer = answer(&context, arguments.command, &arguments.connection)
-        .map_err(|failure| policy.cause(failure))?;
+    let mut answer = answer(&context, arguments.command, &arguments.connection)?;
     context.ui.complete();
     if writes_in_clear && context.unpacking.has_plaintext() {
         context.warn("note: the input is encrypted, and the output is not");
@@ -57,7 +51,7 @@ pub fn run(arguments: Arguments) -> Result<Answer> {
     if !is_search {
         answer.exit = context.exit(answer.exit);
     }
-    policy.judge(&context, answer)
+    Ok(answer)
 }
 
 fn answer(context: &Context, command: Command, connection: &Connection) -> Result<Answer> {

@@ -7,6 +7,7 @@ pub mod finding;
 pub mod ids;
 pub mod large_file;
 pub mod limits;
+pub(crate) mod memory_watch;
 pub(crate) mod os;
 pub(crate) mod page_cache;
 pub(crate) mod parallel;

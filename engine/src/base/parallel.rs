@@ -13,6 +13,8 @@ use std::{
 
 use rayon::prelude::*;
 
+use super::memory_watch::MemoryWatch;
+
 /// The items are divided into this many ranges for each thread, so that a slow range does not leave the other threads idle.
 const RANGES_PER_THREAD: usize = 64;
 
@@ -29,13 +31,24 @@ pub(crate) fn join<A: Send, B: Send>(
 
 #[inline(never)]
 fn run_both(first: &mut (dyn FnMut() + Send), second: &mut (dyn FnMut() + Send)) {
-    rayon::join(first, second);
+    hand_over_watch(|watch| {
+        rayon::join(|| watch.during(first), || watch.during(second));
+    });
+}
+
+/// While a thread waits for its tasks, rayon may give it those of another job. So only the tasks
+/// get the watch of this job.
+fn hand_over_watch(run_tasks: impl FnOnce(&MemoryWatch)) {
+    let watch = MemoryWatch::current();
+    MemoryWatch::default().during(|| run_tasks(&watch));
 }
 
 /// Calls `each` with every number below `count`.
 #[inline(never)]
 pub(crate) fn for_each_number(count: usize, each: &(dyn Fn(usize) + Sync)) {
-    (0..count).into_par_iter().for_each(each);
+    hand_over_watch(|watch| {
+        (0..count).into_par_iter().for_each(|number| watch.during(|| each(number)));
+    });
 }
 
 /// Divides `numbers` into ranges, and returns what `each` makes of each range.
@@ -186,5 +199,25 @@ mod tests {
         let pool = rayon::ThreadPoolBuilder::new().num_threads(1).build().unwrap();
         assert_eq!(pool.install(|| try_map(&items, checked)), Err(20));
         assert_eq!(started.into_inner(), 21);
+    }
+
+    #[test]
+    fn a_shortage_of_memory_on_any_thread_reaches_only_its_own_job() {
+        let pool = rayon::ThreadPoolBuilder::new().num_threads(4).build().unwrap();
+        let run_job = |job: usize| {
+            let watch = MemoryWatch::for_new_job();
+            let task = |number| {
+                std::thread::yield_now();
+                if job.is_multiple_of(2) && number == 99 {
+                    MemoryWatch::current().record_shortage(&job.to_string());
+                }
+            };
+            watch.during(|| for_each_number(100, &task));
+            assert_eq!(watch.shortage(), job.is_multiple_of(2).then(|| job.to_string()).as_deref());
+        };
+
+        pool.install(|| run_job(0));
+        pool.install(|| (0..20).into_par_iter().for_each(run_job));
+        run_job(0);
     }
 }

@@ -56,3 +56,9 @@ impl<'a> Raw<'a> {
         self.slice(offset, 8).map(BigEndian::read_u64)
     }
 }
+
+/// Whether all `bytes` are zero. Unlike a loop, a comparison is fast in an unoptimised build too.
+pub(crate) fn is_zeroed(bytes: &[u8]) -> bool {
+    static ZEROS: [u8; 4096] = [0; 4096];
+    bytes.chunks(ZEROS.len()).all(|chunk| ZEROS.starts_with(chunk))
+}

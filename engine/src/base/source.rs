@@ -40,6 +40,7 @@ pub(crate) use guard::{
     read_single_pages, will_need,
 };
 pub(crate) use pieces::Pieces;
+#[expect(deprecated, reason = "it was released")]
 pub use shortage::memory_shortage;
 pub(crate) use shortage::note_shortage;
 
@@ -146,7 +147,7 @@ impl Source {
     ///
     /// # Errors
     /// [`Error::Open`], [`Error::NotAFile`], [`Error::Read`] with the offset at which reading failed,
-    /// [`Error::TooLarge`] if the file does not fit into this machine's memory, [`Error::Changed`] if the file became
+    /// [`Error::TooLarge`] if the file does not fit into the memory of this machine or cgroup, [`Error::Changed`] if the file became
     /// shorter in the meantime.
     pub fn read(path: impl AsRef<Path>) -> Result<Self, Error> {
         Self::read_opened(Opened::open(path.as_ref())?)
@@ -231,8 +232,11 @@ impl Source {
             _ => {
                 let (mut copy, bytes) = (Vec::new(), self.bytes());
                 let len_bytes = bytes.len() as u64;
-                copy.try_reserve_exact(bytes.len())
-                    .map_err(|_| Error::NoMemory { len_bytes }.noted())?;
+                if len_bytes > memory_limit_for(len_bytes)
+                    || copy.try_reserve_exact(bytes.len()).is_err()
+                {
+                    return Err(Error::NoMemory { len_bytes }.noted());
+                }
                 copy.extend_from_slice(bytes);
                 Bytes::Owned(copy)
             }
@@ -289,13 +293,23 @@ impl Source {
     /// [`Error::Fault`] if a page of the map could not be read; [`Error::Changed`] if the file's length, identity or
     /// times have changed since it was opened; [`Error::Open`] if its metadata cannot be read.
     pub fn check(&self) -> Result<(), Error> {
+        self.check_by(Opened::check)
+    }
+
+    /// Like [`Source::check`] once that has passed, but only fails if the bytes may have changed
+    /// since. Loaded bytes cannot, and a mapped file may lose its name or get another mode.
+    pub(crate) fn check_contents(&self) -> Result<(), Error> {
+        if self.is_mapped() { self.check_by(Opened::check_contents) } else { Ok(()) }
+    }
+
+    fn check_by(&self, check_file: fn(&Opened) -> Result<(), Error>) -> Result<(), Error> {
         let Some(opened) = &self.file else { return Ok(()) };
         if let Bytes::Mapped(mapping) = &self.bytes
             && let Some(offset) = mapping.fault()
         {
             return Err(Error::Fault { path: opened.path.clone(), offset });
         }
-        if opened.is_private { Ok(()) } else { opened.check() }
+        if opened.is_private { Ok(()) } else { check_file(opened) }
     }
 
     /// Declares that only this process can reach the file. [`Source::check`] then accepts changes.
@@ -343,6 +357,14 @@ pub(crate) fn prefetch_beyond<T>(value: &T, offset: usize) {
     let _ = (value, offset);
 }
 
+/// The limit for a new buffer of `len_bytes`. A member can have thousands of small files, which are
+/// not worth a look at the cgroup.
+fn memory_limit_for(len_bytes: u64) -> u64 {
+    const SMALL_FILE_BYTES: u64 = 1 << 20;
+    let of_cgroup = if len_bytes > SMALL_FILE_BYTES { os::free_in_cgroup() } else { None };
+    os::memory_bytes().min(of_cgroup.unwrap_or(u64::MAX))
+}
+
 /// Copies each of `writes` to its offset. All of them must be within `bytes`.
 fn overlay(bytes: &mut [u8], writes: &[(u64, &[u8])]) {
     for (offset, write) in writes {
@@ -387,7 +409,7 @@ impl Opened {
             Error::TooLarge { path: self.path.clone(), len_bytes, limit_bytes }.noted()
         };
         // An allocator may promise more memory than there is; the kernel would then kill the process while it fills it.
-        let limit = os::memory_bytes();
+        let limit = memory_limit_for(len_bytes);
         if len_bytes > limit {
             return Err(too_large(limit));
         }
@@ -410,36 +432,44 @@ impl Opened {
     }
 
     fn check(&self) -> Result<(), Error> {
-        match self.change()? {
-            Some(change) => Err(Error::Changed { path: self.path.clone(), change }),
-            None => Ok(()),
+        let now = self.metadata_if_unwritten()?;
+
+        if self.by_path {
+            match std::fs::metadata(&self.path) {
+                Ok(at_path) if (at_path.dev(), at_path.ino()) == (now.dev, now.ino) => {}
+                Ok(_) => return Err(self.changed(Change::Replaced)),
+                Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                    return Err(self.changed(Change::Removed));
+                }
+                Err(source) => return Err(Error::Open { path: self.path.clone(), source }),
+            }
         }
+
+        if now == self.seen { Ok(()) } else { Err(self.changed(Change::Status)) }
     }
 
-    fn change(&self) -> Result<Option<Change>, Error> {
-        let open_error = |source| Error::Open { path: self.path.clone(), source };
+    fn check_contents(&self) -> Result<(), Error> {
+        self.metadata_if_unwritten().map(drop)
+    }
+
+    fn metadata_if_unwritten(&self) -> Result<Seen, Error> {
         let now = self
             .file
             .metadata()
             .and_then(|metadata| Seen::new(&self.file, &metadata))
-            .map_err(open_error)?;
+            .map_err(|source| Error::Open { path: self.path.clone(), source })?;
+
         if now.len != self.seen.len {
-            return Ok(Some(Change::Length { opened: self.seen.len, now: now.len }));
-        }
-        if self.by_path {
-            match std::fs::metadata(&self.path) {
-                Ok(at_path) if (at_path.dev(), at_path.ino()) == (now.dev, now.ino) => {}
-                Ok(_) => return Ok(Some(Change::Replaced)),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    return Ok(Some(Change::Removed));
-                }
-                Err(error) => return Err(open_error(error)),
-            }
+            return Err(self.changed(Change::Length { opened: self.seen.len, now: now.len }));
         }
         if now.mtime != self.seen.mtime {
-            return Ok(Some(Change::Written));
+            return Err(self.changed(Change::Written));
         }
-        Ok((now != self.seen).then_some(Change::Status))
+        Ok(now)
+    }
+
+    fn changed(&self, change: Change) -> Error {
+        Error::Changed { path: self.path.clone(), change }
     }
 }
 

@@ -18,9 +18,13 @@ impl SystemFault {
     /// Returns the problem of the machine that caused `error`, if any. The error may be one of the engine, an I/O error, or any
     /// error that has one of these among its sources.
     pub fn of(error: &AnyError) -> Option<Self> {
-        successors(Some(error), |&error| wrapped_error(error).or_else(|| error.source()))
-            .find_map(own_fault)
+        causes(error).find_map(own_fault)
     }
+}
+
+/// Iterates over `error` and the errors behind it.
+pub(super) fn causes(error: &AnyError) -> impl Iterator<Item = &AnyError> {
+    successors(Some(error), |&error| wrapped_error(error).or_else(|| error.source()))
 }
 
 fn own_fault(error: &AnyError) -> Option<SystemFault> {

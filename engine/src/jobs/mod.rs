@@ -29,6 +29,7 @@ mod forensics;
 mod inspect;
 #[cfg(feature = "kube")]
 mod kubernetes;
+pub(crate) mod kv;
 pub(crate) mod reader;
 mod reading;
 mod recovery;
@@ -60,6 +61,7 @@ pub use kubernetes::{
 pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
 pub use reading::change::{Change, ChangeType, FromWal, Record};
 pub use reading::input::Input;
+pub use reading::memory::require_enough_memory;
 pub use reading::past::WalPeriod;
 pub use reading::sink::{Long, Sink};
 pub use reading::wording::{PlainWords, Words};

@@ -2,28 +2,40 @@
 
 use std::{
     convert::identity,
+    fmt,
+    io::{Read, Write},
     path::{Path, PathBuf},
+    sync::Mutex,
 };
 
-use super::*;
+use super::{kv::Kv, *};
 use crate::{
     base::progress::{Progress, Silent},
+    base::source::{Access, FaultGuard},
     error::Error,
     input::member::{Options, Unpack},
 };
 
-/// A data dir, a db file or a backup that stays open for any number of questions.
+/// A data dir, a db file or a backup that stays open for any number of queries.
 ///
-/// It checks the files and applies the log once. If a server changes them, the next question opens them again, so each answer
-/// describes one state. Threads can share it.
+/// It checks the files, applies the WAL and indexes the keys once. If the files change, the next
+/// query opens them again, so each answer describes one state. A continuous archive or a directory
+/// of deltas can grow unnoticed, so every query opens it again. For many reads of the same state,
+/// use [`Reader::kv`]. Threads can share a reader.
 ///
-/// Each method runs the job of the same name in [`jobs`](super), and has its errors. The field `reading` of a job's options has no
-/// effect here: [`Reader::open_with`] sets it for all questions.
+/// Most methods run the job of the same name in [`jobs`](super), and have its errors. The field
+/// `reading` of a job's options has no effect here: [`Reader::open_with`] sets it for all queries.
 #[derive(Clone)]
 pub struct Reader<'p> {
     path: PathBuf,
     reading: Options,
     progress: &'p dyn Progress,
+}
+
+impl fmt::Debug for Reader<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reader").field("path", &self.path).finish_non_exhaustive()
+    }
 }
 
 /// Defines methods as `fn name(parameters) -> Answer = job(options, the place of reading in them; last arguments).part`.
@@ -43,24 +55,164 @@ macro_rules! questions {
 }
 
 impl<'p> Reader<'p> {
-    /// Opens `path` as a server would, and **loads the whole db and its log into memory**. To map them instead, set
-    /// [`Options::access`] and call [`Reader::open_with`].
+    /// Opens `path` as a server would, and **loads the whole db and its WAL into memory**. For a
+    /// large file, use [`Reader::open_mapped`].
     ///
     /// # Errors
-    /// If it has no files of etcd, or they cannot be read. Damage is left to the questions.
+    /// If it has no files of etcd, or they cannot be read. Damage is left to the queries.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, Error> {
         Self::open_with(path, &Options::default(), &Silent)
     }
 
-    /// Like [`Reader::open`], with `reading` for maps, keys and the log, and with `progress` for all questions.
+    /// Like [`Reader::open`], but maps the files into memory, so only the index takes memory.
+    ///
+    /// This installs [a SIGBUS handler](FaultGuard::install) for the whole process, which turns a
+    /// disk failure into an error. **Nobody may write to the files while they are mapped.** A write
+    /// is normally reported as an error, but Rust gives no guarantees for memory that changes
+    /// while it is read. Use [`Reader::open`] for the files of a running server.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// let kv = etcdsnap_engine::Reader::open_mapped("backup.db")?.kv()?;
+    /// assert!(kv.get("/app/colour")?.is_some());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Reader::open`], and if the handler cannot be installed.
+    pub fn open_mapped(path: impl AsRef<Path>) -> Result<Self, Error> {
+        Self::open_with(path, &Options::new(Access::Map(FaultGuard::install()?)), &Silent)
+    }
+
+    /// Like [`Reader::open`], with `reading` for maps, decryption keys and the WAL, and with
+    /// `progress` for all queries.
     pub fn open_with(
         path: impl AsRef<Path>,
         reading: &Options,
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
-        let reading = reading.keeping_open();
+        let reading = Options { indexes_at_once: true, ..reading.keeping_open() };
         ask(path.as_ref(), &reading.needing(Unpack::Records), progress, |_| Ok(()))?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
+    }
+
+    /// Like [`Reader::open_with`], for a backup that arrives as a stream, in any format.
+    ///
+    /// The whole stream is copied to a file without a name in the temporary directory, so nothing
+    /// is left behind. That file is loaded or mapped as [`Options::access`] says. Answers and
+    /// errors call it `-`.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// use etcdsnap_engine::{Reader, progress::Silent};
+    ///
+    /// let download = std::fs::File::open("backup.db")?;
+    /// let backup = Reader::from_reader(download, &Default::default(), &Silent)?;
+    /// assert!(backup.verify()?.answer.sound);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`Reader::open`], and if the stream fails or times out, or the copy cannot be written.
+    pub fn from_reader(
+        mut from: impl Read,
+        reading: &Options,
+        progress: &'p dyn Progress,
+    ) -> Result<Self, Error> {
+        let unpacking = reading.unpacking.with_stream(&mut from, progress);
+        let unpacking =
+            unpacking.map_err(|error| Error::new(error).while_doing("cannot copy the stream"))?;
+        Self::open_with("-", &Options { unpacking, ..reading.clone() }, progress)
+    }
+
+    /// A reader that shares the open input with this one, but reports to another `progress`. Use it
+    /// to cancel the work of one request.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// use etcdsnap_engine::{ErrorKind, Reader, progress::Progress};
+    ///
+    /// struct Cancelled;
+    /// impl Progress for Cancelled {
+    ///     fn begin(&self, _stage: &'static str, _total_bytes: u64) {}
+    ///     fn advance(&self, _bytes: u64) {}
+    ///     fn interrupted(&self) -> bool { true }
+    /// }
+    ///
+    /// let backup = Reader::open("backup.db")?;
+    /// let error = backup.with_progress(&Cancelled).kv().unwrap_err();
+    /// assert_eq!(error.kind(), ErrorKind::Interrupted);
+    /// assert!(backup.kv().is_ok());
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn with_progress<'q>(&self, progress: &'q dyn Progress) -> Reader<'q> {
+        Reader { path: self.path.clone(), reading: self.reading.clone(), progress }
+    }
+
+    /// The keys at the latest revision, or at [`Options::moment`].
+    ///
+    /// The first call checks the pages and builds an index, which takes 56 bytes for each stored
+    /// version of a key. It keeps 16 of them, and 8 for each key and 16 for each leaf page.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// let kv = etcdsnap_engine::Reader::open("backup.db")?.kv()?;
+    /// assert_eq!(kv.get("/app/size")?.ok_or("no size")?.value, b"10");
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// If a page or record is damaged, WAL entries are lost, or the WAL is truncated. To read what
+    /// is left, set [`Options::salvage`], or set [`Options::to`] to the entry in [`Error::next`].
+    pub fn kv(&self) -> Result<Kv, Error> {
+        Kv::open(&self.path, &self.reading, self.progress)
+    }
+
+    /// Verifies the input, writes its snapshot to `out`, and flushes `out`. The snapshot is a plain
+    /// one unless `options.packing` has a compression level or recipients.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// use etcdsnap_engine::{Reader, jobs::save};
+    ///
+    /// let mut options = save::Options::default();
+    /// options.packing.level = Some(3);
+    /// let mut upload = Vec::new();
+    /// let saved = Reader::open("backup.db")?.save_to(&mut upload, &options)?;
+    /// assert_eq!(saved.bytes, upload.len() as u64);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`save::save`]. After an error, discard whatever `out` has received.
+    pub fn save_to(
+        &self,
+        out: impl Write + Send,
+        options: &save::Options,
+    ) -> Result<save::Saved, Error> {
+        let options = save::Options { reading: self.reading.clone(), ..options.clone() };
+        save::save_to_writer(&self.path, &Mutex::new(out), &options, self.progress)
+    }
+
+    /// Verifies the input and creates the data dirs. Each appears only when it is complete.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// use etcdsnap_engine::{Reader, jobs::restore, progress::Silent, restore::Options as Plan};
+    ///
+    /// let download = std::fs::File::open("backup.db")?;
+    /// let mut options = restore::Options::default();
+    /// options.plan = Plan::one_member("m1", "http://localhost:2380", "restored");
+    /// let backup = Reader::from_reader(download, &Default::default(), &Silent)?;
+    /// assert_eq!(backup.restore(&options)?.keys, 3);
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    ///
+    /// # Errors
+    /// As [`restore::restore`].
+    pub fn restore(&self, options: &restore::Options) -> Result<restore::Restored, Error> {
+        let options = restore::Options { reading: self.reading.clone(), ..options.clone() };
+        restore::restore(&self.path, &options, self.progress)
     }
 
     /// The options with which a reading job of [`jobs`](super) uses the open input, if it gets the same path. They serve the jobs that
@@ -70,6 +222,9 @@ impl<'p> Reader<'p> {
     }
 
     /// The keys that begin with `prefix`, in order, with their values.
+    ///
+    /// Unlike [`Reader::kv`], this answers even if WAL entries are lost, and reports the loss in
+    /// [`StateRead::findings`].
     #[inline]
     pub fn keys(&self, prefix: impl AsRef<[u8]>) -> Result<Answered<Vec<keys::KeyValue>>, Error> {
         let which = keys::Which::Prefix(prefix.as_ref().to_vec());
@@ -80,7 +235,8 @@ impl<'p> Reader<'p> {
         /// One key, or the keys of an earlier revision.
         fn keys_with(options: &keys::Options) -> Vec<keys::KeyValue> =
             keys::keys(options, reading; identity, |_| Vec::new()).sink;
-        /// Checks everything that the files allow.
+        /// Checks everything that the files allow. Damage is not an `Err`: it makes `answer.sound`
+        /// false, and is listed in `answer.findings`.
         fn verify() -> verify::Verified = verify::verify(verify::Options::default(), reading);
         /// Checks the page tree of the db file.
         fn check() -> check::Pages = check::check(Options::default());

@@ -8,6 +8,7 @@ use super::{
     Answered, Input, Output,
     reading::ask::{named, not_negative},
     reading::input::{of_archive, refused},
+    require_enough_memory,
     writing::{
         file_or_object, file_target, new_object, require_plain_name, require_staging, sources,
         unless_denied,
@@ -81,13 +82,10 @@ pub fn serve(
     };
     // Saving needs the pages. If there is no space for them, that must show before clients write anything.
     let unpack = if options.save.is_some() { Unpack::Pages(None) } else { Unpack::Records };
-    let indexed = member::with(
-        path,
-        &options.reading.at_revision(options.revision).needing(unpack),
-        progress,
-        index,
-    );
-    let (input, indexed) = indexed.map_err(|error| refused(path, error))?;
+    let reading = options.reading.at_revision(options.revision).needing(unpack);
+    let (input, indexed) = require_enough_memory(|| {
+        member::with(path, &reading, progress, index).map_err(|error| refused(path, error))
+    })?;
     let unpacking = &options.reading.unpacking;
     // A refusal at the end would lose what clients have written.
     if let Some(out) = options.save.as_ref().filter(|out| is_url(out) && unpacking.has_plaintext())

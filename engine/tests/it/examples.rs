@@ -31,6 +31,7 @@ fn stdout(name: &str, args: &[&Path]) -> String {
 }
 
 #[test]
+#[ignore = "slow: runs in the gate"]
 fn the_examples_work() {
     let dir = unpack("crashed-36");
     let (data, db) = (dir.path().join("data"), dir.path().join("data/member/snap/db"));
@@ -46,7 +47,7 @@ fn the_examples_work() {
         "{asked}"
     );
     let verified = stdout("verify", &[&data]);
-    assert!(verified.ends_with(": sound\n"), "{verified}");
+    assert!(verified.ends_with(": intact\n"), "{verified}");
     // The db alone lacks the changes from the log.
     let differences = stdout("diff", &[&db, &data]);
     assert!(differences.lines().count() > 10 && differences.contains("added, "), "{differences}");
@@ -79,7 +80,7 @@ fn blocks(language: &str) -> Vec<&'static str> {
 fn the_programs_of_the_readme_print_what_it_shows() {
     let dir = unpack("kube-36");
     let (programs, runs) = (blocks("rust"), blocks("console"));
-    assert_eq!([programs.len(), runs.len()], [4; 2]);
+    assert_eq!([programs.len(), runs.len()], [6; 2]);
     for (code, run) in programs.into_iter().zip(runs) {
         let (line, shown) = run.strip_prefix("$ ").unwrap().split_once('\n').unwrap();
         let (name, args) = line.split_once(' ').unwrap();
@@ -92,6 +93,19 @@ fn the_programs_of_the_readme_print_what_it_shows() {
             shown.strip_suffix("…\n").map_or(printed == shown, |start| printed.starts_with(start));
         assert!(fits, "{line} prints\n{printed}");
     }
+}
+
+#[test]
+fn the_program_of_the_main_readme_reads_a_snapshot_that_was_made_from_given_keys() {
+    let dir = tempfile::tempdir().unwrap();
+    let snapshot = dir.path().join("small.db");
+
+    stdout("make_snapshot", &[&snapshot, "/a=1".as_ref(), "/b=2".as_ref()]);
+
+    assert_eq!(stdout("get_key", &[&snapshot, "/b".as_ref()]), "2\n");
+    stdout("restore_member", &[&snapshot, &dir.path().join("restored")]);
+    let program = source("get_key");
+    assert!(include_str!("../../../README.md").contains(program.split_once("\n\n").unwrap().1));
 }
 
 #[test]

@@ -36,10 +36,12 @@ pub struct NoMatch<'n> {
 
 impl NoMatch<'_> {
     /// Whether the input may be read again. A note is not worth a download, a salvage, or a decrypted temporary file.
+    /// If WAL entries are lost, a guess about the spelling would mislead.
     fn may_search(&self) -> bool {
         let Self { context, path, state, .. } = *self;
         if context.global.quiet
             || context.salvage
+            || state.lacking.is_some()
             || context.unpacking.has_plaintext()
             || state.is_continuous()
         {

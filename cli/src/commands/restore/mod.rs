@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow};
 use etcdsnap_engine::{
     Cause, Error,
     finding::{Code, Finding, Severity, counted},
-    jobs::restore::{DataDir, InputCheck, Options, Restored, restore},
+    jobs::restore::{DataDir, Options, Restored, restore},
     mvcc::{LeaseOrphans, Orphan, Prefixes},
     restore::{self as plan, Contents, Target},
     shell,
@@ -39,7 +39,7 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
         return nodes::run(context, args, options);
     }
     let restored = restore(&args.path, &options, &context.ui).inspect_err(list_orphans)?;
-    warn_of_missing_checksum(context, args, &restored);
+    warn_of_missing_checksum(context, &restored);
     let mut next = unraised(restored.is_unraised_kubernetes);
     if !restored.dry_run {
         next += &finding_line("", NOT_APPLIED);
@@ -48,15 +48,11 @@ pub fn run(context: &Context, args: &args::Restore) -> Result<Answer> {
     answer(context, &restored, &restored, summary(&restored, next))
 }
 
-/// A snapshot that was cut off before its checksum looks like a db file. A script that used etcdutl relies on its refusal.
-fn warn_of_missing_checksum(context: &Context, args: &args::Restore, restored: &Restored) {
-    let state = &restored.state;
-    let is_file = !args.path.is_dir() && !state.db_alone && state.report.is_none();
-    if is_file && !args.skip_hash_check && restored.checked == [InputCheck::Structure] {
+fn warn_of_missing_checksum(context: &Context, restored: &Restored) {
+    for finding in restored.findings.iter().filter(|finding| finding.code == Code::NoTrailer) {
+        let cause = &finding.message;
         context.warn(&format!(
-            "warning: {} has no SHA-256 checksum, so it is a copy of a db file or a truncated snapshot. etcdutl refuses such a file \
-             without --skip-hash-check",
-            args.path.display()
+            "warning: {cause}. etcdutl refuses such a file without --skip-hash-check"
         ));
     }
 }
@@ -130,8 +126,10 @@ pub(super) fn answer(
 
 /// The findings about the new cluster. Those about the input are on standard error already.
 fn untold(restored: &Restored) -> impl Iterator<Item = &Finding> {
-    let told = restored.state.findings();
-    restored.findings.iter().filter(move |finding| !told.contains(finding))
+    let mut told = restored.state.findings();
+    // Standard error has at most a note about a truncated WAL.
+    told.retain(|finding| !matches!(finding.code, Code::TornWal | Code::NextSegmentMissing));
+    restored.findings.iter().filter(move |it| it.code != Code::NoTrailer && !told.contains(it))
 }
 
 /// Converts the arguments to the engine's options.

@@ -48,7 +48,7 @@ pub fn run(context: &Context, args: &args::Restore, restore: restore::Options) -
     options.restore.plan.owner = args.owner.or_else(|| owner(context, &nodes));
     let done =
         restore_nodes::restore(&args.path, &options, &context.ui).inspect_err(list_orphans)?;
-    warn_of_missing_checksum(context, args, &done.restored);
+    warn_of_missing_checksum(context, &done.restored);
     let next = left_to_do(&done.nodes, &unraised(args.bump_revision == 0));
     answer(context, &done.restored, &done, summary(&done.restored, next))
 }

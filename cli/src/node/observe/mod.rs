@@ -37,6 +37,11 @@ const RECORDS: &str = "ETCDSNAP_OBSERVATIONS";
 
 /// Looks at all that the request of `host` depends on. The caller may have a `diagnosis` of the files already.
 pub fn observe(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observation> {
+    // An old data dir that does not fit into memory must not look empty.
+    etcdsnap_engine::jobs::require_enough_memory(|| Ok(run_probes(host, diagnosis)))?
+}
+
+fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observation> {
     let (node, verb) = (&host.node, host.request.verb);
     let local = host.local_member();
     let mut seen = Observation {

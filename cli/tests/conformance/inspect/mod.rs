@@ -5,6 +5,7 @@ pub mod clock;
 pub mod divergent;
 pub mod foreign;
 pub mod inside;
+pub mod kv;
 pub mod locked;
 pub mod numbers;
 pub mod promoted;
@@ -22,6 +23,7 @@ pub fn trials(suite: &mut Suite) {
     foreign::trials(suite);
     clock::trials(suite);
     unchanged::trials(suite);
+    kv::trials(suite);
     locked::trials(suite);
     threads::trials(suite);
     inside::trials(suite);

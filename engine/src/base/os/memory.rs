@@ -41,9 +41,18 @@ pub fn free_memory() -> Option<u64> {
     lowest(&|path| fs::read_to_string(path).ok(), true)
 }
 
+/// How much more memory the control groups of this process allow, or `None` if they set no limit.
+pub fn free_in_cgroup() -> Option<u64> {
+    lowest_of_groups(&|path| fs::read_to_string(path).ok(), true)
+}
+
 fn lowest(read: Read<'_>, less_used: bool) -> Option<u64> {
     let available = read("/proc/meminfo".as_ref())
         .and_then(|text| field(&text, "MemAvailable:")?.checked_mul(1024));
+    lowest_of_groups(read, less_used).into_iter().chain(available).min()
+}
+
+fn lowest_of_groups(read: Read<'_>, less_used: bool) -> Option<u64> {
     let of_groups = groups(read).into_iter().filter_map(|(dir, names)| {
         let number = |name: &&str| read(&dir.join(name))?.trim().parse::<u64>().ok();
         let limit = names.limits.iter().filter_map(number).min()?;
@@ -52,7 +61,7 @@ fn lowest(read: Read<'_>, less_used: bool) -> Option<u64> {
         let cached = names.cached.iter().filter_map(|name| field(&stat, name)).sum();
         Some(limit.saturating_sub(used.saturating_sub(cached)))
     });
-    of_groups.chain(available).min()
+    of_groups.min()
 }
 
 /// The directories of the control groups of this process, with their parents, whose limits apply too.

@@ -18,6 +18,6 @@ pub use std::os::unix::fs::{DirBuilderExt, FileExt, FileTypeExt, MetadataExt, Op
 pub use calls::*;
 pub use fault::{FlattenedError, SystemFault};
 #[cfg(target_os = "linux")]
-pub use memory::{cache_bytes, free_memory};
+pub use memory::{cache_bytes, free_in_cgroup, free_memory};
 #[cfg(windows)]
 pub use windows::*;

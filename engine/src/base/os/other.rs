@@ -110,3 +110,8 @@ pub fn symlink(_: &Path, _: &Path) -> io::Result<()> {
 pub fn open_unfollowed(_: &Path) -> io::Result<File> {
     Err(unsupported())
 }
+
+/// Only Linux has control groups.
+pub fn free_in_cgroup() -> Option<u64> {
+    None
+}

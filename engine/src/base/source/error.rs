@@ -43,7 +43,7 @@ pub enum Error {
         path: PathBuf,
         /// Its length.
         len_bytes: u64,
-        /// The memory of this machine, or the size of its address space.
+        /// The memory of this machine, what its cgroup leaves, or the size of its address space.
         limit_bytes: u64,
     },
     /// The kernel refused to map the file; [`Source::read`](super::Source::read) may still work.
@@ -108,8 +108,16 @@ impl Error {
         match self {
             Self::Fault { .. } => Some(SystemFault::DiskError),
             Self::Changed { .. } => Some(SystemFault::FileChanged),
+            Self::TooLarge { .. } | Self::NoMemory { .. } => Some(SystemFault::OutOfMemory),
             _ => SystemFault::of_system_call(self),
         }
+    }
+
+    /// Whether the file only has another name, owner or mode, so an open descriptor still reads
+    /// the same bytes.
+    pub(crate) fn leaves_contents_unchanged(&self) -> bool {
+        use Change::{Removed, Replaced, Status};
+        matches!(self, Self::Changed { change: Removed | Replaced | Status, .. })
     }
 
     /// The file that the message names.
@@ -127,7 +135,7 @@ impl Error {
         }
     }
 
-    /// Records this error for [`memory_shortage`](super::memory_shortage) if it is a lack of memory.
+    /// Reports this error to the current job if it is a lack of memory.
     pub(super) fn noted(self) -> Self {
         match &self {
             Self::Map { source, .. } if source.kind() != io::ErrorKind::OutOfMemory => {}

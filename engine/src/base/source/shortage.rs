@@ -1,18 +1,21 @@
-//! Remembers that an input could not be read for lack of memory. The limit applies to the whole process, and so does this record.
+//! Records that a file could not be read for lack of memory.
 
 use std::sync::OnceLock;
 
-static FIRST: OnceLock<String> = OnceLock::new();
+use crate::base::memory_watch::MemoryWatch;
 
-/// Describes the first file that this process could not map, read or unpack for lack of memory, if there was one.
-///
-/// Many jobs go on without a file that they cannot read, and then find that data is missing. So ask here before you
-/// call an input damaged, or stop such a job through [`Progress`](crate::progress::Progress).
+static FIRST_IN_PROCESS: OnceLock<String> = OnceLock::new();
+
+/// Describes the first file that this process could not map, read or unpack for lack of memory, if
+/// there was one. The value is never cleared.
+#[deprecated(note = "each job reports its own shortage: use `Error::is_out_of_memory`")]
 pub fn memory_shortage() -> Option<&'static str> {
-    FIRST.get().map(String::as_str)
+    FIRST_IN_PROCESS.get().map(String::as_str)
 }
 
-/// Records a failure for [`memory_shortage`].
+/// Reports the failure to the job that runs on this thread.
 pub(crate) fn note_shortage(description: &dyn ToString) {
-    FIRST.get_or_init(|| description.to_string());
+    let description = description.to_string();
+    MemoryWatch::current().record_shortage(&description);
+    FIRST_IN_PROCESS.get_or_init(|| description);
 }

@@ -168,7 +168,7 @@ impl Error {
         matches!(self, Self::NoIdentity | Self::WrongIdentity | Self::WrongPassphrase)
     }
 
-    /// Creates the error, and records it for [`source::memory_shortage`].
+    /// Creates the error, and reports it to the current job.
     pub(super) fn out_of_memory(why: String) -> Self {
         source::note_shortage(&why);
         Self::OutOfMemory(why)

@@ -77,6 +77,18 @@ impl Read for StandardInput {
     }
 }
 
+/// A stream of the caller. A socket reports its timeout as `WouldBlock`, which must end the copy.
+pub(super) struct BlockingStream<'s>(pub &'s mut dyn Read);
+
+impl Read for BlockingStream<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        self.0.read(buffer).map_err(|error| match error.kind() {
+            WouldBlock => io::Error::new(io::ErrorKind::TimedOut, error),
+            _ => error,
+        })
+    }
+}
+
 /// Reads a [`ReadAt`] in order, and reports the progress.
 pub(crate) struct Cursor<'p, F> {
     file: F,

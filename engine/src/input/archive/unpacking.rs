@@ -13,7 +13,7 @@ use super::{
     member::Members,
     series::AllSeries,
     stores::ReadAhead,
-    stream::{StandardInput, copy, is_armoured},
+    stream::{BlockingStream, StandardInput, copy, is_armoured},
     tree::Trees,
 };
 use crate::{
@@ -104,6 +104,19 @@ impl Unpacking {
         }
         let input = Arc::new(self.read_standard_input(directory, progress)?.into());
         Ok(Self { input, ..self.clone() })
+    }
+
+    /// The same, with a copy of `stream` in place of standard input.
+    pub(crate) fn with_stream(
+        &self,
+        stream: &mut dyn io::Read,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let spool = copy(BlockingStream(stream), self.plaintext.spool(None)?, progress)?;
+
+        // These are found by their paths, and every stream has the same path.
+        let (members, trees, series) = Default::default();
+        Ok(Self { input: Arc::new(spool.into()), members, trees, series, ..self.clone() })
     }
 
     pub(super) fn bounds(&self, stored_bytes: u64) -> Bounds {

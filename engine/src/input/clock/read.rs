@@ -1,6 +1,9 @@
 //! Reads all evidence in a file.
 
-use std::time::{Duration, SystemTime};
+use std::{
+    sync::Arc,
+    time::{Duration, SystemTime},
+};
 
 use super::{
     Bound, Bounds, Start,
@@ -74,6 +77,18 @@ impl Clock {
             archived: opened.archived.clone(),
             findings,
         })
+    }
+
+    /// Like [`Clock::read`], but reads an input that stays open only once.
+    pub(crate) fn shared(opened: &Opened, progress: &dyn Progress) -> Result<Arc<Self>, Error> {
+        let cache = &opened.read_cache.clock;
+        if let Some(Ok(clock)) = cache.get().cloned().map(Arc::downcast) {
+            return Ok(clock);
+        }
+
+        let clock = Arc::new(Self::read(opened, progress)?);
+        cache.get_or_init(|| clock.clone());
+        Ok(clock)
     }
 
     /// Whether a Kubernetes object has given a time.

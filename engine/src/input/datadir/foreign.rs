@@ -5,7 +5,11 @@ use std::path::Path;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 
 use crate::{
-    base::{raw::Raw, shell, text::whole_words},
+    base::{
+        raw::{Raw, is_zeroed},
+        shell,
+        text::whole_words,
+    },
     formats::{snapfile, wal},
 };
 
@@ -380,7 +384,7 @@ pub fn is_blank(bytes: &[u8]) -> bool {
     let head = bytes.get(..HEAD).unwrap_or(bytes);
     let tail =
         bytes.len().checked_sub(TAIL).and_then(|start| bytes.get(start..)).unwrap_or_default();
-    head.iter().chain(tail).all(|byte| *byte == 0)
+    is_zeroed(head) && is_zeroed(tail)
 }
 
 #[cfg(test)]

@@ -54,6 +54,7 @@ impl<'o> Values<'o> {
     }
 
     /// Divides `items` into batches for [`Values::map`]. The caller keeps about `kept_bytes` of each item's value.
+    /// No item is taken before its batch is requested.
     pub fn batches<I, E>(
         self,
         items: impl Iterator<Item = Result<I, E>>,
@@ -65,7 +66,10 @@ impl<'o> Values<'o> {
             items.peek()?;
             let mut bytes = 0;
             let batch = std::iter::from_fn(|| {
-                let item = items.next_if(|_| bytes < most)?;
+                if bytes >= most {
+                    return None;
+                }
+                let item = items.next()?;
                 bytes += RECORD_BYTES + item.as_ref().map_or(0, &kept_bytes);
                 Some(item)
             });

@@ -78,6 +78,8 @@ pub struct Options {
     pub(crate) chain: Option<Arc<Chain>>,
     /// The inputs that stay open between jobs.
     pub(crate) kept: Option<Arc<Mutex<Vec<Kept>>>>,
+    /// Whether the first query about keys builds the index for all later ones.
+    pub(crate) indexes_at_once: bool,
 }
 
 /// An input that stays open, with what jobs vary in their options: its path, `no_wal`, `wal_dir` and `salvage`, and `depth`.
@@ -135,6 +137,7 @@ impl Options {
             values: Values::new(),
             chain: None,
             kept: None,
+            indexes_at_once: false,
         }
     }
 
@@ -148,6 +151,17 @@ impl Options {
     /// The same for a job that must see the damage of an input, and never its salvaged data.
     pub(crate) fn unsalvaged(&self) -> Self {
         Self { salvage: false, ..self.clone() }
+    }
+
+    /// The same for a job that writes. It must not turn a file that stays open into its output.
+    pub(crate) fn for_writing_job(&self) -> Self {
+        let mut options = self.unsalvaged();
+        if let Unpack::Pages(directory) | Unpack::Outline(_, directory) = &mut options.unpack
+            && self.kept.is_some()
+        {
+            *directory = None;
+        }
+        options
     }
 
     /// The same access to files, without the options about a member's log.

@@ -5,7 +5,10 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
-use super::{Archived, Error, Lacking, Losses, NotReplayed, WalComparison, on_disk::BaseFile};
+use super::{
+    Archived, Error, Lacking, Losses, NotReplayed, WalComparison, on_disk::BaseFile,
+    read_cache::ReadCache,
+};
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
@@ -46,6 +49,7 @@ pub struct Opened {
     /// Set if `source` is only the outline of a compressed snapshot, perhaps with a log applied.
     pub(super) outline: Option<Arc<Outline>>,
     pub(super) revisions: OnceLock<Option<(i64, i64)>>,
+    pub(crate) read_cache: ReadCache,
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a piece is lost: the last revision that those after it can have.
@@ -216,6 +220,7 @@ impl Opened {
             unpacked: None,
             outline: None,
             revisions: OnceLock::new(),
+            read_cache: ReadCache::default(),
             remarks: Vec::new(),
             deltas_lost_to: None,
             stored_by: Vec::new(),
@@ -343,6 +348,7 @@ impl Opened {
         // What was verified must be what was unpacked.
         self.check_state()?;
         (self.source, self.outline) = (unpacked?.source, None);
+        self.read_cache = ReadCache::default();
         Ok(())
     }
 
@@ -528,7 +534,21 @@ impl Opened {
     /// [`Error::Moved`]
     pub fn check_state(&self) -> Result<(), Error> {
         self.source.check().map_err(|source| self.moved(source))?;
-        // An outline still reads its archive.
+        self.check_archive_of_outline()
+    }
+
+    /// Like [`Opened::check_state`] once that has passed, but only fails if the bytes of the state
+    /// may have changed since.
+    pub(crate) fn check_contents(&self) -> Result<(), Error> {
+        self.source.check_contents().map_err(|source| self.moved(source))?;
+        match self.check_archive_of_outline() {
+            Err(Error::Moved { source, .. }) if source.leaves_contents_unchanged() => Ok(()),
+            checked => checked,
+        }
+    }
+
+    /// An outline still reads its values from the archive.
+    fn check_archive_of_outline(&self) -> Result<(), Error> {
         let in_use = self.unpacked().filter(|_| self.outline.is_some());
         in_use.map_or(Ok(()), |one| one.archive.check()).map_err(|error| match error {
             archive::Error::Source(source) => self.moved(source),

@@ -6,7 +6,11 @@ use std::{
 };
 
 use super::{Error, Opened, Options, open};
-use crate::{base::progress::Progress, input::archive, keyspace::snapshot::Depth};
+use crate::{
+    base::{memory_watch::MemoryWatch, progress::Progress},
+    input::archive,
+    keyspace::snapshot::Depth,
+};
 
 /// How many times to read the files if they keep changing.
 const ATTEMPTS: usize = 3;
@@ -94,6 +98,18 @@ pub(crate) fn open_shared_by<E>(
     }
     kept().retain(|(own, ..)| *own != key);
     let opened = Arc::new(open(wider.as_ref().unwrap_or(options))?);
-    kept().push((key, options.depth, Arc::clone(&opened)));
+    // After a shortage, the state may lack a file, and the next job would not know why.
+    if MemoryWatch::current().shortage().is_none() {
+        kept().push((key, options.depth, Arc::clone(&opened)));
+    }
     Ok(opened)
+}
+
+impl Options {
+    /// Whether an earlier job has left the intact compressed snapshot at `path` open.
+    pub(crate) fn has_open_outline(&self, path: &Path) -> bool {
+        let Some(kept) = &self.kept else { return false };
+        let kept = kept.lock().unwrap_or_else(PoisonError::into_inner);
+        kept.iter().any(|(.., opened)| opened.located.path == path && opened.outline.is_some())
+    }
 }

@@ -82,6 +82,7 @@ impl Opened {
             base_file: None,
             outline: None,
             revisions: OnceLock::new(),
+            read_cache: Default::default(),
             losses: Some(losses),
             ..self
         }

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use super::ReadSnapfile;
 use crate::{
+    base::raw::is_zeroed,
     base::source::{Access, Error, Source},
     formats::pb::etcdserverpb::Metadata,
     formats::snapfile::{self, SnapfileName},
@@ -146,5 +147,5 @@ fn is_clean(segment: &[u8], end: Option<End>) -> bool {
     let Some(End::Clean { offset }) = end else { return false };
     let rest = usize::try_from(offset).ok().and_then(|offset| segment.get(offset..));
     let rest = rest.unwrap_or_default();
-    rest.get(..NEAR).unwrap_or(rest).iter().all(|byte| *byte == 0)
+    is_zeroed(rest.get(..NEAR).unwrap_or(rest))
 }

@@ -23,8 +23,8 @@ use crate::{
         Input, Output, Planned, StateRead,
         reading::input::of_archive,
         writing::{
-            Outlet, Packed, Packing, findings, manifest_facts::Origin, scratch, sources, verified,
-            write_while_verifying,
+            Outlet, Packed, Packing, SharedWriter, findings, manifest_facts::Origin, scratch,
+            sources, verified, write_while_verifying,
         },
     },
     keyspace::rewrite::Rewrite,
@@ -116,6 +116,24 @@ pub fn save(
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
     let order = Order::for_file_or_shelf(&sources(path, &options.reading), out, options, progress)?;
+    save_input(path, &order)
+}
+
+/// Like [`save`], into a writer of the caller.
+pub(in crate::jobs) fn save_to_writer(
+    path: &Path,
+    out: &dyn SharedWriter,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Saved, Error> {
+    let outlet = Outlet::of_writer(out, options.dry_run);
+    let level = options.packing.level_for(&outlet.output.path)?;
+    save_input(path, &Order::for_outlet(outlet, level, options, progress)?)
+}
+
+fn save_input(path: &Path, order: &Order<'_>) -> Result<Saved, Error> {
+    let Order { options, progress, .. } = *order;
+    let out = &order.outlet.output.path;
     Input::work_on(path, &options.reading, progress, |input| {
         input.require_sound(&options.reading, progress)?;
         let input = &input.at_moment(&options.reading, progress)?;
@@ -174,11 +192,20 @@ impl<'o> Order<'o> {
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
         let level = options.packing.level_for(out)?;
+        let outlet =
+            Outlet::find(sources, out, &options.reading.unpacking, options.dry_run, progress)?;
+        Self::for_outlet(outlet, level, options, progress)
+    }
+
+    fn for_outlet(
+        mut outlet: Outlet<'o>,
+        level: Option<i32>,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
         if options.packing.recipients.is_some() {
             options.reading.unpacking.plaintext.keep_secret();
         }
-        let mut outlet =
-            Outlet::find(sources, out, &options.reading.unpacking, options.dry_run, progress)?;
         #[cfg(feature = "kube")]
         node_files::require_output(&outlet.output, options)?;
         if options.read_back {

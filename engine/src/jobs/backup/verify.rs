@@ -23,6 +23,7 @@ use crate::{
     input::datadir::Kind,
     input::in_place::{Confirm, Wanted},
     input::member::{self, Opened},
+    jobs::require_enough_memory,
     jobs::{
         Answered, Input, ask,
         reading::json,
@@ -125,6 +126,14 @@ pub fn verify(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Verified>, Error> {
+    require_enough_memory(|| verify_path(path, options, progress))
+}
+
+fn verify_path(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Answered<Verified>, Error> {
     let unpacking = &options.reading.unpacking;
     #[cfg(feature = "kube")]
     if shelf::is_node_files(path) {
@@ -157,6 +166,7 @@ pub fn verify(
     // The answer has these findings.
     verified.state.archive_damage.clear();
     verified.state.remarks.clear();
+    verified.state.wal_findings.clear();
     Ok(verified)
 }
 

@@ -103,7 +103,7 @@ pub(crate) fn choose(
 ) -> Result<At, Error> {
     let refused = |cause| Error::new(cause).at(&input.located().path);
     let space = input.key_space(progress)?;
-    let clock = Clock::read(input, progress)?;
+    let clock = Clock::shared(input, progress)?;
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
     let archived = input.archived.as_ref().filter(

@@ -17,11 +17,11 @@ use crate::{
         not_negative,
         reading::{
             change::{min_as_null, zero_as_null},
+            index::IndexScope,
             past::{Merge, Past, Searched, Until, db_revision, is_before_end},
             versions::Versions,
         },
     },
-    keyspace::mvcc,
 };
 
 /// Selects the key and the revisions.
@@ -100,11 +100,16 @@ pub fn history(
         let space = input.key_space(progress)?;
         let in_db = db_revision(input, &space, revision, options.past)?;
         let key = options.key.as_slice();
-        let found = mvcc::log::history(&space, key, Some(in_db), progress)?;
+        let scope = IndexScope::HistoryOfKey { key, revision: in_db };
+        let index = input.index_for(scope, &reading, progress)?;
+        let keys = index.at(space.bucket().copied(), in_db)?;
+        let records = keys.version_positions(key)?.filter_map(|position| keys.version_at(position));
+        let found = records.collect::<Result<Vec<_>, _>>()?;
+
         let mut past = Past::read_if(options.past, input, &space, &|one| one == key, progress)?;
         past.retain_ranges(|start, end| start <= key && is_before_end(key, end));
         let (shown, committed) = ((false, !options.no_values), input.committed());
-        let clock = Clock::read(input, progress)?;
+        let clock = Clock::shared(input, progress)?;
         let since = Since::with_past(options.since, input, &space, &clock, &past);
         let listed = since.listed(options.since, revision, Until::of(input, &reading, &clock));
         let mut merge = Merge::new(&past);

@@ -2,10 +2,8 @@
 
 use std::{io, path::Path};
 
-use serde::Serialize;
-
+pub use crate::jobs::reading::key_value::KeyValue;
 use crate::{
-    base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
     formats::pb::wire::KeyValueRef,
@@ -14,12 +12,12 @@ use crate::{
     jobs::{
         Answered, Input, Long, Sink, ask, ask_about_few, ask_container, not_negative,
         reading::{
-            json::base64,
+            index::{IndexScope, KeyRange},
+            key_value::copy_batch,
             past::{Past, db_revision},
             sink::full,
         },
     },
-    keyspace::mvcc::View,
 };
 
 /// If the keys and values of an answer have more bytes, a compressed snapshot is read by its outline instead of its index.
@@ -98,38 +96,6 @@ pub struct Head {
     pub count: usize,
 }
 
-/// A key with its value, as etcdctl prints it: JSON omits zero fields and has bytes in base64.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[non_exhaustive]
-pub struct KeyValue {
-    /// The key.
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "base64")]
-    pub key: Vec<u8>,
-    /// Revision that created the key.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub create_revision: i64,
-    /// Revision of the last write.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub mod_revision: i64,
-    /// Number of writes since the key was created.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub version: i64,
-    /// The value; empty if values are omitted.
-    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "base64")]
-    pub value: Vec<u8>,
-    /// Id of the lease; 0 if the key is not attached to one.
-    #[serde(skip_serializing_if = "is_zero")]
-    pub lease: i64,
-    /// Length of the value in bytes, even if values are omitted.
-    #[serde(skip)]
-    pub value_bytes: usize,
-}
-
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
-fn is_zero(value: &i64) -> bool {
-    *value == 0
-}
-
 /// Lists keys in order. Calls `begin` to create a sink, and `render` to convert each key for it.
 ///
 /// # Errors
@@ -143,9 +109,13 @@ pub fn keys<T, S: Sink<T>>(
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
     not_negative(options.revision)?;
-    let indexed = ask_container(path, &options.reading, progress, |container, facts, _| {
-        by_index(container, facts, options)
-    })?;
+    // A `Reader` would have to open and decrypt the file again for this shortcut.
+    let indexed = match options.reading.has_open_outline(path) {
+        true => None,
+        false => ask_container(path, &options.reading, progress, |container, facts, _| {
+            by_index(container, facts, options)
+        })?,
+    };
     if let Some(Answered { answer: (head, found), committed, state }) = indexed {
         let mut sink = begin(&head);
         found.into_iter().try_for_each(|kv| sink.push(render(kv))).map_err(full)?;
@@ -213,9 +183,6 @@ fn by_index(
     Ok(found.map(|found| (options.head(facts.revision, count), found)))
 }
 
-/// Number of keys whose records are looked up in parallel.
-const LOOKUPS: usize = 1024;
-
 /// Calls `each` for the selected keys, in order.
 fn list(
     input: &Input,
@@ -225,13 +192,23 @@ fn list(
 ) -> Result<Head, Error> {
     let space = input.key_space(progress)?;
     let in_db = db_revision(input, &space, options.revision, options.past)?;
-    let view = View::at(&space, Some(in_db), progress)?;
+    let (scope, range) = match &options.which {
+        Which::Key(key) => {
+            (IndexScope::HistoryOfKey { key, revision: in_db }, KeyRange::of_key(key))
+        }
+        Which::Prefix(prefix) => {
+            (IndexScope::AllKeys { revision: in_db }, KeyRange::of_prefix(prefix))
+        }
+    };
+    let index = input.index_for(scope, &options.reading, progress)?;
+    let keys = index.at(space.bucket().copied(), in_db)?;
+
     let newest = if input.is_wal_only() { 0 } else { space.current_revision() };
     if let Which::Key(key) = &options.which
         && ![0, in_db].contains(&options.revision)
     {
         let past = Past::read(input, &space, &|one| one == key, progress)?;
-        let stored = if options.revision < in_db { view.get(key)? } else { None };
+        let stored = if options.revision < in_db { keys.get(key)? } else { None };
         let found = past.value_at(key, options.revision, stored)?;
         let head = options.head(newest, usize::from(found.is_some()));
         for record in found.iter().take(options.listed()) {
@@ -239,45 +216,22 @@ fn list(
         }
         return Ok(head);
     }
-    let one;
-    let keys = match &options.which {
-        Which::Key(key) => {
-            one = view.get(key)?.map(|record| record.kv.key);
-            one.as_slice()
-        }
-        Which::Prefix(prefix) => view.keys(prefix),
-    };
-    let head = options.head(newest, keys.len());
+
+    let places = range.places(&keys)?;
+    let head = options.head(newest, keys.count(places.clone()));
+    let mut records = keys.records(places).take(options.listed());
+
     let values = input.values();
-    let records = keys[..keys.len().min(options.listed())]
-        .chunks(LOOKUPS)
-        .flat_map(|keys| parallel::filter_map(keys, |key| view.get(key).transpose()));
-    let records = records.map(|record| record.map(|record| record.kv));
-    let mut push = |kv| each(&head, kv);
     if options.keys_only {
-        for kv in records {
-            let kv = kv?;
-            push(KeyValue { value_bytes: values.len_bytes(kv.value), ..KeyValue::of(&kv, false) })?;
+        for record in records {
+            let kv = record?.kv;
+            let value_bytes = values.len_bytes(kv.value);
+            each(&head, KeyValue { value_bytes, ..KeyValue::of(&kv, false) })?;
         }
     } else {
-        for batch in values.batches(records, |kv| kv.key.len() + values.len_bytes(kv.value)) {
-            let found = values.records(&batch?, progress, |kv| KeyValue::of(&kv, true))?;
-            found.into_iter().try_for_each(&mut push)?;
+        while let Some(batch) = copy_batch(&mut records, values, progress)? {
+            batch.into_iter().try_for_each(|kv| each(&head, kv))?;
         }
     }
     Ok(head)
-}
-
-impl KeyValue {
-    fn of(kv: &KeyValueRef<'_>, value: bool) -> Self {
-        Self {
-            key: kv.key.to_vec(),
-            create_revision: kv.create_revision,
-            mod_revision: kv.mod_revision,
-            version: kv.version,
-            value: if value { kv.value.to_vec() } else { Vec::new() },
-            lease: kv.lease,
-            value_bytes: kv.value.len(),
-        }
-    }
 }

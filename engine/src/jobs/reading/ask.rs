@@ -6,7 +6,9 @@ use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::{
     input::{of_archive, refused},
+    memory::{fail_after_shortage, require_enough_memory},
     salvage,
+    wal_findings::wal_findings,
 };
 use crate::{
     base::{
@@ -71,6 +73,7 @@ pub struct StateRead {
     pub remarks: Vec<Finding>,
     pub(crate) applied: Option<u64>,
     pub(crate) doubts: Vec<Finding>,
+    pub(crate) wal_findings: Vec<Finding>,
     pub(crate) is_archived: bool,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
     #[cfg(feature = "kube")]
@@ -102,6 +105,7 @@ impl StateRead {
             remarks: input.remarks().to_vec(),
             applied: input.entries_applied(),
             doubts: input.doubts.clone(),
+            wal_findings: wal_findings(input),
             is_archived: input.archived.is_some(),
         }
     }
@@ -111,9 +115,20 @@ impl StateRead {
         self.is_archived
     }
 
-    /// Why the state may not be the one that the caller wants: parts that were not applied, and a moment that is uncertain or was
-    /// not reached.
+    /// Why the state may not be the one that the caller wants: WAL entries that are or may be
+    /// lost, parts that were not applied, and a moment that is uncertain or was not reached.
     pub fn findings(&self) -> Vec<Finding> {
+        let mut findings = self.findings_beside_wal();
+        for finding in &self.wal_findings {
+            // A salvage describes the same damage in its remarks.
+            if findings.iter().all(|known| known.code != finding.code) {
+                findings.push(finding.clone());
+            }
+        }
+        findings
+    }
+
+    pub(crate) fn findings_beside_wal(&self) -> Vec<Finding> {
         let all = self.archive_damage.iter().chain(&self.remarks).chain(&self.doubts);
         all.filter(|it| it.severity != Severity::Note).cloned().collect()
     }
@@ -201,12 +216,16 @@ fn ask_without_answer(
     progress: &dyn Progress,
     question: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
-    if options.salvage {
-        return ask_salvaged(path, options, progress, question);
-    }
-    let answered = still(|| open_shared(path, options, progress).map(Input), question);
-    let (input, answer) = answered.map_err(|error| refused(path, error))?;
-    finish(&input, options, answer)
+    // Some questions write files.
+    let question = &mut |input: &Input| fail_after_shortage().and_then(|()| question(input));
+    require_enough_memory(|| {
+        if options.salvage {
+            return ask_salvaged(path, options, progress, question);
+        }
+        let answered = still(|| open_shared(path, options, progress).map(Input), question);
+        let (input, answer) = answered.map_err(|error| refused(path, error))?;
+        finish(&input, options, answer)
+    })
 }
 
 /// Like [`ask_without_answer`], but reads what is left of a damaged input.
@@ -254,8 +273,10 @@ pub fn ask_about_few<T>(
         return ask(path, options, progress, question);
     }
     let few = Options { depth: Depth::Small, ..options.clone() };
-    let answered = still(|| open_shared(path, &few, progress).map(Input), &question);
-    let (input, answer) = answered.map_err(|error| refused(path, error))?;
+    let (input, answer) = require_enough_memory(|| {
+        let answered = still(|| open_shared(path, &few, progress).map(Input), &question);
+        answered.map_err(|error| refused(path, error))
+    })?;
     let doubtful = match &answer {
         Ok(answer) => doubtful(answer),
         Err(error) => error.kind() == ErrorKind::Damage || input.not_replayed().is_some(),

@@ -2,6 +2,7 @@
 
 use std::{path::Path, sync::Arc};
 
+use super::memory::{blame_shortage_for_errors, require_enough_memory};
 use crate::{
     base::finding::{Finding, Purpose, Severity},
     base::ids::{ClusterId, MemberId},
@@ -56,7 +57,11 @@ impl Input {
     /// # Errors
     /// As [`member::open`].
     pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
-        member::open(path, options, progress).map(Self::from).map_err(|error| refused(path, error))
+        require_enough_memory(|| {
+            member::open(path, options, progress)
+                .map(Self::from)
+                .map_err(|error| refused(path, error))
+        })
     }
 
     /// Wraps a file that a job has written itself. `label` names it in errors.
@@ -75,8 +80,11 @@ impl Input {
         progress: &dyn Progress,
         work: impl FnOnce(&Self) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let input = Self::open(path, options, progress)?;
-        work(&input).map_err(|error| input.root_cause(error))
+        let input = require_enough_memory(|| {
+            let opened = member::open_shared(path, &options.for_writing_job(), progress);
+            opened.map(Self).map_err(|error| refused(path, error))
+        })?;
+        blame_shortage_for_errors(|| work(&input).map_err(|error| input.root_cause(error)))
     }
 
     /// Replaces `error` if the files changed or could not be read, because it may only be a consequence of that.
@@ -184,9 +192,14 @@ impl Input {
     /// As [`Input::db`], and if pages are damaged.
     pub fn sound_db(&self, progress: &dyn Progress) -> Result<Db<'_>, Error> {
         let db = self.db()?;
+        if self.read_cache.has_readable_pages() {
+            return Ok(db);
+        }
+
         let mut findings = self.page_findings(&db, progress)?;
         findings.retain(|finding| finding.hinders(Purpose::Reading));
         if findings.is_empty() {
+            self.read_cache.note_readable_pages();
             return Ok(db);
         }
         Err(Error::new(snapshot::Error::Damaged { findings })
@@ -224,10 +237,13 @@ impl Input {
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
-        match self.scan_regular(passes, progress, &job)? {
-            Some(regular) => Ok(regular.result),
-            None => Ok(job(&self.sound_db(progress)?)),
+        if !self.read_cache.has_readable_pages()
+            && let Some(regular) = self.scan_regular(passes, progress, &job)?
+        {
+            self.read_cache.note_readable_pages();
+            return Ok(regular.result);
         }
+        Ok(job(&self.sound_db(progress)?))
     }
 
     /// Runs `job` as [`check_during`] does, unless the pages were checked when the input was opened.
@@ -250,7 +266,8 @@ impl Input {
     /// # Errors
     /// As [`Input::db`], and if the revision is compacted or in the future, or a page or record is damaged.
     pub fn view(&self, revision: Option<i64>, progress: &dyn Progress) -> Result<View<'_>, Error> {
-        let space = KeySpace::open(&Store::new(self.db()?)).map_err(|error| self.name(error))?;
+        let space = KeySpace::open(&Store::new(self.sound_db(progress)?))
+            .map_err(|error| self.name(error))?;
         View::at(&space, revision, progress).map_err(|error| self.name(error))
     }
 
@@ -283,6 +300,11 @@ impl Input {
     /// # Errors
     /// If entries are missing.
     pub fn require_whole(&self) -> Result<(), Error> {
+        self.require_all_entries().map_err(|error| error.while_doing("nothing was written"))
+    }
+
+    /// Like [`Input::require_whole`], for a caller that writes nothing.
+    pub(crate) fn require_all_entries(&self) -> Result<(), Error> {
         if let (Some(_), Some((revision, _))) = (self.deltas_lost_to, self.known_revisions()) {
             let findings = self
                 .remarks()
@@ -295,14 +317,11 @@ impl Input {
                 .archived
                 .as_ref()
                 .map_or(Hint::DeltasTo(revision), |it| Hint::PiecesTo(it.index));
-            return Err(error.while_doing("nothing was written").hint(hint));
+            return Err(error.hint(hint));
         }
         let Some(lacking) = self.lacking() else { return Ok(()) };
         let hint = Hint::GoOnTo(lacking.0.good_to);
-        Err(Error::new(lacking)
-            .at(&self.located().path)
-            .while_doing("nothing was written")
-            .hint(hint))
+        Err(Error::new(lacking).at(&self.located().path).hint(hint))
     }
 
     /// Refuses what [`Input::require_whole`] refuses, and a member whose db differs from its log. A new digest would hide that

@@ -4,8 +4,11 @@ pub(super) mod ask;
 pub(super) mod change;
 #[cfg(feature = "kube")]
 pub(super) mod coverage;
+pub(super) mod index;
 pub(super) mod input;
 pub(super) mod json;
+pub(super) mod key_value;
+pub(super) mod memory;
 pub(super) mod past;
 pub(super) mod salvage;
 pub(super) mod sibling_backups;
@@ -14,4 +17,5 @@ pub(super) mod sink;
 pub(super) mod text;
 pub(super) mod timesketch;
 pub(super) mod versions;
+pub(super) mod wal_findings;
 pub(super) mod wording;

@@ -11,6 +11,7 @@ use crate::{
     error::{Cause, Error},
     input::member::{self, LogClaim},
     jobs::Words,
+    jobs::require_enough_memory,
 };
 
 pub use crate::keyspace::schema::servers::Server;
@@ -121,6 +122,15 @@ pub fn doctor(
 /// # Errors
 /// As [`doctor`].
 pub fn doctor_with(
+    paths: &[PathBuf],
+    options: &Options,
+    progress: &dyn Progress,
+    words: &dyn Words,
+) -> Result<Answer, Error> {
+    require_enough_memory(|| diagnose_inputs(paths, options, progress, words))
+}
+
+fn diagnose_inputs(
     paths: &[PathBuf],
     options: &Options,
     progress: &dyn Progress,

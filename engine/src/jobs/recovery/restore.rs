@@ -17,7 +17,7 @@ pub(crate) use self::checked::InputChecks;
 pub(crate) use self::handover::{Handover, old_wal_dir};
 use self::running::Restoring;
 use crate::{
-    base::finding::Finding,
+    base::finding::{Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
     base::staging::Owner,
@@ -185,10 +185,26 @@ pub(super) fn restore_adjusted(
         let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
         restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
         restored.findings.extend(findings_on_disk(input));
-        restored.findings.extend(restored.state.findings().into_iter().chain(strays));
+        restored.findings.extend(restored.state.findings_beside_wal().into_iter().chain(strays));
+        restored.findings.extend(missing_checksum(path, options, &restored));
         Ok(restored)
     })
     .map_err(|error| name_newest(error, &options.reading, progress))
+}
+
+/// A snapshot that was truncated just before its checksum looks like a db file. A caller that has
+/// used etcdutl relies on its refusal.
+fn missing_checksum(path: &Path, options: &Options, restored: &Restored) -> Option<Finding> {
+    let is_file = !path.is_dir() && !restored.state.db_alone && restored.state.report.is_none();
+    if !is_file || options.skip_hash_check || restored.checked != [InputCheck::Structure] {
+        return None;
+    }
+
+    let message = format!(
+        "{} has no SHA-256 checksum, so it is a copy of a db file or a truncated snapshot",
+        path.display()
+    );
+    Some(Finding::note(Code::NoTrailer, Place::File, message))
 }
 
 /// What the caller has found out about the input already.

@@ -10,6 +10,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::member::{Options, until_still},
+    jobs::require_enough_memory,
     jobs::{Input, Words, reading::ask::named, recovery::several_inputs::Examiner},
     recovery::diagnose::{ServerStart, cluster::Examined},
 };
@@ -24,6 +25,19 @@ use crate::{
 /// # Errors
 /// If no input can be read, the encryption configuration is invalid, or the work was interrupted.
 pub fn report<T>(
+    paths: &[PathBuf],
+    reading: &Options,
+    encryption_config: Option<&Path>,
+    progress: &dyn Progress,
+    words: &dyn Words,
+    show: impl Fn(usize, &Input, &Facts<'_>) -> T,
+) -> Result<Report<T>, Error> {
+    require_enough_memory(|| {
+        collect_report(paths, reading, encryption_config, progress, words, show)
+    })
+}
+
+fn collect_report<T>(
     paths: &[PathBuf],
     reading: &Options,
     encryption_config: Option<&Path>,

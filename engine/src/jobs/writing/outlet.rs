@@ -1,9 +1,11 @@
 //! Where a snapshot goes: a file, a stream or an object store.
 
 use std::{
+    fmt,
     fs::File,
     io::{self, Write},
     path::Path,
+    sync::{Mutex, PoisonError},
 };
 
 use super::{Output, Planned, new_object, refuse_dry_stream, target};
@@ -34,9 +36,47 @@ enum Place<'o> {
     Target(Target),
     Stream(File),
     Object(&'o dyn Stores),
+    Writer(&'o dyn SharedWriter),
+}
+
+/// A writer of the caller. Like a `File`, it accepts writes through a shared reference.
+pub(crate) trait SharedWriter: Sync {
+    fn write_bytes(&self, bytes: &[u8]) -> io::Result<usize>;
+    fn flush_bytes(&self) -> io::Result<()>;
+}
+
+impl<W: Write + Send> SharedWriter for Mutex<W> {
+    fn write_bytes(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.lock().unwrap_or_else(PoisonError::into_inner).write(bytes)
+    }
+
+    fn flush_bytes(&self) -> io::Result<()> {
+        self.lock().unwrap_or_else(PoisonError::into_inner).flush()
+    }
+}
+
+impl Write for &dyn SharedWriter {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_bytes(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.flush_bytes()
+    }
+}
+
+impl fmt::Debug for dyn SharedWriter + '_ {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("SharedWriter")
+    }
 }
 
 impl<'o> Outlet<'o> {
+    pub(crate) fn of_writer(writer: &'o dyn SharedWriter, dry_run: bool) -> Self {
+        let output = Output { dry_run, path: "-".into(), ..Output::default() };
+        Self { place: Place::Writer(writer), output, read_back: ReadBack::Ends }
+    }
+
     /// Checks `out`, and opens it if it is a stream. Call this before opening the input: the reader of a FIFO then sees the
     /// end of the stream even if the input is refused.
     pub fn find(
@@ -100,6 +140,7 @@ impl<'o> Outlet<'o> {
                 input.publish(staged?, progress)
             }
             Place::Stream(stream) => settled(fill(&mut &*stream)),
+            &Place::Writer(mut writer) => settled(fill(&mut writer)),
             Place::Object(stores) => {
                 let mut upload = stores.create(out).map_err(of_archive(out))?;
                 let filled = settled(fill(&mut upload))?;

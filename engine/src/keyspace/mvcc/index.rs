@@ -435,7 +435,7 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     /// # Errors
     /// If a page or a record is damaged.
     pub fn sorted_keys(&self) -> Result<Vec<&'a [u8]>, Error> {
-        let (keys, _) = self.sorted(|_| ())?;
+        let (keys, _) = self.sorted(|_, _| ())?;
         Ok(keys.iter().map(|one| one.key).collect())
     }
 
@@ -443,14 +443,20 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
     pub(crate) fn sorted_records(
         &self,
     ) -> Result<impl Iterator<Item = (&'a [u8], &'a [u8])>, Error> {
-        let (keys, records) = self.sorted(|item| item.value)?;
+        let (keys, records) = self.sorted(|item, _| item.value)?;
         Ok(keys.into_iter().filter_map(move |one| Some((one.key, *records.get(one.at)?))))
+    }
+
+    /// Where the record of each live key is, in the order of the keys.
+    pub(super) fn sorted_places(&self) -> Result<impl Iterator<Item = RecordRef>, Error> {
+        let (keys, places) = self.sorted(RecordRef::new)?;
+        Ok(keys.into_iter().filter_map(move |key| places.get(key.at).copied()))
     }
 
     /// The live keys in order, and what `keep` takes from their elements. Each key has its position in the second list.
     fn sorted<T: Clone + Default + Send>(
         &self,
-        keep: impl Fn(&Item<'a>) -> T + Sync,
+        keep: impl Fn(&Item<'a>, &Record<'a>) -> T + Sync,
     ) -> Result<(Vec<Keyed<'a>>, Vec<T>), Error> {
         let Some(bucket) = &self.bucket else { return Ok((Vec::new(), Vec::new())) };
         let items = self.live_items(bucket);
@@ -459,7 +465,9 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         let read =
             items.enumerate().zip(&mut keys).zip(&mut kept).map(|(((at, item), key), kept)| {
                 let item = item?;
-                (*key, *kept) = (Keyed::new(Record::decode(&item)?.kv.key, at), keep(&item));
+                let record = Record::decode(&item)?;
+                *key = Keyed::new(record.kv.key, at);
+                *kept = keep(&item, &record);
                 Ok::<_, Error>(())
             });
         read.find_first(Result::is_err).transpose()?;

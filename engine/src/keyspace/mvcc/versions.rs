@@ -4,9 +4,9 @@
 //! kept beside the opened file and shared between threads. Keys and values stay in the file. It uses 16 bytes per
 //! version, 8 bytes per key and 16 bytes per leaf page.
 
-use std::ops::Range;
+mod partial;
 
-use rayon::prelude::*;
+use std::ops::Range;
 
 use super::{
     Error, KeySpace, Record, Scan,
@@ -86,8 +86,10 @@ impl Versions {
         let first = |(at, item): (usize, &Keyed<'_>)| item.is_first().then_some(at);
         let mut starts: Vec<usize> = keys.iter().enumerate().filter_map(first).collect();
         starts.shrink_to_fit();
-        let version = |item: &Keyed<'_>| found.get(item.at).copied().unwrap_or_default();
-        let versions = keys.par_iter().map(version).collect();
+        let version = |item: Keyed<'_>| found.get(item.at).copied().unwrap_or_default();
+        // This reuses the memory of `keys`, which lowers the peak by a fifth.
+        let mut versions: Vec<Version> = keys.into_iter().map(version).collect();
+        versions.shrink_to_fit();
         let compact_revision = space.compact_revision();
         Ok(Self { versions, starts, leaves, revision, compact_revision })
     }
@@ -300,10 +302,39 @@ impl<'a> Past<'_, 'a> {
         &self,
         places: Range<usize>,
     ) -> impl Iterator<Item = Result<Record<'a>, Error>> + '_ {
-        places.filter_map(|place| {
-            let (version, bucket) = (self.visible(place)?, self.bucket.as_ref()?);
-            Some(version.record(bucket))
-        })
+        let end = places.end;
+        places.filter_map(move |place| self.record_before(place, end))
+    }
+
+    /// The record at `place` if its key exists, for a caller that reads on until the place `end`.
+    pub(crate) fn record_before(
+        &self,
+        place: usize,
+        end: usize,
+    ) -> Option<Result<Record<'a>, Error>> {
+        // Neighbouring keys lie far apart in the file.
+        const PREFETCHED_KEYS: usize = 8;
+        let bucket = self.bucket.as_ref()?;
+        if place.saturating_add(PREFETCHED_KEYS) < end
+            && let Some(soon) = self.visible(place + PREFETCHED_KEYS)
+        {
+            bucket.db().prefetch(soon.page());
+        }
+
+        Some(self.visible(place)?.record(bucket))
+    }
+
+    /// The positions of the puts and deletions of `key` up to this revision, the oldest first.
+    pub(crate) fn version_positions(&self, key: &[u8]) -> Result<Range<usize>, Error> {
+        let Some(place) = self.place_of(key)?.next() else { return Ok(0..0) };
+        let first = self.versions.starts[place];
+        let versions = self.versions.of_key(place);
+        Ok(first..first + versions.partition_point(|version| version.revision <= self.revision))
+    }
+
+    /// The record at one of the [`Past::version_positions`].
+    pub(crate) fn version_at(&self, position: usize) -> Option<Result<Record<'a>, Error>> {
+        Some(self.versions.versions.get(position)?.place.record(self.bucket.as_ref()?))
     }
 
     /// The records of the existing keys that are attached to a lease, in key order.

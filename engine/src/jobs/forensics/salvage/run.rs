@@ -20,6 +20,7 @@ use crate::{
     forensics::salvage::{self, Plan, Report, Survey, Zeros},
     formats::bolt::Db,
     input::{archive::Unpacking, member, replay::Commit},
+    jobs::reading::memory::fail_after_shortage,
     jobs::{
         Input, Planned,
         reading::salvage::{FromWal, MemberLog, Salvage, Surveyed},
@@ -163,6 +164,7 @@ impl Salvaging<'_> {
                 .findings
                 .extend(checked.findings.iter().map(|one| Finding { severity, ..one.clone() }));
         }
+        fail_after_shortage()?;
         let output = place.output(destination, options.dry_run);
         let planned = place.planned(destination, judged.bytes);
         let (log, committed) = (saved.log.clone(), saved.committed);

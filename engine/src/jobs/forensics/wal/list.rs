@@ -10,6 +10,7 @@ use crate::{
     formats::wal::{self, Behind, Gap, Log, LogEnd, LoggedEntry, Segment, Stretch},
     input::archive::Unpacking,
     input::wal_changes::WalChanges,
+    jobs::require_enough_memory,
     jobs::{Input, Long, Sink, reading::sink::full},
 };
 
@@ -76,6 +77,16 @@ pub fn wal<T: Send, S: Sink<T>>(
 /// # Errors
 /// As [`wal()`].
 pub fn wal_with<T: Send, S: Sink<T>>(
+    path: &Path,
+    unpacking: &Unpacking,
+    options: &Options,
+    render: impl Fn(Line) -> T + Sync,
+    begin: impl FnOnce() -> S,
+) -> Result<Long<Head, S>, Error> {
+    require_enough_memory(|| list_records(path, unpacking, options, render, begin))
+}
+
+fn list_records<T: Send, S: Sink<T>>(
     path: &Path,
     unpacking: &Unpacking,
     options: &Options,

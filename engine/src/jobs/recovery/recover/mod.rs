@@ -42,6 +42,7 @@ use crate::{
         member::{self, Rebuilt},
         replay::restored,
     },
+    jobs::require_enough_memory,
     jobs::{
         Input, Words,
         backup::save::{self, Order, Saved},
@@ -108,6 +109,16 @@ pub fn find(
 
 /// Like [`find`], but a server may be using the data dir `served`.
 pub(super) fn find_beside(
+    paths: &[PathBuf],
+    served: Option<&Path>,
+    options: &Options,
+    progress: &dyn Progress,
+    words: &dyn Words,
+) -> Result<Found, Error> {
+    require_enough_memory(|| build_state(paths, served, options, progress, words))
+}
+
+fn build_state(
     paths: &[PathBuf],
     served: Option<&Path>,
     options: &Options,

@@ -13,11 +13,11 @@ pub(super) use records::Finder;
 pub(super) use report::Report;
 
 use crate::{
-    base::progress::Progress,
+    base::{finding::Severity, progress::Progress},
     error::{Cause, Error},
     input::member,
     jobs::forensics::wal::{Outcome, empty_input, unusable_db},
-    jobs::{Answered, Input, KeyName, Sink, ask, kube_history::ObjectName},
+    jobs::{Answered, Input, KeyName, Sink, StateRead, ask, kube_history::ObjectName},
 };
 
 /// What to search for, and where.
@@ -124,8 +124,8 @@ pub struct Unopened {
     pub is_encrypted: bool,
 }
 
-/// The result of a search. Without a match, the text is only absent if nothing is unopened, and the state has no
-/// remark above a note, such as that the SHA-256 of a snapshot fails.
+/// The result of a search. Without a match, the text is only absent if
+/// [`Found::has_searched_everything`].
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct Found<S> {
@@ -144,6 +144,26 @@ pub struct Found<S> {
     /// Whether a search of one namespace met no key of it.
     #[serde(skip)]
     pub lacks_namespace: bool,
+}
+
+impl<S> Found<S> {
+    /// Whether every value was opened, and no part of the input is damaged or was left out.
+    ///
+    /// ```
+    /// # let _dir = include!(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/example_dir.rs"));
+    /// use etcdsnap_engine::{jobs::find, progress::Silent};
+    ///
+    /// let mut options = find::Options::default();
+    /// options.pattern = "green".into();
+    /// let found = find::find("backup.db".as_ref(), &options, &Silent, |one| one, Vec::new)?;
+    /// assert!(found.answer.count == 0 && found.answer.has_searched_everything(&found.state));
+    /// # Ok::<(), Box<dyn std::error::Error>>(())
+    /// ```
+    pub fn has_searched_everything(&self, state: &StateRead) -> bool {
+        self.unopened.is_empty()
+            && state.lacking.is_none()
+            && state.remarks.iter().all(|remark| remark.severity == Severity::Note)
+    }
 }
 
 /// Searches an input. Calls `begin` to create a sink, and `render` to convert each match for it.

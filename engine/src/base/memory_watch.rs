@@ -1,0 +1,58 @@
+//! Tells each job whether it has failed to read a file for lack of memory.
+//!
+//! Many jobs go on without a file that they cannot read, so the error itself may never reach the
+//! job's entry function. The place of the failure therefore reports it to the watch of the current
+//! thread. `parallel` passes that watch on to the threads that work for the same job.
+
+use std::{
+    cell::RefCell,
+    sync::{Arc, OnceLock},
+};
+
+thread_local! {
+    static CURRENT: RefCell<MemoryWatch> = const { RefCell::new(MemoryWatch(None)) };
+}
+
+/// Records the first shortage of one job. The default belongs to no job, and records nothing.
+#[derive(Clone, Default)]
+pub(crate) struct MemoryWatch(Option<Arc<WatchedJob>>);
+
+struct WatchedJob {
+    first_shortage: OnceLock<String>,
+    calling_job: MemoryWatch,
+}
+
+impl MemoryWatch {
+    pub fn current() -> Self {
+        CURRENT.with_borrow(Self::clone)
+    }
+
+    pub fn for_new_job() -> Self {
+        let job = WatchedJob { first_shortage: OnceLock::new(), calling_job: Self::current() };
+        Self(Some(Arc::new(job)))
+    }
+
+    /// Makes this the watch of the current thread while `work` runs.
+    pub fn during<T>(&self, work: impl FnOnce() -> T) -> T {
+        let _previous = RestoredOnDrop(CURRENT.replace(self.clone()));
+        work()
+    }
+
+    pub fn record_shortage(&self, description: &str) {
+        let Some(job) = &self.0 else { return };
+        job.first_shortage.get_or_init(|| description.to_owned());
+        job.calling_job.record_shortage(description);
+    }
+
+    pub fn shortage(&self) -> Option<&str> {
+        self.0.as_ref()?.first_shortage.get().map(String::as_str)
+    }
+}
+
+struct RestoredOnDrop(MemoryWatch);
+
+impl Drop for RestoredOnDrop {
+    fn drop(&mut self) {
+        CURRENT.set(std::mem::take(&mut self.0));
+    }
+}

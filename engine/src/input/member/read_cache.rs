@@ -1,0 +1,39 @@
+//! What the queries on an open input compute only once.
+//!
+//! Compute a value first, and store it afterwards. While a thread waits for parallel work, rayon
+//! may give it another query on the same input, which must not find a lock held.
+
+use std::{
+    any::Any,
+    sync::{
+        Arc, OnceLock,
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    },
+};
+
+use crate::keyspace::mvcc::Versions;
+
+/// Describes the bytes of one state, so it must be reset when they are replaced.
+#[derive(Debug, Default)]
+pub(crate) struct ReadCache {
+    has_readable_pages: AtomicBool,
+    key_queries: AtomicUsize,
+    pub complete_index: OnceLock<Arc<Versions>>,
+    /// The module `clock` builds on this one, so its type cannot be named here.
+    pub clock: OnceLock<Arc<dyn Any + Send + Sync>>,
+}
+
+impl ReadCache {
+    pub fn has_readable_pages(&self) -> bool {
+        self.has_readable_pages.load(Relaxed)
+    }
+
+    pub fn note_readable_pages(&self) {
+        self.has_readable_pages.store(true, Relaxed);
+    }
+
+    /// Returns the number of earlier queries.
+    pub fn count_key_query(&self) -> usize {
+        self.key_queries.fetch_add(1, Relaxed)
+    }
+}

@@ -1,0 +1,113 @@
+//! Indexes an input, unless it lacks data that the caller has not chosen to leave out.
+
+use std::{path::Path, sync::Arc};
+
+use crate::{
+    base::progress::Progress,
+    error::{Cause, Error, Hint},
+    input::member::{Committed, Options, Unpack},
+    jobs::{
+        Input, StateRead, ask,
+        reading::{input::refused, wal_findings::unapplied_wal},
+    },
+    keyspace::{
+        mvcc::{self, Past, Versions},
+        schema::{Store, bucket},
+        snapshot,
+    },
+    recovery::diagnose::cut_wal_warning,
+};
+
+/// What all clones of a `Kv` share.
+pub(super) struct IndexedInput {
+    pub input: Input,
+    pub index: Arc<Versions>,
+    pub state: StateRead,
+    pub committed: Committed,
+    /// Only possible if the options ask for a salvage, or for a WAL without its db.
+    may_lack_records: bool,
+}
+
+impl IndexedInput {
+    pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
+        let answered = ask(path, &reading.needing(Unpack::Records), progress, |input| {
+            let index = input.complete_index(progress)?;
+            let may_lack_writes = match require_all_writes(input, reading) {
+                Err(error) if !reading.salvage => return Err(error),
+                result => result.is_err(),
+            };
+
+            let state = StateRead { doubts: reading.doubts.clone(), ..StateRead::of(input) };
+            Ok(Self {
+                input: Input(Arc::clone(&input.0)),
+                index,
+                may_lack_records: may_lack_writes
+                    || input.has_holes()
+                    || state.without_restored.is_some(),
+                state,
+                committed: input.committed(),
+            })
+        });
+        Ok(answered.map_err(with_first_finding)?.answer)
+    }
+
+    /// Returns what `copy` takes from the keys at `revision`, if the file is still unchanged.
+    pub fn read<T>(
+        &self,
+        revision: i64,
+        copy: impl FnOnce(Past<'_, '_>) -> Result<T, mvcc::Error>,
+    ) -> Result<T, Error> {
+        let copied = self.keys_at(revision).and_then(copy);
+
+        // A changed file is also the likely cause of damage that was not there before.
+        self.input.check_contents().map_err(|error| refused(&self.state.path, error))?;
+        copied.map_err(|error| self.input.name(error))
+    }
+
+    fn keys_at(&self, revision: i64) -> Result<Past<'_, '_>, mvcc::Error> {
+        let store = Store::new(self.input.database()?);
+        self.index.at(store.bucket(bucket::KEY)?, revision)
+    }
+
+    /// Call this before you tell the caller that a key is absent, or that there are no more items.
+    pub fn require_proof_of_absence(&self) -> Result<(), Error> {
+        if !self.may_lack_records {
+            return Ok(());
+        }
+        let message = "a matching record may be among those that are lost";
+        Err(Error::new(Cause::Incomplete(message.to_owned())).at(&self.state.path))
+    }
+}
+
+/// The message of such an error only counts its findings, because the program lists them itself.
+fn with_first_finding(error: Error) -> Error {
+    let Cause::Snapshot(snapshot::Error::Damaged { findings }) = error.cause() else {
+        return error;
+    };
+    match findings.first().map(|finding| finding.message.clone()) {
+        Some(message) => error.while_doing(message),
+        None => error,
+    }
+}
+
+fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
+    let is_damage_harmless = input.lacking().is_some_and(|lacking| lacking.0.bridged);
+    if !is_damage_harmless || input.deltas_lost_to.is_some() {
+        input.require_all_entries()?;
+    }
+
+    let path = &input.located().path;
+    if let Some(finding) = unapplied_wal(input) {
+        let cause = snapshot::Error::Damaged { findings: vec![finding] };
+        return Err(Error::new(cause).at(path).hint(Hint::VerifyAndSalvage));
+    }
+
+    if let Some(finding) = cut_wal_warning(input)
+        && let Some(report) = input.report()
+        && reading.to.is_none()
+    {
+        let hint = Hint::GoOnTo(report.applied_to());
+        return Err(Error::new(Cause::Incomplete(finding.message)).at(path).hint(hint));
+    }
+    Ok(())
+}

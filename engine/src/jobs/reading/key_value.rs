@@ -1,0 +1,77 @@
+//! Copies records out of an input.
+
+use serde::Serialize;
+
+use super::json::base64;
+use crate::{
+    base::progress::Progress,
+    formats::pb::wire::KeyValueRef,
+    input::in_place::Values,
+    keyspace::mvcc::{Error, Record},
+};
+
+/// A key with its value, as etcdctl prints it: JSON omits zero fields and has bytes in base64.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+pub struct KeyValue {
+    /// The key.
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "base64")]
+    pub key: Vec<u8>,
+    /// Revision that created the key.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub create_revision: i64,
+    /// Revision of the last write.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub mod_revision: i64,
+    /// Number of writes since the key was created.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub version: i64,
+    /// The value; empty if values are omitted.
+    #[serde(skip_serializing_if = "Vec::is_empty", serialize_with = "base64")]
+    pub value: Vec<u8>,
+    /// Id of the lease; 0 if the key is not attached to one.
+    #[serde(skip_serializing_if = "is_zero")]
+    pub lease: i64,
+    /// Length of the value in bytes, even if values are omitted.
+    #[serde(skip)]
+    pub value_bytes: usize,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
+fn is_zero(value: &i64) -> bool {
+    *value == 0
+}
+
+impl KeyValue {
+    pub(crate) fn of(kv: &KeyValueRef<'_>, value: bool) -> Self {
+        Self {
+            key: kv.key.to_vec(),
+            create_revision: kv.create_revision,
+            mod_revision: kv.mod_revision,
+            version: kv.version,
+            value: if value { kv.value.to_vec() } else { Vec::new() },
+            lease: kv.lease,
+            value_bytes: kv.value.len(),
+        }
+    }
+}
+
+/// Takes as many of `records` as should be in memory together, and copies them with their values.
+/// Returns `None` if there are no more.
+pub(crate) fn copy_batch<'a>(
+    records: &mut dyn Iterator<Item = Result<Record<'a>, Error>>,
+    values: Values<'_>,
+    progress: &dyn Progress,
+) -> Result<Option<Vec<KeyValue>>, Error> {
+    // A tombstone stores only its key.
+    let messages = records.map(|record| {
+        record.map(|Record { key, kv }| match key.tombstone {
+            true => KeyValueRef { mod_revision: key.revision.main, ..kv },
+            false => kv,
+        })
+    });
+
+    let mut batches = values.batches(messages, |kv| kv.key.len() + values.len_bytes(kv.value));
+    let Some(batch) = batches.next().transpose()? else { return Ok(None) };
+    values.records(&batch, progress, |kv| KeyValue::of(&kv, true)).map(Some)
+}

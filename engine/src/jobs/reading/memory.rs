@@ -1,0 +1,54 @@
+//! Keeps a lack of memory from being reported as damage, or as a missing file.
+//!
+//! Many jobs go on without a file that they cannot read. That is right for a broken file, but not
+//! for one that only did not fit into memory.
+
+use crate::{
+    base::{memory_watch::MemoryWatch, os::SystemFault},
+    error::{Error, ErrorKind},
+    input::archive,
+};
+
+/// Runs `work`, and discards its result if it could not read a file for lack of memory.
+///
+/// The jobs do this themselves. Use it around your own calls of functions that return no error for
+/// an unreadable file, such as those that list the old data dirs of a node.
+///
+/// ```
+/// use etcdsnap_engine::{Reader, jobs::require_enough_memory};
+///
+/// // `ok` hides a missing file, but it cannot hide a lack of memory.
+/// let backup = require_enough_memory(|| Ok(Reader::open("missing.db").ok()))?;
+/// assert!(backup.is_none());
+/// # Ok::<(), etcdsnap_engine::Error>(())
+/// ```
+///
+/// # Errors
+/// One for which [`Error::is_out_of_memory`] is true, or else that of `work`.
+pub fn require_enough_memory<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
+    blame_shortage_for_errors(|| {
+        let result = work()?;
+        fail_after_shortage()?;
+        Ok(result)
+    })
+}
+
+/// For work that writes an output, whose success must therefore be reported.
+pub(crate) fn blame_shortage_for_errors<T>(
+    work: impl FnOnce() -> Result<T, Error>,
+) -> Result<T, Error> {
+    MemoryWatch::for_new_job().during(|| work().map_err(shortage_or))
+}
+
+/// Fails if the current job has been unable to read a file for lack of memory.
+pub(crate) fn fail_after_shortage() -> Result<(), Error> {
+    match MemoryWatch::current().shortage() {
+        Some(shortage) => Err(archive::Error::OutOfMemory(shortage.to_owned()).into()),
+        None => Ok(()),
+    }
+}
+
+fn shortage_or(error: Error) -> Error {
+    let has_own_cause = error.kind() == ErrorKind::Interrupted || SystemFault::of(&error).is_some();
+    if has_own_cause { error } else { fail_after_shortage().err().unwrap_or(error) }
+}

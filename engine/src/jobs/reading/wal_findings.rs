@@ -1,0 +1,45 @@
+//! Finds the reasons why the state of a member may lack writes that the member has made.
+
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    input::{
+        member::{DbState, Opened},
+        replay::Base,
+    },
+    recovery::diagnose::cut_wal_warning,
+};
+
+/// Everything that an answer about `opened` must say about its WAL.
+pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
+    let findings = [
+        opened.lacking().map(|lacking| lacking.finding()),
+        cut_wal_warning(opened),
+        unapplied_wal(opened),
+        wal_without_restored_db(opened),
+        skipped_entries(opened),
+    ];
+    findings.into_iter().flatten().collect()
+}
+
+/// The keys of such a db may be readable, but they are older than the WAL.
+pub(crate) fn unapplied_wal(opened: &Opened) -> Option<Finding> {
+    let is_unapplied = opened.db_state() == Some(DbState::Damaged)
+        && opened.report().is_none()
+        && opened.losses().is_none();
+    let message =
+        "the db is damaged, so the WAL was not applied and the latest writes may be missing";
+    is_unapplied.then(|| Finding::damage(Code::DbDamaged, Place::File, message))
+}
+
+fn wal_without_restored_db(opened: &Opened) -> Option<Finding> {
+    let lacks_db = opened.report()?.base == Base::Empty && opened.wal()?.restored.is_some();
+    let message = "this WAL was created by a restore, so it does not contain any data from before the restore";
+    lacks_db.then(|| Finding::damage(Code::RestoredLog, Place::File, message))
+}
+
+fn skipped_entries(opened: &Opened) -> Option<Finding> {
+    let report = opened.report().filter(|report| report.unsynced > 0)?;
+    let entries = counted(report.unsynced, "entry", "entries");
+    let message = format!("skipped {entries} after a zeroed sector in the WAL, as etcd would");
+    Some(Finding::warning(Code::UnsyncedWal, Place::File, message))
+}
