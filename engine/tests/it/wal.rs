@@ -179,7 +179,10 @@ fn a_flipped_byte_ends_the_log_before_its_record_unless_it_is_padding() {
                 bytes[at] ^= 0x20;
             }
         }
-        assert!(damaged > 1000 && lengths > 100 && harmless > 10, "{damaged} {lengths} {harmless}");
+        assert!(
+            damaged > sample_or(500, 1000) && lengths > 100 && harmless > 10,
+            "{damaged} {lengths} {harmless}"
+        );
     }
 }
 

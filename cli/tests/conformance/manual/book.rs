@@ -107,6 +107,8 @@ fn examples(page: &str) -> Result<Vec<Example>> {
                 }
                 // A drill records the transcript.
                 "console" if page == "README.md" => continue,
+                // The engine's test `examples` runs this program.
+                "rust" if page == "README.md" => continue,
                 _ => bail!("{page}:{line}: no test runs this block"),
             },
             Part::Code { text, in_table } if in_table && page == OTHER_TOOLS => vec![text],
