@@ -44,9 +44,11 @@ pub fn trials(suite: &mut Suite) {
         ),
     ] {
         let name = format!("undo::archivers_on_an_old_mount_exit::{name}");
-        suite
-            .for_release_if(name == "a_removed_wal_dir")
-            .add(name, needs(Line::V36), move |dir| abandoned(dir, wal_dir, token, script, why));
+        suite.for_release_if(name.ends_with("a_removed_wal_dir")).add(
+            name,
+            needs(Line::V36),
+            move |dir| abandoned(dir, wal_dir, token, script, why),
+        );
     }
     for line in Line::swept(&[Line::V36]) {
         for (name, wal_dir) in [("member", false), ("wal_dir", true)] {
