@@ -36,6 +36,14 @@ PLOTS = {
         "3.7",
         plain=True,
     ),
+    # Each recovery compacts away the record that marks the bump of the one before.
+    "recovered-thrice": Plot(
+        "purge day:20 day:32 image day:14 day:20 work:9 outage recover:apply:cut work:24"
+        " outage recover:old:cut work:8 outage recover:apply:zeroed work:13 outage",
+        "3.7",
+        15027,
+        plain=True,
+    ),
     "set-back": Plot(
         "purge day day work configure image day day day set_back work outage day work outage"
     ),
@@ -205,10 +213,17 @@ def mishap_stays_a_doubt() -> Iterator[Variant]:
     yield Variant("emptied-archive", "emptied", Night("archive"), "doubt")
 
 
+def truncated_old_member() -> Iterator[Variant]:
+    life = "recovered-thrice"
+    yield Variant("beside", life, Night("data", "intact"), outage=3)
+    yield Variant("given", life, Night(db="intact", extras="give-old"), outage=2)
+
+
 CASES = {
     case.__name__.replace("_", "-"): list(case())
     for case in (
         suggestion_forgets_flags,
+        truncated_old_member,
         copy_in_backup_folder,
         packed_folder_copied,
         backups_in_data_dir,

@@ -170,6 +170,28 @@ fn match_backwards(
     Ok(if alignments.into_iter().any(is_proven) { Fit::Yes } else { Fit::Unknown })
 }
 
+/// The raft index of the entry among `entries` that made `revision` of `db`, if the writes before
+/// it match the earlier revisions too.
+pub fn entry_of_revision(
+    db: &Stored<'_>,
+    revision: i64,
+    entries: &[EntryRef<'_>],
+) -> Result<Option<u64>, Error> {
+    let Some(record) = db.record(revision)? else { return Ok(None) };
+    let writes = last_writes(db, entries);
+
+    let is_end_known = false;
+    for (position, write) in writes.iter().enumerate() {
+        let earlier = writes.get(position..).unwrap_or_default();
+        if write.may_have_made(db, &record)
+            && match_backwards(db, revision, is_end_known, earlier)? == Fit::Yes
+        {
+            return Ok(Some(write.index));
+        }
+    }
+    Ok(None)
+}
+
 /// Searches `db`, which may have taken more writes since, for the last writes of the WAL `entries`. Returns the raft index of the last
 /// entry that the db is shown to have applied, and the revision that this entry made, or `None` without a match.
 ///

@@ -1,17 +1,17 @@
 //! The evidence for a log that has no db and ended long ago: its member was removed, or its cluster was recovered.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, HashSet},
     ops::{Range, RangeInclusive},
 };
 
 use super::{
-    align::{Fit, fit},
+    align::{Fit, deletes, entry_of_revision, fit},
     log_entries::{LogEntries, request},
     logs::{MAX_PLAUSIBLE_REVISION, highest_revision_seen_by_clients},
     proof::{ContainedLog, Proof, compared_revisions},
     reason::LogEvidence,
-    records::restored_revision_for,
+    records::{ROUND, restored_revision_for},
     subjects,
 };
 use crate::{
@@ -66,9 +66,84 @@ impl Proof<'_, '_> {
                 let evidence = LogEvidence::RestoredFromItsEnd;
                 return Ok(Some(ContainedLog { index: last.index, is_own_log: false, evidence }));
             }
+            // The next restore compacts that record away, so only the jump remains.
+            let is_compacted_bump =
+                revision - revision_before > ROUND && revision <= self.state.compacted;
+            if is_compacted_bump && self.has_overwritten_end_of(log, revision_before..revision)? {
+                let evidence = LogEvidence::RestoredAndOverwritten;
+                return Ok(Some(ContainedLog { index: last.index, is_own_log: false, evidence }));
+            }
             revision_before = revision;
         }
         Ok(None)
+    }
+
+    /// Whether `log` made the state's revisions before the `gap` of a revision bump, and the state
+    /// would be the same with and without its remaining writes.
+    fn has_overwritten_end_of(&self, log: &LogEntries<'_>, gap: Range<i64>) -> Result<bool, Error> {
+        let Some(index) = entry_of_revision(self.state, gap.start, &log.entries)? else {
+            return Ok(false);
+        };
+        let remaining = Vec::from_iter(log.after(index).iter().filter_map(request));
+        if remaining.iter().filter_map(subjects::of).any(|(name, _)| name != bucket::LEASE) {
+            return Ok(false);
+        }
+
+        // With a round bump, the gap shows how many more revisions the restored db can have had.
+        let plain_puts = remaining.iter().filter(|request| request.put.is_some()).count();
+        if plain_puts as i64 >= (gap.end - gap.start) % ROUND {
+            return Ok(false);
+        }
+
+        let mut put_keys: HashSet<&[u8]> = HashSet::new();
+        let mut deletions = Vec::new();
+        for write in remaining.iter().flat_map(|request| request.writes()) {
+            match write {
+                KeyWrite::Put(put) => {
+                    put_keys.insert(&put.key);
+                }
+                KeyWrite::Delete(deletion) => {
+                    put_keys.retain(|key| !deletes(deletion, key));
+                    deletions.push(deletion);
+                }
+            }
+        }
+        let revoked =
+            Vec::from_iter(remaining.iter().filter_map(|it| Some(it.lease_revoke.as_ref()?.id)));
+
+        for item in self.state.items() {
+            let Record { key, kv } = Record::decode(&item?)?;
+            if key.revision.main >= gap.end {
+                put_keys.remove(kv.key);
+            } else if put_keys.contains(kv.key)
+                || revoked.contains(&kv.lease)
+                || deletions.iter().any(|deletion| deletes(deletion, kv.key))
+            {
+                // The compaction would have removed this record if the write had been applied.
+                return Ok(false);
+            }
+        }
+
+        // The compaction has also removed the tombstones of keys that the restored cluster deleted.
+        let successor = self.restored_log_with_revision(gap.end)?;
+        for later in successor.iter().flat_map(|log| &log.entries).filter_map(request) {
+            put_keys
+                .retain(|key| !later.delete_range.iter().any(|deletion| deletes(deletion, key)));
+        }
+        Ok(put_keys.is_empty())
+    }
+
+    /// Finds the input whose WAL began with a restore, and has the put of the state's `revision`.
+    fn restored_log_with_revision(&self, revision: i64) -> Result<Option<&LogEntries<'_>>, Error> {
+        let Some(Record { kv, .. }) = self.state.record(revision)? else { return Ok(None) };
+        let value = self.state.space.form().value(kv.value);
+        let is_that_put = |write: KeyWrite<'_>| matches!(write, KeyWrite::Put(put) if put.key == kv.key && value.is(&put.value));
+
+        let mut logs = self.inputs.iter().filter_map(|input| input.log.as_ref());
+        Ok(logs.find(|log| {
+            log.restore_index.is_some()
+                && log.entries.iter().filter_map(request).any(|it| it.writes().any(is_that_put))
+        }))
     }
 
     /// A restore with a revision bump has left a `gap` in the recovered state's revisions, from the last older record to the bumped

@@ -43,6 +43,8 @@ pub enum LogEvidence {
     Applied,
     /// The state was restored from the revision at which the log ends.
     RestoredFromItsEnd,
+    /// The state was restored from a db with the log's writes, and has since replaced those that it no longer shows.
+    RestoredAndOverwritten,
 }
 
 /// Why a part has its status. In the names, "it" is the part.

@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// People choose a multiple of this as a large bump, and no accident gives one.
-const ROUND: i64 = 1_000_000;
+pub const ROUND: i64 = 1_000_000;
 
 /// What two key spaces share, and where they contradict each other.
 #[derive(Default)]

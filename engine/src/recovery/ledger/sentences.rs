@@ -236,6 +236,9 @@ fn log_evidence(evidence: LogEvidence) -> &'static str {
             "the recovered data contains the db that these entries were applied to"
         }
         LogEvidence::Applied => "the entries in this WAL were applied to the recovered data",
+        LogEvidence::RestoredAndOverwritten => {
+            "the recovered data comes from a restore of this cluster, and contains each write in this WAL or a later change of its key"
+        }
         LogEvidence::RestoredFromItsEnd => {
             "the recovered data comes from a cluster that was restored to the last revision in this WAL"
         }

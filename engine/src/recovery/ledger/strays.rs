@@ -166,8 +166,9 @@ impl<'s> NearbyFiles<'s> {
         let is_partial =
             path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"db.tmp"));
         // A file without records is suspicious if it looks like etcd data, unless it is one of etcd's temporary copies of a db.
-        let mut should_have_data = entry.may_hold_data() && !is_server_copy(path);
-        if entry.may_be_backup() && !is_partial {
+        let is_foreign = entry.kind == EntryKind::Foreign;
+        let mut should_have_data = entry.may_hold_data() && !is_server_copy(path) && !is_foreign;
+        if entry.may_be_backup() && !is_partial && !is_foreign {
             match self.open_path(path)? {
                 Ok(opened) => {
                     let is_intact = self.is_intact(&opened);
