@@ -218,8 +218,8 @@ catalogue! {
         "Run doctor on the data dirs and your backups. Recovering from the data dirs can preserve recent writes that are not in any backup. If this file is your only copy, salvage the readable data.", [Diagnose, Check, Salvage]),
     /// The db or the WAL has a different owner than the member directory.
     FileOwner("file-owner", Member, [Warning],
-        "etcd usually runs as a dedicated user. If someone copied or restored a file as root, etcd may not have permission to open it.",
-        "Before you start etcd, change the owner of the files to the user that etcd runs as.", []),
+        "etcd usually runs as a dedicated user. If someone copied or restored a file as root, etcd may not have permission to read or write it.",
+        "Before you start etcd, change the owner of the files to the user that etcd runs as, and give that user write permission.", []),
     /// A member was forced into a new cluster.
     ForcedNewCluster("forced-new-cluster", Cluster, [Warning],
         "etcd was started with its force-new-cluster flag, which made this member the only member of its cluster. Any acknowledged writes that had not yet been replicated to this member are missing from its data.",
@@ -463,7 +463,7 @@ catalogue! {
     /// etcd is running on these files.
     Running("running", Member, [Warning],
         "etcd has the files open and is writing to them, so the data that was read may come from different points in time. This is not a problem with the files themselves.",
-        "Take a snapshot from the running etcd, or stop etcd before you read its files. If the cluster has no leader, stop etcd and use its files, because a snapshot taken without a leader would be missing acknowledged writes.", [SnapshotFromServer]),
+        "Take a snapshot from the running etcd, and do not stop a member that its cluster needs for quorum. If the cluster has no leader, stop etcd and use its files, because a snapshot taken without a leader would be missing acknowledged writes.", [SnapshotFromServer]),
     /// The new cluster has the same ID as the old one.
     SameClusterId("same-cluster-id", Restore, [Warning],
         "The member names, the URLs and the cluster token are the same as in the old cluster. An old member that is still running would accept the new members as part of its own cluster, and the data of the two clusters could be mixed.",
@@ -618,7 +618,7 @@ catalogue! {
         "Free at least 64 MB on that disk, but do not remove any files from the data dir. Then start the member.", []),
     /// No key was ever written to these files.
     EmptyStore("empty-store", Cluster, [Warning],
-        "A new cluster created from these files would be empty. The files may be a v2 API backup, or the data dir of a member that was started without data.",
+        "A new cluster created from these files would be empty. The files may come from the wrong endpoint, from a cluster whose clients use the v2 API, or from a member that was started without data.",
         "Look for a snapshot next to these files, or for the data dirs of other members.", [DiagnoseAll]),
     /// The new cluster has fewer members than the old one.
     MembersDropped("members-dropped", Restore, [Warning],
@@ -725,8 +725,8 @@ catalogue! {
         "Some keys could not be verified, for one of three reasons. First, intact copies differ, and neither a WAL nor a quorum of the members shows which copy is correct. Second, the only copy of a value appears to have been overwritten. Third, the value of a key was found only in a WAL, which does not record the version and create revision of that key.",
         "Specify the data dirs of more members. If there are none, check the listed keys after the recovery. Kubernetes does not use the version or the create revision of a key.", [DiagnoseAll]),
     /// The Kubernetes cluster was bootstrapped within a day of its last write.
-    NewlyFounded("newly-founded", Member, [Warning],
-        "If etcd starts without its data dir, it bootstraps a new cluster, and the API server fills that cluster with its default objects. The files are intact, but they contain none of the earlier objects.",
+    NewlyFounded("newly-founded", Member, [Warning, Note],
+        "If etcd starts without its data dir, it bootstraps a new cluster, and its clients, such as an API server, fill that cluster with their defaults. The files are intact, but they contain none of the earlier keys.",
         "If the cluster really is new, no action is needed. Otherwise, let this node rejoin the other members. If there are no other members, restore a backup.", [DiagnoseAll]),
     /// One backup in a directory was chosen as the input.
     BackupChosen("backup-chosen", Snapshot, [Warning, Note],

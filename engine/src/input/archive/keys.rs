@@ -8,7 +8,10 @@ use std::{
     sync::Arc,
 };
 
-use age::{Encryptor, IdentityFile, scrypt};
+use age::{
+    Encryptor, IdentityFile, scrypt,
+    secrecy::{ExposeSecret as _, SecretString},
+};
 
 use super::{
     Error,
@@ -92,6 +95,15 @@ impl Identities {
         self.passphrase = Some(Arc::new(ask));
     }
 
+    /// The same keys, with the passphrase of `recipients` in place of a question to the user.
+    pub(crate) fn without_prompt(&self, recipients: Option<&Recipients>) -> Self {
+        let mut identities = Self { passphrase: None, ..self.clone() };
+        if let Some(passphrase) = recipients.and_then(|it| it.passphrase.clone()) {
+            identities.ask_passphrase(move || Ok(passphrase.expose_secret().to_owned()));
+        }
+        identities
+    }
+
     pub(super) fn decrypt(
         &self,
         file: Arc<dyn ReadAt>,
@@ -113,7 +125,10 @@ impl Identities {
 
 /// Those who can decrypt a file.
 #[derive(Clone)]
-pub struct Recipients(Vec<(String, Recipient)>);
+pub struct Recipients {
+    keys: Vec<(String, Recipient)>,
+    passphrase: Option<SecretString>,
+}
 
 impl fmt::Debug for Recipients {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -149,19 +164,20 @@ impl Recipients {
             });
             all.extend(keys.map_err(|problem| Error::Key(format!("{word}: {problem}")))?);
         }
-        Ok(Self(all))
+        Ok(Self { keys: all, passphrase: None })
     }
 
     /// Everyone who knows `passphrase`.
     pub fn passphrase(passphrase: String) -> Self {
-        let mut recipient = scrypt::Recipient::new(passphrase.into());
+        let passphrase = SecretString::from(passphrase);
+        let mut recipient = scrypt::Recipient::new(passphrase.clone());
         recipient.set_work_factor(work_factor::USUAL);
-        Self(vec![(String::new(), Arc::new(recipient))])
+        Self { keys: vec![(String::new(), Arc::new(recipient))], passphrase: Some(passphrase) }
     }
 
     /// Tells one set of public keys from another, in whatever order they were given. It says nothing about a passphrase.
     pub(crate) fn fingerprint(&self) -> String {
-        let keys = set_of(self.0.iter().map(|(text, _)| text.as_str()));
+        let keys = set_of(self.keys.iter().map(|(text, _)| text.as_str()));
         Digest::of(Vec::from_iter(keys).join("\n").as_bytes()).to_string()
     }
 
@@ -171,11 +187,11 @@ impl Recipients {
         out: &mut (dyn Write + Send),
         write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
     ) -> io::Result<T> {
-        let has_passphrase = self.0.iter().any(|(public_key, _)| public_key.is_empty());
+        let has_passphrase = self.keys.iter().any(|(public_key, _)| public_key.is_empty());
         if has_passphrase {
             work_factor::require_memory(work_factor::USUAL)?;
         }
-        let keys = self.0.iter().map(|(_, key)| &**key as &dyn age::Recipient);
+        let keys = self.keys.iter().map(|(_, key)| &**key as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(keys);
         let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
         let written = write(&mut out)?;

@@ -20,6 +20,10 @@ impl Identities {
         &self.files
     }
 
+    pub(crate) fn without_prompt(&self, _: Option<&Recipients>) -> Self {
+        self.clone()
+    }
+
     pub(super) fn decrypt(
         &self,
         _: Arc<dyn ReadAt>,

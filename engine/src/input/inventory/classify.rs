@@ -2,7 +2,10 @@
 //!
 //! The content decides first. If it shows no backup, the file still should be one if other files of its series are. Its name decides last.
 
-use std::{collections::BTreeSet, path::Path};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::entry::{Entry, EntryKind, Needs, is_server_copy, is_standalone};
 use crate::base::os::FlattenedError;
@@ -40,13 +43,33 @@ pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
             backup_series.extend(series_of(file));
         }
     }
+    let sqlite_files = files.iter().filter(|file| matches!(file.content, Ok(Holds::Sqlite)));
+    let sqlite_paths = Vec::from_iter(sqlite_files.map(|file| file.stored.path.clone()));
     let entry_of = |file: ReadFile| {
         let is_in_series = series_of(&file).is_some_and(|own| backup_series.contains(&own));
-        let kind = kind_of_file(&file, is_in_series);
+        let kind = match is_sidecar_of_other_program(&file, &sqlite_paths) {
+            true => EntryKind::Companion,
+            false => kind_of_file(&file, is_in_series),
+        };
         let Stored { path, bytes, modified } = file.stored;
         Entry { path, kind, bytes: Some(bytes), modified: Some(modified) }
     };
     files.into_iter().map(entry_of).collect()
+}
+
+/// Whether `file` is only named after a database: the metadata that k3s and RKE2 store for a
+/// snapshot, or a journal of SQLite. Content that may be etcd's still counts.
+fn is_sidecar_of_other_program(file: &ReadFile, sqlite_paths: &[PathBuf]) -> bool {
+    let path = &file.stored.path;
+    let is_metadata = path.parent().is_some_and(|dir| dir.ends_with(".metadata"));
+    let is_journal =
+        path.to_str().and_then(|path| path.rsplit_once('-')).is_some_and(|(db, end)| {
+            matches!(end, "wal" | "shm" | "journal")
+                && sqlite_paths.iter().any(|it| it == Path::new(db))
+        });
+
+    (is_metadata || is_journal)
+        && matches!(file.content, Ok(Holds::Unknown | Holds::Other | Holds::Blank))
 }
 
 /// Classifies a folder or a link that could not be read because of `error`. It may hide backups, so it is `Unread`. Only

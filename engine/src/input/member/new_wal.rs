@@ -28,6 +28,24 @@ pub(crate) fn began_beside_db(files: &MemberFiles, log: &Log<'_>, db: &Db<'_>) -
     has_one_founder(log)
         && was_db_there_first(files) == Some(true)
         && kin::has_older_record(db, log)
+        && (parent(&files.wal_dir) == files.member || was_db_in_use_for_first_write(log, db))
+}
+
+/// No file time shows that another data dir was put beside a separate WAL dir. But etcd must restart
+/// for that, which begins a new term, and the other db then lacks the writes of the earlier terms.
+fn was_db_in_use_for_first_write(log: &Log<'_>, db: &Db<'_>) -> bool {
+    let mut writes = log
+        .entries
+        .iter()
+        .filter(|logged| logged.request().is_some_and(|request| request.writes().next().is_some()));
+    let Some(first) = writes.next() else { return true };
+    let term = first.entry.term;
+    if log.entries.last().is_some_and(|last| last.entry.term == term) {
+        return true;
+    }
+
+    let last_of_term = writes.take_while(|logged| logged.entry.term == term).last();
+    kin::has_put_of(db, last_of_term.unwrap_or(first))
 }
 
 /// Whether `log` begins with the first start of a cluster of one member.
@@ -53,9 +71,8 @@ fn was_db_there_first(files: &MemberFiles) -> Option<bool> {
     let is_older = created(&files.db)?.max(created(snap_dir)?) + margin < wal_created;
     // A copy of the data dir gets its db first too, but does not write to it afterwards.
     let was_used = modified(&files.db)? > wal_created;
-    // Moving `snap` or `wal` into the member dir changes its time. With a separate WAL dir, nothing shows such a move.
-    let is_unmoved = parent(&files.wal_dir) == parent(snap_dir)
-        && modified(parent(snap_dir))? < wal_created + RENAME;
+    // Moving `snap` or `wal` into the member dir changes its time.
+    let is_unmoved = modified(parent(snap_dir))? < wal_created + RENAME;
     Some(is_older && was_used && is_unmoved)
 }
 

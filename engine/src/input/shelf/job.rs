@@ -8,11 +8,15 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 
-use super::{Link, Name, names::is_month_or_weekday, shape};
+use super::{Link, Name, names::is_month_or_weekday, path_before_keeping, shape};
 use crate::input::archive::has_packed_extension;
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart, unless it is a part of a date.
 pub(crate) fn job(path: &Path) -> PathBuf {
+    if let Some(original) = path_before_keeping(path) {
+        return job(&original);
+    }
+
     let folders =
         Vec::from_iter(path.parent().into_iter().flatten().map(|it| it.to_string_lossy()));
     let (mut job, mut is_in_date) = (PathBuf::new(), false);

@@ -4,6 +4,7 @@
 
 mod chain;
 mod job;
+mod kept;
 mod names;
 mod own;
 mod pair;
@@ -16,6 +17,7 @@ mod years;
 pub(crate) use chain::{Chain, Link, chains};
 pub use job::Shard;
 pub(crate) use job::job;
+pub(crate) use kept::{kept_path, path_before_keeping};
 pub(crate) use names::{
     DateOrder, NameHint, day_in_path, has_other_extension, is_about_keys, is_unfinished,
     may_name_failed_backup, named_day, shape,
@@ -24,5 +26,5 @@ pub(crate) use own::Name;
 pub use own::Suspect;
 pub(crate) use pair::{backup_of, is_node_files, node_files_of};
 pub use policy::{Age, Policy};
-pub(crate) use retention::{Candidate, OVERLAP, Plan};
+pub(crate) use retention::{Candidate, OVERLAP, Plan, has_fallen};
 pub use state::{Note, State};

@@ -144,7 +144,8 @@ fn falls<'b>(
     (falls, peak)
 }
 
-fn has_fallen(high: &Candidate, next: &Candidate) -> bool {
+/// Whether `next` has a lower revision than `high`, and the lag of a member does not explain that.
+pub(crate) fn has_fallen(high: &Candidate, next: &Candidate) -> bool {
     let is_one_member = high.member.is_some() && high.member == next.member;
     let overlap = if is_one_member { Duration::from_secs(1) } else { OVERLAP };
     let is_halved = next.revision < high.revision.map(|revision| revision / 2);

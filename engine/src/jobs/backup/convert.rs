@@ -61,12 +61,14 @@ pub fn convert(
             return no_file();
         }
         let origin = || Origin::of(input, &options.reading, created, progress);
-        if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
-            return order.answer(input, &written, verification);
-        }
-        let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
-        let written = copy(&order, input, verification.hashed.as_ref().into(), &origin)?;
-        order.answer(input, &written, verification)
+        order.keeping_better_backup(input, None, || {
+            if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
+                return order.answer(input, &written, verification);
+            }
+            let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
+            let written = copy(&order, input, verification.hashed.as_ref().into(), &origin)?;
+            order.answer(input, &written, verification)
+        })
     })
 }
 

@@ -30,6 +30,7 @@ use crate::{
     input::container::Facts,
     input::member,
     input::member::{BackupFacts, Grouping, group_into_series},
+    input::shelf::path_before_keeping,
     input::shelf::{Candidate, Name, OVERLAP, Plan, Policy, Suspect, backup_of, is_node_files},
     jobs::{
         ask_container,
@@ -557,7 +558,9 @@ impl<'i> Judged<'i> {
             stored: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),
-            excluded: Suspect::of(path).map(Suspect::as_str),
+            excluded: Suspect::of(path)
+                .map(Suspect::as_str)
+                .or(path_before_keeping(path).map(|_| "replaced by a lower revision")),
             has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
             is_new: self.is_new,
         }

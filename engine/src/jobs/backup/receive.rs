@@ -328,7 +328,7 @@ impl Transfer<'_> {
                 verification,
             )
         };
-        let mut saved = match file {
+        let publish = || match file {
             Landing::Output(stage, _) => {
                 let (synced, verification) =
                     write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
@@ -336,13 +336,17 @@ impl Transfer<'_> {
                 let written = Written::plain(bytes, Some(trailer), Some(sha256));
                 let saved = order.answer(&input, &written, verification)?;
                 stage.commit()?;
-                saved
+                Ok(saved)
             }
             Landing::Temporary(_) if order.is_shelf => {
                 let name = order.name(&input, (time, sender.cluster_id), sender.suspect(&input))?;
-                order.with_free_name(name, write)?
+                order.with_free_name(name, write)
             }
-            Landing::Temporary(_) => write(order, time)?,
+            Landing::Temporary(_) => write(order, time),
+        };
+        let mut saved = match order.is_shelf {
+            true => publish()?,
+            false => order.keeping_better_backup(&input, Some(sender.member_id), publish)?,
         };
         saved.findings.extend(disagreement.as_ref().map(Disagreement::finding));
         saved.findings.extend(sender.doubts(saved.revision, disagreement.as_ref()));

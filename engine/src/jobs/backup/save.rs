@@ -4,9 +4,12 @@ use std::{fs::File, path::Path};
 
 use serde::Serialize;
 
-use super::naming::is_corrupt;
 #[cfg(feature = "kube")]
 use super::node_files;
+pub use super::replaced::KeptBackup;
+use super::{
+    empty::empty_store_warning, naming::is_corrupt, replaced::refuse_replacing_kept_backup,
+};
 use crate::{
     base::ids::ClusterId,
     base::{finding::Finding, large_file::ReadBack, progress::Progress, staging::Filesystem},
@@ -75,6 +78,9 @@ pub struct Saved {
     /// Why this backup in a folder counts for no rule of pruning. The caller should fail its run. `None` for a file that the caller named.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub suspect: Option<Suspect>,
+    /// The file that had the output's name, if it was kept because the revision has dropped. The caller should warn of this.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub kept_backup: Option<KeptBackup>,
     /// Number of live keys.
     pub keys: u64,
     /// Whether a WAL was applied.
@@ -139,7 +145,9 @@ fn save_input(path: &Path, order: &Order<'_>) -> Result<Saved, Error> {
         let input = &input.at_moment(&options.reading, progress)?;
         let origin = |created| Origin::of(input, &options.reading, created, progress);
         if !order.is_shelf {
-            return order.save(input, &|| origin(options.packing.created));
+            let member = input.raft_identity(&options.reading).map(|raft| raft.member);
+            let write = || order.save(input, &|| origin(options.packing.created));
+            return order.keeping_better_backup(input, member, write);
         }
         // A copy of a compressed snapshot keeps its time.
         let stated = input.manifest().filter(|_| input.report().is_none()).map(|it| &it.facts);
@@ -203,6 +211,7 @@ impl<'o> Order<'o> {
         options: &'o Options,
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
+        refuse_replacing_kept_backup(&outlet.output)?;
         if options.packing.recipients.is_some() {
             options.reading.unpacking.plaintext.keep_secret();
         }
@@ -282,7 +291,7 @@ impl<'o> Order<'o> {
             input.settle()?;
         }
         let state = StateRead::of(input);
-        let saved = Saved {
+        let mut saved = Saved {
             output: self.outlet.output.clone(),
             bytes: written.bytes,
             packed: self
@@ -292,6 +301,7 @@ impl<'o> Order<'o> {
             file_digest: written.file_digest,
             revision,
             suspect: self.suspect,
+            kept_backup: None,
             keys: verification.live_keys.unwrap_or_default(),
             wal_applied: state.report.is_some(),
             entries_replayed: state.entries_applied().unwrap_or_default(),
@@ -303,6 +313,7 @@ impl<'o> Order<'o> {
             #[cfg(feature = "kube")]
             node_files: None,
         };
+        saved.findings.extend(empty_store_warning(revision));
         #[cfg(feature = "kube")]
         let saved = self.with_node_files(input, saved);
         Ok(saved)

@@ -7,6 +7,7 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
+use super::empty::empty_store_warning;
 #[cfg(feature = "kube")]
 use super::node_files;
 #[cfg(feature = "kube")]
@@ -201,6 +202,12 @@ fn of_state(
             AGAINST_WAL,
             "the db was not compared with a WAL because no usable WAL was found",
         );
+    }
+    if is_usable
+        && input.located().member.is_none()
+        && let Ok((revision, _)) = input.revisions()
+    {
+        verification.add_findings(empty_store_warning(revision));
     }
     let (kind, store) = (input.unpacked().and_then(|it| it.kind), is_usable.then_some(input));
     of_node_files((path, kind), store, &options.reading, &mut verification, progress)?;

@@ -11,6 +11,7 @@ use std::{
 pub use super::freshness::Job;
 use super::{
     catalog::{Companion, Depth, Role, Shelf},
+    empty::empty_store_warning,
     freshness::Jobs,
     verify::{self, Verified, verify},
 };
@@ -309,7 +310,7 @@ fn verify_part(
     progress: &dyn Progress,
 ) -> Result<Option<Answered<Verified>>, Error> {
     let started = Instant::now();
-    let part = ask_container(path, &options.each.reading, progress, |container, _, kind| {
+    let part = ask_container(path, &options.each.reading, progress, |container, facts, kind| {
         let all = container.chunks();
         let first = first.unwrap_or_else(|| RandomState::new().hash_one(0) as usize);
         let Some(first) = first.checked_rem(all) else { return Ok(None) };
@@ -331,6 +332,7 @@ fn verify_part(
             "checked only the checksums of the index, the metadata and {done} of {all} chunks (from chunk {first} onward)"
         );
         verification.add("archive", detail, checked.findings);
+        verification.add_findings(empty_store_warning(facts.revision));
         Ok(Some((verification, kind)))
     })?;
     let Some(Answered { answer: (mut verification, kind), committed, state }) = part else {

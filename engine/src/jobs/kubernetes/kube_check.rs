@@ -38,6 +38,9 @@ pub struct Checked {
     pub flaws: Flaws,
     /// The objects that were not checked, because they are encrypted.
     pub closed: Vec<Closed>,
+    /// Whether the encryption configuration was tried on encrypted objects, and decrypted none.
+    #[serde(rename = "decryptsNothing", skip_serializing_if = "std::ops::Not::not")]
+    pub decrypts_nothing: bool,
 }
 
 /// Reads every object as an API server would that has the encryption configuration of `options`. If the SHA-256 of a
@@ -61,11 +64,20 @@ pub fn check(
         let listed = store.layout.objects().chain(misplaced(store));
         let listed = Vec::from_iter(listed.filter(|(_, key)| options.is_within(key)));
         let mut found = Gathered::default();
-        let look = |one: &Stored<'_>| Some(judge.flaw(one).map_err(|why| (one.resource(), why)));
+        let look = |one: &Stored<'_>| {
+            let flaw = judge.flaw(one).map_err(|why| (one.resource(), why));
+            Some(CheckedObject { flaw, is_encrypted: Encrypted::parse(one.value).is_some() })
+        };
         pass(store.view, &listed, look, &mut found)?;
-        let Gathered { objects, mut flaws, closed } = found;
+        let Gathered { objects, mut flaws, closed, decrypted, undecrypted } = found;
         judge.add_sound_revisions(store, &mut flaws.broken, progress)?;
-        Ok(Checked { revision: store.view.revision(), objects, flaws, closed: closed.list() })
+        Ok(Checked {
+            revision: store.view.revision(),
+            objects,
+            flaws,
+            closed: closed.list(),
+            decrypts_nothing: decrypted == 0 && undecrypted > 0,
+        })
     })
 }
 
@@ -157,15 +169,23 @@ struct Gathered {
     objects: u64,
     flaws: Flaws,
     closed: ClosedObjects,
+    decrypted: u64,
+    undecrypted: u64,
 }
 
-/// The flaw of an object; or its resource, and the reason why it could not be checked.
-type Piece = Result<Option<Flawed>, (String, kube::Error)>;
+struct CheckedObject {
+    /// The error has its resource, and the reason why it could not be checked.
+    flaw: Result<Option<Flawed>, (String, kube::Error)>,
+    is_encrypted: bool,
+}
 
-impl Sink<Piece> for Gathered {
-    fn push(&mut self, piece: Piece) -> io::Result<()> {
-        match piece {
+impl Sink<CheckedObject> for Gathered {
+    fn push(&mut self, object: CheckedObject) -> io::Result<()> {
+        match object.flaw {
             Ok(flawed) => {
+                let is_locked = flawed.as_ref().is_some_and(|flawed| flawed.needs_configuration);
+                self.undecrypted += u64::from(object.is_encrypted && is_locked);
+                self.decrypted += u64::from(object.is_encrypted && !is_locked);
                 self.objects += 1;
                 flawed.into_iter().for_each(|one| self.flaws.add(one));
             }

@@ -1,13 +1,13 @@
 //! Finds the entry of a member's WAL that deleted a key. The WAL reaches further back than the history.
 
-use std::path::Path;
+use std::{collections::HashSet, path::Path};
 
 use crate::{
     base::progress::Progress,
     error::Error,
     input::clock::Bounds,
     input::member::{Options, Unpack, WalFacts},
-    input::wal_changes::{Outcome, WalChanges},
+    input::wal_changes::{Effect, Outcome, WalChanges, Write, WriteKind},
     jobs::{ask, keys::Which},
     keyspace::snapshot::Depth,
 };
@@ -26,6 +26,62 @@ pub struct Deletion {
     pub is_replayable: bool,
     /// Whether a later entry may have written the deleted key again.
     pub is_put_again: bool,
+    /// For a prefix, the deletions that end with this entry.
+    pub run: Option<DeletionRun>,
+}
+
+/// The last deletions below a prefix, with no put below that prefix between them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct DeletionRun {
+    /// Raft index of the first deletion.
+    pub first_index: u64,
+    /// Number of keys that these entries are known to have deleted.
+    pub keys: u64,
+    /// How many of these keys have no value in the WAL.
+    pub keys_without_value: u64,
+    /// Number of other keys below the prefix that earlier entries deleted, and that are still absent.
+    pub earlier_keys: u64,
+}
+
+impl DeletionRun {
+    fn ending_at(last_index: u64, prefix: &[u8], wal: &WalChanges<'_>) -> Self {
+        let is_put = |write: &Write<'_>| {
+            write.kind == WriteKind::Put
+                && write.effect != Effect::Unchanged
+                && write.key.starts_with(prefix)
+        };
+        let last_put = wal.requests().rfind(|request| {
+            request.index < last_index
+                && request.outcome != Outcome::Overruled
+                && request.writes.iter().any(is_put)
+        });
+        let last_put_index = last_put.map_or(0, |request| request.index);
+
+        let mut first_index = last_index;
+        let mut in_run = HashSet::new();
+        let mut with_value = HashSet::new();
+        let mut earlier = HashSet::new();
+        for deleted in wal.deleted_keys().iter().filter(|deleted| deleted.key.starts_with(prefix)) {
+            let Some(index) = deleted.deleted_by.filter(|index| *index <= last_index) else {
+                continue;
+            };
+            if index > last_put_index {
+                first_index = first_index.min(index);
+                in_run.insert(deleted.key);
+                with_value.extend(deleted.value.map(|_| deleted.key));
+            } else if !deleted.is_put_again {
+                earlier.insert(deleted.key);
+            }
+        }
+
+        Self {
+            first_index,
+            keys: in_run.len() as u64,
+            keys_without_value: in_run.difference(&with_value).count() as u64,
+            earlier_keys: earlier.difference(&in_run).count() as u64,
+        }
+    }
 }
 
 /// Finds the last deletion of one of the keys.
@@ -52,7 +108,12 @@ pub fn deletion(
             wal.requests().rfind(|it| it.index == index && it.outcome != Outcome::Overruled);
         let mut writes = request.iter().flat_map(|request| &request.writes);
         let range = writes.find(|it| key.starts_with(it.key) && is_prefix(it.key, it.range_end));
-        let prefix = range.map(|range| Which::Prefix(range.key.to_vec()));
+        let run = match which {
+            Which::Prefix(prefix) => Some(DeletionRun::ending_at(index, prefix, &wal)),
+            Which::Key(_) => None,
+        };
+        let is_one_entry = run.as_ref().is_none_or(|run| run.first_index == index);
+        let prefix = range.filter(|_| is_one_entry).map(|range| Which::Prefix(range.key.to_vec()));
         let is_replayable = input.wal().is_some_and(WalFacts::is_complete);
         Ok(Some(Deletion {
             index,
@@ -60,6 +121,7 @@ pub fn deletion(
             keys: prefix.unwrap_or_else(|| which.clone()),
             is_replayable,
             is_put_again: deleted.is_put_again,
+            run,
         }))
     });
     Ok(found?.answer)

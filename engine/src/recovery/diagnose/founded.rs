@@ -1,4 +1,4 @@
-//! Recognises the cluster that etcd founds when it starts on a wiped node. An API server fills that with its defaults at once, so it
+//! Recognises the cluster that etcd founds when it starts on a wiped node. Its clients fill that with their defaults at once, so it
 //! is neither empty nor damaged.
 
 use crate::{
@@ -18,8 +18,33 @@ const YOUNG_SECONDS: u64 = 24 * 3600;
 /// `kubeadm init` writes this key, and no API server does.
 const INITIALISED: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
 
-/// Warns if the member belongs to a young Kubernetes cluster, and nothing shows that somebody founded that on purpose.
+/// Says when a young cluster was bootstrapped.
 pub(super) fn newly_founded(
+    opened: &Opened,
+    clock: &Clock,
+    progress: &dyn Progress,
+) -> Result<Option<Finding>, Error> {
+    Ok(kubernetes_warning(opened, clock, progress)?.or_else(|| bootstrap_note(opened, clock)))
+}
+
+/// Without Kubernetes, nothing tells a wiped cluster from a new one, so this is no warning.
+fn bootstrap_note(opened: &Opened, clock: &Clock) -> Option<Finding> {
+    opened.wal().filter(|wal| wal.is_complete() && wal.segments == 1)?;
+    let first_start = clock.starts().first()?.time;
+    let last_start = clock.starts().last()?.time;
+    if last_start.since(first_start).as_secs() > YOUNG_SECONDS {
+        return None;
+    }
+
+    let message = format!(
+        "this cluster was bootstrapped at {}. If you expected older data, look for its earlier volume or a backup",
+        first_start.whole()
+    );
+    Some(Finding::note(Code::NewlyFounded, Place::File, message))
+}
+
+/// Warns if the member belongs to a young Kubernetes cluster, and nothing shows that somebody founded that on purpose.
+fn kubernetes_warning(
     opened: &Opened,
     clock: &Clock,
     progress: &dyn Progress,

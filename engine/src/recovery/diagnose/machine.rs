@@ -6,13 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{Verdict, member::Found};
+use super::{MissingPermission, Verdict, member::Found};
 use crate::{
     base::finding::Code,
     base::os::{self, MetadataExt as _},
     base::shell,
     formats::wal::SEGMENT_BYTES,
-    input::datadir::{Kind, MemberFiles},
+    input::datadir::MemberFiles,
     input::member::Opened,
 };
 
@@ -40,8 +40,13 @@ pub(super) fn machine(opened: &Opened, found: &mut Found) {
         );
         found.warn(Verdict::Recoverable, Code::DiskFull, message);
     }
-    let data_dir = opened.located().member.as_ref().filter(|(kind, _)| *kind == Kind::DataDir);
-    let message = data_dir.and_then(|_| closed_to_owner(&opened.located().path, files));
+    let message = missing_permission(opened).map(|missing| {
+        let cause = missing.describe_for_owner();
+        format!(
+            "{cause}, so etcd will not start as this user. To fix this, run: {}",
+            missing.command
+        )
+    });
     if let Some(message) = message.or_else(|| mixed_owners(files)) {
         found.warn(Verdict::Recoverable, Code::FileOwner, message);
     }
@@ -52,30 +57,8 @@ fn contents(files: &MemberFiles) -> impl Iterator<Item = &Path> {
     [&files.db].into_iter().chain(files.segments.iter().map(|(_, path)| path)).map(PathBuf::as_path)
 }
 
-/// Describes the first file that the owner of `data_dir` may not read. A server usually runs as that user.
-fn closed_to_owner(data_dir: &Path, files: &MemberFiles) -> Option<String> {
-    let own = data_dir.metadata().ok().filter(|own| own.uid() != 0)?;
-    let is_closed = |path: &&Path| {
-        let Ok(file) = path.metadata() else { return false };
-        let wanted = if file.is_dir() { 0o5 } else { 0o4 };
-        let shift = match () {
-            () if file.uid() == own.uid() => 6,
-            () if file.gid() == own.gid() => 3,
-            () => 0,
-        };
-        (file.mode() >> shift) & wanted != wanted
-    };
-    let snap = files.member.join("snap");
-    let dirs = [files.member.as_path(), &snap, &files.wal_dir];
-    let closed = dirs.into_iter().chain(contents(files)).find(is_closed)?;
-    let top = if closed.starts_with(&files.member) { &files.member } else { &files.wal_dir };
-    let (owner, top) = (format!("{}:{}", own.uid(), own.gid()), shell::quote(shell::operand(top)));
-    Some(format!(
-        "user {} owns the data dir but cannot read {}, so etcd will not start as this user. To fix this, run: chown -R \
-         {owner} {top} && chmod -R u+rwX {top}",
-        own.uid(),
-        closed.display(),
-    ))
+pub(super) fn missing_permission(opened: &Opened) -> Option<MissingPermission> {
+    MissingPermission::of_owner(&opened.located().path, Some(&opened.files()?.wal_dir))
 }
 
 /// Describes files that belong to another user than the member dir.

@@ -20,6 +20,7 @@ mod logical_damage;
 mod machine;
 mod member;
 mod membership;
+mod permissions;
 mod proven;
 mod records;
 mod replayed;
@@ -36,6 +37,8 @@ pub(crate) use leftovers::stray_warnings;
 pub(crate) use logical_damage::logical_damage;
 pub(crate) use member::cut_wal_warning;
 pub use member::{Evidence, diagnose, log_findings};
+pub use permissions::MissingPermission;
+pub(crate) use permissions::ServerUser;
 pub(crate) use records::fingerprint;
 pub use server_start::{ServerStart, StartOutcome};
 pub use shown::shown_findings;
@@ -46,8 +49,8 @@ use std::path::PathBuf;
 use crate::base::finding::Finding;
 
 /// Advice for files that a running server is writing to.
-pub const RUNNING: &str = "a server is running on these files: stop it first, or take a snapshot with `etcdctl snapshot save`. If the cluster \
-     has no leader, you must stop the server, because a snapshot would not contain all acknowledged writes";
+pub const RUNNING: &str = "a server is running on these files: for a consistent copy, take a snapshot of the running member. Stop the server \
+     only if its cluster has no leader, because a snapshot would then not contain all acknowledged writes";
 
 /// What a member's files can be used for. A higher verdict is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

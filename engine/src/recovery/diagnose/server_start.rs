@@ -4,7 +4,7 @@
 
 use serde::Serialize;
 
-use super::{file_checks::is_db_left_out, in_the_way::is_renamed};
+use super::{file_checks::is_db_left_out, in_the_way::is_renamed, machine::missing_permission};
 use crate::{
     base::finding::{Code, Finding, Place, Purpose, Severity},
     formats::bolt,
@@ -65,7 +65,8 @@ impl ServerStart {
             .or_else(|| refusal(opened, server))
             .or_else(|| meta.and_then(|meta| downgrade(meta, server)))
             .or_else(|| raft_files(opened, server))
-            .or_else(|| damage(findings));
+            .or_else(|| damage(findings))
+            .or_else(|| unknown(missing_permission(opened)?.describe_for_owner()));
         Self::new(server, hindrance)
     }
 

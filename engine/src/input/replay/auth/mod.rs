@@ -108,7 +108,10 @@ impl Auth {
             }
         }
         // A server stores this when it starts, unless it fails before, as after the loss of its db.
-        loaded.revision = loaded.revision.max(1);
+        if loaded.revision == 0 {
+            loaded.revision = 1;
+            loaded.changed = true;
+        }
         for user in error::all(auth::users(store)?)? {
             for role in &user.roles {
                 loaded.holders.entry(role.clone()).or_default().insert(user.name.clone());

@@ -110,6 +110,19 @@ pub(crate) fn has_older_record(db: &Db<'_>, log: &Log<'_>) -> bool {
     !log.entries.iter().filter_map(LoggedEntry::request).any(wrote_oldest)
 }
 
+/// Whether `db` has a record with the key and the value of a put in `entry`.
+pub(crate) fn has_put_of(db: &Db<'_>, entry: &LoggedEntry<'_>) -> bool {
+    let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
+    let Some(request) = entry.request() else { return false };
+
+    let form = ValueForm::of(db);
+    bucket.items().map_while(|item| Record::decode(&item.ok()?).ok()).any(|record| {
+        request.writes().any(
+            |write| matches!(write, KeyWrite::Put(put) if may_have_written(put, &record.kv, form)),
+        )
+    })
+}
+
 /// How many of the newest records in a db are looked for in its log.
 const NEWEST: usize = 16;
 

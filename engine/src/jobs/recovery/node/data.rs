@@ -31,6 +31,7 @@ use crate::{
     },
     keyspace::schema::{Store, members::Member},
     keyspace::snapshot::Image,
+    recovery::diagnose::{MissingPermission, ServerUser},
 };
 
 /// A member that votes.
@@ -152,6 +153,17 @@ impl Node {
             revision,
             others: self.voters(&files, reading).map(|all| self.others(all, member)),
         })
+    }
+
+    /// Checks that the user who runs etcd may read and write the node's files.
+    pub fn missing_permission(&self) -> Option<MissingPermission> {
+        let owner = self.owner?;
+        let name = self.user.clone().unwrap_or_else(|| format!("{}:{}", owner.uid, owner.gid));
+        // A unit or a pod can give its process further groups.
+        let user = ServerUser { uid: owner.uid, gid: None, name };
+
+        let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).ok()?;
+        MissingPermission::of_user(&user, &self.data_dir, &files)
     }
 
     /// The voters that the `files` of a member list.

@@ -4,6 +4,7 @@ use std::{
     cmp::Reverse,
     collections::BTreeSet,
     fs,
+    io::ErrorKind,
     path::{Path, PathBuf},
     time::SystemTime,
 };
@@ -132,6 +133,35 @@ impl Node {
         all
     }
 
+    /// The directories in which [`Node::old_dirs`] would look, but which cannot be listed.
+    pub fn unlisted_dirs(&self) -> Vec<PathBuf> {
+        let around = parent(&self.data_dir);
+        let mut places = subfolders(around);
+        places.retain(|place| self.is_named_like_data_dir(place));
+        places.extend(subfolders(&self.data_dir));
+
+        let mut dirs = vec![around.to_owned()];
+        for place in places {
+            let inner =
+                ["member", "member/snap", "member/wal", "snap", "wal"].map(|it| place.join(it));
+            dirs.push(place);
+            dirs.extend(inner);
+        }
+
+        dirs.retain(|dir| {
+            let listed = fs::read_dir(dir).and_then(|mut all| all.try_for_each(|it| it.map(drop)));
+            let is_absent = |kind| matches!(kind, ErrorKind::NotFound | ErrorKind::NotADirectory);
+            listed.is_err_and(|error| !is_absent(error.kind()))
+        });
+        dirs
+    }
+
+    fn is_named_like_data_dir(&self, path: &Path) -> bool {
+        let name = path.file_name().unwrap_or_default().to_string_lossy();
+        let own_name = self.data_dir.file_name().unwrap_or_default().to_string_lossy();
+        name.contains("etcd") || name.contains(&*own_name)
+    }
+
     /// The dbs that lie directly in the data dir, or in a directory beside it whose name begins like its own.
     fn other_dbs(&self) -> Vec<PathBuf> {
         let is_alike =
@@ -170,8 +200,7 @@ impl Node {
     pub(super) fn other_member_dirs(&self) -> BTreeSet<PathBuf> {
         let name =
             |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let is_alike =
-            |path: &Path| name(path).contains("etcd") || name(path).contains(&name(&self.data_dir));
+        let is_alike = |path: &Path| self.is_named_like_data_dir(path);
         let around = parent(&self.data_dir);
         let mut places = [subfolders(&self.data_dir), subfolders(around)].concat();
         // Debian has /var/lib/etcd/default, and people move /var/lib/etcd.

@@ -16,7 +16,7 @@ use crate::{
     },
     formats::{pb::wire::EntryRef, wal::Log},
     input::{
-        clock::Processes,
+        clock::{Processes, Signed},
         datadir::{MemberFiles, raft_identity},
         member::{Options, began_beside_db},
     },
@@ -107,8 +107,24 @@ impl<'a> MemberLog<'a> {
 
     /// When this member first started on its WAL, in Unix seconds.
     pub fn first_start(&self) -> Option<i64> {
-        let starts = Processes::of_log(self.wal?).starts();
-        Some(starts.iter().find(|start| start.member_id == self.member)?.time.seconds())
+        Some(self.own_starts().first()?.seconds())
+    }
+
+    /// When this member's processes started, by the ids of their requests. The earliest comes first.
+    fn own_starts(&self) -> Vec<Time> {
+        let starts = self.wal.into_iter().flat_map(|wal| Processes::of_log(wal).starts());
+        starts.filter(|start| start.member_id == self.member).map(|start| start.time).collect()
+    }
+
+    /// The entries since the first process of this member that started after `time`.
+    fn entries_since_restart(&self, time: Time) -> &[EntryRef<'a>] {
+        let Some(wal) = self.wal else { return &[] };
+        let processes = Processes::of_log(wal);
+        let first = wal.entries.iter().find(|logged| {
+            let start = Signed::of_entry(logged).id.and_then(|id| processes.of(id));
+            start.is_some_and(|start| start.member_id == self.member && start.time > time)
+        });
+        self.entries.after(first.map_or(u64::MAX, |first| first.entry.index.saturating_sub(1)))
     }
 
     /// Whether its WAL began at `time` or later. A copy has new files, so the ids of the requests must show it too.
@@ -136,6 +152,9 @@ impl Node {
         if let Some(shared) = present.entries.shared(&old.entries.entries) {
             return self.relation_after(shared, old, present);
         }
+        if let Some(relation) = self.relation_after_purge(old, present) {
+            return relation;
+        }
         if let Some(relation) = self.relation_of_later_cluster(old, present) {
             return relation;
         }
@@ -161,6 +180,53 @@ impl Node {
         } else {
             Relation::Unknown
         }
+    }
+
+    /// The relation of two copies of one data dir whose WALs no longer share an entry.
+    ///
+    /// File times cannot decide this, because etcd writes to a stale WAL when it starts.
+    fn relation_after_purge(
+        &self,
+        old: &MemberLog<'_>,
+        present: &MemberLog<'_>,
+    ) -> Option<Relation> {
+        if old.member.is_none() || old.member != present.member || old.cluster != present.cluster {
+            return None;
+        }
+        let old_starts = old.own_starts();
+        let present_starts = present.own_starts();
+        let old_began = *old_starts.first()?;
+        let present_began = *present_starts.first()?;
+
+        // A cluster that is bootstrapped or restored again can get the same ids, but a new WAL.
+        let old_first_index = old.entries.entries.first()?.index;
+        let present_first_index = present.entries.entries.first()?.index;
+        if old_first_index > present_first_index && present_began <= old_began && !old.is_restored()
+        {
+            let has_own_writes =
+                self.has_write(present.entries_since_restart(old_began), is_unasked);
+            return match has_own_writes {
+                // A leader may have sent this member the entries that it had missed.
+                true if present.voters.len() > 1 && present.last_index() >= old.last_index() => {
+                    None
+                }
+                true => Some(Relation::Forked),
+                false => Some(Relation::Ahead),
+            };
+        }
+
+        if old_first_index < present_first_index
+            && old_began <= present_began
+            && !present.is_restored()
+        {
+            let has_own_writes =
+                self.has_write(old.entries_since_restart(present_began), is_unasked);
+            return match has_own_writes {
+                true => (present.voters.len() == 1).then_some(Relation::Forked),
+                false => (old.last_index() < present_first_index).then_some(Relation::Behind),
+            };
+        }
+        None
     }
 
     /// The relation if the present data is from before the restore or the recovery that began the cluster of `old`.

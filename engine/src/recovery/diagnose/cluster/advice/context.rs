@@ -8,7 +8,7 @@ use crate::{
         comparison::{
             contents::{Contents, Held},
             facts::{Conf, Facts, LogFacts},
-            survey::{Alone, Survey},
+            survey::{Alone, Role, Survey},
         },
     },
 };
@@ -93,6 +93,35 @@ impl Gathered<'_> {
     pub(super) fn has_files_in_the_way(&self, members: &[MemberId]) -> bool {
         let has_files = |dir: &Facts| dir.starts.as_ref().is_some_and(|files| !files.is_empty());
         self.dirs_of(members).into_iter().any(|(_, dir)| has_files(dir))
+    }
+
+    /// The voters that no input belongs to, as far as the inputs show their member ids.
+    fn absent_voters(&self) -> Vec<MemberId> {
+        let voters = self.survey.quorum.iter().flat_map(|quorum| &quorum.conf.voters);
+        let is_absent = |id: &MemberId| self.facts.iter().all(|input| input.member != Some(*id));
+        voters.map(|id| MemberId(*id)).filter(is_absent).collect()
+    }
+
+    /// The empty data dirs that stand for absent voters. A wiped dir has lost its member id too.
+    pub(super) fn wiped_dirs(&self) -> Vec<&Facts> {
+        let wiped = self.facts.iter().filter(|dir| dir.is_emptied() && dir.member.is_none());
+        wiped.take(self.absent_voters().len()).collect()
+    }
+
+    /// The wiped data dir of the voter `id`, unless it may belong to another member.
+    pub(super) fn wiped_dir_of(&self, id: MemberId) -> Option<&Facts> {
+        let has_learners = self.survey.quorum.iter().any(|it| !it.conf.learners.is_empty());
+        let empty_dirs = self.facts.iter().filter(|dir| dir.is_emptied()).count();
+        let is_certain = self.absent_voters() == [id] && empty_dirs == 1 && !has_learners;
+        self.wiped_dirs().pop().filter(|_| is_certain)
+    }
+
+    /// How many voters have an empty data dir among the inputs.
+    pub(super) fn wiped_voter_count(&self) -> usize {
+        let inputs = self.facts.iter().zip(&self.survey.standings);
+        let identified =
+            inputs.filter(|(dir, standing)| dir.is_emptied() && standing.role == Role::Voter);
+        identified.count() + self.wiped_dirs().len()
     }
 
     /// Returns whether a running etcd is using any of the inputs.

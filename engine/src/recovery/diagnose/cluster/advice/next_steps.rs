@@ -18,7 +18,11 @@ use super::{
     words::{QUORUM_IS_LOST, fall_back, listed, set_condition, step, with_replacements},
 };
 use crate::{
-    base::{finding::Code, ids::MemberId, shell},
+    base::{
+        finding::{Code, Severity},
+        ids::MemberId,
+        shell,
+    },
     input::member::StrayKind,
     input::replay::restored::Unsure,
     keyspace::schema::members::Member,
@@ -608,7 +612,9 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
     let mut running: Vec<&Facts> = gathered.facts.iter().filter(|one| one.running).collect();
     // What etcd has founded on a wiped dir is not worth a snapshot if another path may have the data.
     let is_blank = |one: &Facts| {
-        one.has(Code::NewlyFounded) || one.state.as_ref().is_some_and(|it| it.revision <= 1)
+        let mut warnings = one.findings().iter().filter(|it| it.severity == Severity::Warning);
+        warnings.any(|it| it.code == Code::NewlyFounded)
+            || one.state.as_ref().is_some_and(|it| it.revision <= 1)
     };
     let has_data = |one: &Facts| !is_blank(one) && !one.has_nothing();
     if gathered.facts.iter().any(has_data) {
@@ -630,6 +636,8 @@ fn add_running_member_steps(nodes: &Nodes<'_>, steps: &mut Vec<Step>) -> &'stati
         let etcdctl = Etcdctl::new(nodes, &all);
         let then = if running.iter().any(|one| one.differs_from_log()) {
             "A member whose db differs from its WAL must be replaced even if it is reported as healthy"
+        } else if gathered.wiped_voter_count() > 0 {
+            "Keep them running while you replace each member that has lost its data"
         } else {
             "If so, no recovery is required"
         };

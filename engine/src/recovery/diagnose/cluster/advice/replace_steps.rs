@@ -17,6 +17,7 @@ use crate::{
     base::ids::MemberId,
     base::shell,
     keyspace::schema::members::Member,
+    recovery::diagnose::MissingPermission,
     recovery::diagnose::Verdict,
     recovery::diagnose::cluster::{
         choice::final_checks::Checked,
@@ -227,6 +228,7 @@ pub(super) fn start(
         }
         (None, false) => None,
     };
+    let mut repairs_permissions = false;
     let mut waits = if voters == 1 || nodes.are_containers {
         ""
     } else {
@@ -235,6 +237,14 @@ pub(super) fn start(
     for id in ids() {
         let shown = roster.display_name(id);
         let dir = startable_data_dir(gathered, id);
+        if let Some(dir) = dir.filter(|dir| dir.has(Code::FileOwner))
+            && let Some(missing) = MissingPermission::of_owner(&dir.path, dir.wal_dir.as_deref())
+        {
+            let why =
+                format!("give etcd's user access to its files on {shown}'s node. {REAL_PATH_HINT}");
+            steps.push(step(why, missing.command));
+            repairs_permissions = true;
+        }
         let files_to_move = dir.and_then(|one| one.starts.as_deref()).unwrap_or_default();
         if !files_to_move.is_empty() {
             let (files, rebuilt) = match files_to_move {
@@ -262,6 +272,7 @@ pub(super) fn start(
     let short = nodes.short_start(&why, &Vec::from_iter(ids().map(|id| roster.name(id))));
     steps.last_mut()?.short = Some(vec![short]);
     let mut outline = Vec::from_iter(preparation.map(str::to_owned));
+    outline.extend(repairs_permissions.then(|| "repair the permissions".to_owned()));
     outline.push(format!("start {} on {place}", listed(&names)));
     Some(outline)
 }
@@ -282,7 +293,7 @@ pub(super) fn replace(
     let roster = Roster::new(gathered);
     let data_dir_of = |id: MemberId| {
         let own = gathered.facts.iter().find(|one| one.member == Some(id) && !one.is_file);
-        own.or_else(|| in_place_of(gathered, id))
+        own.or_else(|| in_place_of(gathered, id)).or_else(|| gathered.wiped_dir_of(id))
     };
     let voters = quorum.conf.voters.iter().map(|id| MemberId(*id));
     let lost_voters = roster.sorted(voters.filter(|id| !good.voters.contains(id)));

@@ -12,7 +12,7 @@ use crate::{
         },
         comparison::{
             facts::Facts,
-            survey::{Kinship, Quorum, Role},
+            survey::{Kinship, Quorum},
         },
     },
     recovery::diagnose::{ServerStart, StartOutcome, Verdict},
@@ -40,11 +40,7 @@ pub(super) fn verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
     let cannot_start = old_membership_lacks_quorum
         || gathered.survey.chosen.is_some_and(is_unsafe)
         || is_unread
-        || gathered
-            .facts
-            .iter()
-            .zip(&gathered.survey.standings)
-            .any(|(input, it)| input.is_emptied() && it.role == Role::Voter)
+        || gathered.wiped_voter_count() > 0
         || gathered
             .facts
             .iter()
@@ -153,7 +149,15 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     ];
     let hindrance =
         hindrances.into_iter().find(|(code, _)| gathered.facts.iter().any(|one| one.has(*code)));
-    [data_sentence, hindrance.map(|(_, words)| words.to_owned()), quorum_sentence]
+    let wiped_sentence = match gathered.wiped_voter_count() as u64 {
+        0 => None,
+        count => Some(counted(
+            count,
+            "voting member has lost its data",
+            "voting members have lost their data",
+        )),
+    };
+    [wiped_sentence, data_sentence, hindrance.map(|(_, words)| words.to_owned()), quorum_sentence]
         .into_iter()
         .flatten()
         .reduce(|text, sentence| followed_by(&text, &sentence))
