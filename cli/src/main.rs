@@ -111,6 +111,9 @@ fn say_mistake(mistake: &args::Mistake, mut lead: &str) -> ExitCode {
     if let Some(line) = mistake.corrected.as_deref().and_then(suggestion) {
         exit::say_command(if mistake.has_placeholder() { "usage: " } else { "next: " }, &line);
     }
+    if let Some(usage) = &mistake.usage {
+        exit::say_command("usage: ", usage);
+    }
     for example in &mistake.examples {
         exit::say_command("example: ", example);
     }

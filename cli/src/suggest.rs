@@ -123,7 +123,9 @@ fn recover(request: &Request, path: &Path) -> Request {
     }
     let has_any = |flags: &[&str]| flags.iter().any(|flag| request.has(flag));
     if !restores {
-        next.with("--output", "recovered.db")
+        let numbered = (2..).map(|number| format!("recovered-{number}.db"));
+        let mut names = ["recovered.db".to_owned()].into_iter().chain(numbered);
+        next.with_some("--output", names.find(|name| Path::new(name).symlink_metadata().is_err()))
     } else if has_any(&["--apply", "--data-dir", "--all-members", "--manifest", "--plan-from"]) {
         next
     } else if has_any(&["--name", "--initial-advertise-peer-urls"]) {

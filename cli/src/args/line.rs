@@ -79,10 +79,7 @@ impl<'p> Line<'p> {
             // Another command's definition stands in for a missing one.
             let elsewhere =
                 || commands(self.program).into_iter().find_map(|(_, it)| flag_of(it, name));
-            // restic's repository usually comes before the command.
-            let is_repository = self.names.is_empty() && ["-r", "--repo"].contains(&name);
-            let unknown = if is_repository { Takes::Value } else { Takes::Nothing };
-            self.flag(name).or_else(elsewhere).map_or(unknown, Takes::of)
+            self.flag(name).or_else(elsewhere).map_or(Takes::Nothing, Takes::of)
         })
     }
 }

@@ -48,7 +48,7 @@ pub use members::{OrphanLeases, Parts, RepairMembership, Restore, Salvage};
 pub use mistakes::{Mistake, mistake};
 pub use node::{Apply, Machine, Node};
 #[cfg(feature = "live")]
-pub use node::{Rejoin, Start};
+pub use node::{Rejoin, Start, Stop};
 pub use owner::owner;
 pub use parse::{accepted_words, parse};
 pub use reading::{

@@ -26,7 +26,7 @@ pub enum Node {
     ///
     /// Workloads keep running.
     #[command(after_help = "Example:\n  etcdsnap node stop")]
-    Stop(OnNode),
+    Stop(Stop),
     /// Start this node's etcd, check it, and then start the control plane.
     #[command(after_help = START_HELP)]
     Start(Start),
@@ -50,6 +50,17 @@ pub struct OnNode {
     /// Show the plan, without changing anything.
     #[arg(long)]
     pub dry_run: bool,
+}
+
+/// Arguments of `node stop`.
+#[derive(Debug, Args)]
+pub struct Stop {
+    /// The node.
+    #[command(flatten)]
+    pub on: OnNode,
+    /// Stop etcd even if that destroys the only copy of its data.
+    #[arg(long)]
+    pub accept_loss: bool,
 }
 
 /// Arguments of `node start`.

@@ -30,6 +30,13 @@ pub fn run(context: &Context, args: &args::Compact) -> Result<Answer> {
         // Standard output has the snapshot, so nothing else is printed there.
         return Ok(Answer::sound(String::new()));
     }
+    if args.compaction.is_none()
+        && let Ok(number) = args.out.to_string_lossy().parse::<u64>()
+    {
+        context.warn(&format!(
+            "note: {number} is the name of the output file. To compact the history up to that revision, add --compaction {number}"
+        ));
+    }
     if compacted.kind == Kind::Db {
         warn_against_replacing(context, &compacted);
     }

@@ -9,6 +9,7 @@ use std::{
 
 use etcdsnap_engine::{
     Cause, Error,
+    finding::counted,
     jobs::{
         Change, StateRead,
         deletion::{Deletion, deletion},
@@ -85,16 +86,25 @@ impl Lost<'_> {
     }
 
     fn say(&self, found: &Deletion) {
-        let what = match &found.keys {
-            Which::Key(key) => shown_key(key, false),
-            Which::Prefix(prefix) => format!("keys below {}", shown_key(prefix, false)),
-        };
-        self.context.warn(&format!(
-            "note: entry {} of the WAL deleted {what} {}; the WAL still contains the values",
-            found.index,
-            interval(&found.written)
-        ));
-        let (mut before, to) = (self.taking(&found.keys), found.index.saturating_sub(1));
+        let first_index = found.run.as_ref().map_or(found.index, |run| run.first_index);
+        self.context.warn(&describe(found));
+        if let Some(run) = &found.run {
+            for (count, which) in [
+                (run.keys_without_value, "whose value is no longer in the WAL"),
+                (
+                    run.earlier_keys,
+                    "deleted before the last put below this prefix; `etcdsnap log DATA-DIR PREFIX --past` lists all deletions",
+                ),
+            ] {
+                if count > 0 {
+                    let keys = counted(count, "key", "keys");
+                    self.context.warn(&format!("note: the undo leaves out {keys} {which}"));
+                }
+            }
+        }
+
+        let mut before = self.taking(&found.keys);
+        let to = first_index.saturating_sub(1);
         (before.reading.to, before.reading.from_wal) = (Some(to), !found.is_replayable);
         let to = to.to_string();
         let moment =
@@ -153,6 +163,26 @@ impl Lost<'_> {
         );
         Some(format!("{} --endpoints URL", shell::line(line)))
     }
+}
+
+fn describe(found: &Deletion) -> String {
+    let last_index = found.index;
+    let time = interval(&found.written);
+    let what = match (&found.keys, &found.run) {
+        (Which::Prefix(prefix), Some(run)) if run.first_index < last_index => {
+            return format!(
+                "note: WAL entries {} to {last_index} deleted {} below {}, the last of them {time}",
+                run.first_index,
+                counted(run.keys, "key", "keys"),
+                shown_key(prefix, false)
+            );
+        }
+        (Which::Prefix(prefix), _) => format!("keys below {}", shown_key(prefix, false)),
+        (Which::Key(key), _) => shown_key(key, false),
+    };
+    format!(
+        "note: entry {last_index} of the WAL deleted {what} {time}; the WAL still contains the values"
+    )
 }
 
 /// The arguments with which a `kube` command prints the objects of `taken` for kubectl. Returns `None` if a command line

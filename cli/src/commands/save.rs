@@ -133,7 +133,7 @@ fn finish(
         let exit = if suspect == Suspect::Corrupt { Exit::Damage } else { Exit::CouldNot };
         return Ok(Answer { exit, ..answer });
     }
-    node_files::require(saved)?;
+    node_files::require(saved).inspect_err(|_| warn_of_kept_backup(saved))?;
     let mut options = prune::Options::default();
     (options.reading.unpacking, options.policy) =
         (saving.reading.unpacking.clone(), args.keep.policy());
@@ -213,6 +213,7 @@ pub(super) fn answer(
         left_out(&saved.v2).lines().for_each(|line| context.warn(line));
     }
     context.say_replaced(&saved.output);
+    warn_of_kept_backup(saved);
     if is_alone {
         return Ok(Answer::sound(String::new()));
     }
@@ -231,6 +232,18 @@ pub(super) fn answer(
         }
         Format::Json => json,
     }))
+}
+
+/// Nightly jobs pass `--quiet`, so that does not hide this warning.
+fn warn_of_kept_backup(saved: &Saved) {
+    let Some(kept) = &saved.kept_backup else { return };
+    let verb = if saved.output.dry_run { "would be" } else { "is" };
+    say(&escape(&format!(
+        "warning: the revision went backwards from {} to {}: the cluster was emptied or restored, or this is a different cluster or an earlier state. The previous backup {verb} kept as {} until you remove it",
+        kept.revision,
+        saved.revision,
+        kept.path.display()
+    )));
 }
 
 /// The verdict and the first facts of `save` and `convert`. The verdict equals etcdctl's line.

@@ -118,15 +118,20 @@ impl Cluster<'_> {
         });
         // Do not wait for a name server that does not answer.
         runtime.shutdown_background();
-        done.map_err(|error| match error.downcast_ref() {
-            Some(Failure::Certificates(address, _)) => {
-                let (sentence, command) =
-                    suggest::command(Path::new("/"), address, Request::of_process());
-                Next { message: format!("{error:#}; {sentence}, try the next command"), command }
-                    .into()
-            }
-            _ => error,
-        })
+        done.map_err(|error| self.suggest_after(&error).map_or(error, Into::into))
+    }
+
+    fn suggest_after(&self, error: &anyhow::Error) -> Option<Next> {
+        let Failure::Certificates(address, _) = error.downcast_ref()? else { return None };
+        let failed = suggest::FailedConnection {
+            address,
+            used_tls: self.endpoints.iter().any(|it| it.address == *address && it.has_tls),
+            has_ca: self.settings.ca.is_some(),
+            has_client_certificate: self.settings.client.is_some(),
+        };
+
+        let next = suggest::command(Path::new("/"), &failed, Request::of_process())?;
+        Some(Next { message: format!("{error:#}; {}", next.message), ..next })
     }
 
     async fn receive<'r>(&self, receiver: &'r Receiver<'_>) -> Result<Transfer<'r>> {

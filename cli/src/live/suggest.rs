@@ -5,7 +5,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use crate::request::Request;
+use crate::{request::Request, suggest::Next};
 
 /// A distribution, its directory, and in it the CA and the beginning of the path of a client certificate.
 const KNOWN: [[&str; 4]; 5] = [
@@ -19,37 +19,46 @@ const OPENSHIFT: &str = "etc/kubernetes/static-pod-resources/etcd-certs";
 /// The name of a node follows.
 const OPENSHIFT_PEER: &str = "secrets/etcd-all-certs/etcd-peer-";
 
-/// Returns a sentence, and the `typed` command for `address` with the files below `root`. If there are none, the command is
-/// that for kubeadm.
-pub fn command(root: &Path, address: &str, typed: Request) -> (String, String) {
-    let found = KNOWN.iter().find_map(|[name, dir, ca, client]| {
-        let (ca, client) = (root.join(dir).join(ca), certificate(&root.join(dir).join(client))?);
-        ca.is_file().then(|| (format!("with the {name} certificates on this machine"), ca, client))
-    });
-    let (sentence, ca, client) = found.unwrap_or_else(|| {
-        let [[_, dir, ca, client], ..] = KNOWN;
+/// A connection that failed because of TLS.
+pub struct FailedConnection<'f> {
+    pub address: &'f str,
+    pub used_tls: bool,
+    /// These may come from flags or from variables.
+    pub has_ca: bool,
+    pub has_client_certificate: bool,
+}
+
+/// Corrects the `typed` command: it adds the certificates below `root` that the user has not passed,
+/// and replaces the scheme `http`. Returns `None` if neither would change anything.
+pub fn command(root: &Path, failed: &FailedConnection<'_>, typed: Request) -> Option<Next> {
+    let rest = typed.without(&["--endpoints", "--discovery-srv", "--discovery-srv-name"]);
+    let mut next = Request::new("save", &rest.operands)
+        .with("--endpoints", format!("https://{}", failed.address));
+    let mut change = (!failed.used_tls).then(|| "with https".to_owned());
+
+    // Certificates that were passed with the wrong scheme have not been tried yet.
+    let may_add_files = match failed.used_tls {
+        true => !failed.has_ca || !failed.has_client_certificate,
+        false => !failed.has_ca && !failed.has_client_certificate,
+    };
+    for [name, dir, ca, client] in KNOWN.iter().filter(|_| may_add_files) {
         let dir = root.join(dir);
-        (
-            "on a control plane node of a kubeadm cluster".to_owned(),
-            dir.join(ca),
-            dir.join(client).with_extension("crt"),
-        )
-    });
-    let files =
-        [("--cacert", ca), ("--cert", client.clone()), ("--key", client.with_extension("key"))];
-    let rest = typed.without(&[
-        "--endpoints",
-        "--discovery-srv",
-        "--discovery-srv-name",
-        "--cacert",
-        "--cert",
-        "--key",
-    ]);
-    let next =
-        Request::new("save", &rest.operands).with("--endpoints", format!("https://{address}"));
-    let mut next = files.into_iter().fold(next, |next, (flag, file)| next.with(flag, file));
+        let Some(client) = certificate(&dir.join(client)).filter(|_| dir.join(ca).is_file()) else {
+            continue;
+        };
+
+        if !failed.has_ca {
+            next = next.with("--cacert", dir.join(ca));
+        }
+        if !failed.has_client_certificate {
+            next = next.with("--cert", &client).with("--key", client.with_extension("key"));
+        }
+        change = Some(format!("with the {name} certificates on this machine"));
+        break;
+    }
+
     next.flags.extend(rest.flags);
-    (sentence, next.to_string())
+    Some(Next { message: format!("try again {}", change?), command: next.to_string() })
 }
 
 /// Finds the first certificate whose path begins with `beginning`.
@@ -67,29 +76,44 @@ fn certificate(beginning: &Path) -> Option<PathBuf> {
 mod tests {
     use super::*;
 
+    const WITHOUT_FILES: FailedConnection<'_> = FailedConnection {
+        address: "127.0.0.1:1",
+        used_tls: true,
+        has_ca: false,
+        has_client_certificate: false,
+    };
+
     #[test]
-    fn the_command_keeps_the_other_flags_but_no_password() {
+    fn a_wrong_scheme_keeps_the_certificates_and_the_other_flags_but_no_password() {
         let typed = "snapshot save --user=root --endpoints e --encrypt R --password pw --cert=c --node-files save";
-        let (_, line) =
-            command(Path::new("none"), "h:1", Request::parse(typed.split(' ')).unwrap());
-        assert!(line.ends_with("client.key --user root --encrypt R --node-files=/ save"), "{line}");
+        let failed =
+            FailedConnection { used_tls: false, has_client_certificate: true, ..WITHOUT_FILES };
+
+        let next = command(Path::new("none"), &failed, Request::parse(typed.split(' ')).unwrap());
+
+        assert_eq!(
+            next.unwrap().command,
+            "etcdsnap save --endpoints https://127.0.0.1:1 --user root --encrypt R --cert c --node-files=/ save"
+        );
     }
 
     #[test]
     fn the_files_of_each_distribution_are_found() {
         for [name, dir, ca, client] in KNOWN {
             let root = tempfile::tempdir().unwrap();
-            let suggested = || {
-                command(root.path(), "10.0.0.1:2379", Request::parse(["save", "a b.db"]).unwrap())
-            };
-            assert!(suggested().0.starts_with("on a control plane node"));
+            let suggested =
+                |failed| command(root.path(), &failed, Request::parse(["save", "a b.db"]).unwrap());
+            assert!(suggested(WITHOUT_FILES).is_none());
             for file in [ca.to_owned(), format!("{client}n1.example.crt")] {
                 let file = root.path().join(dir).join(file);
                 fs::create_dir_all(file.parent().unwrap()).unwrap();
                 fs::write(file, "").unwrap();
             }
-            let (sentence, line) = suggested();
-            assert_eq!(sentence, format!("with the {name} certificates on this machine"));
+            let with_files =
+                FailedConnection { has_ca: true, has_client_certificate: true, ..WITHOUT_FILES };
+            assert!(suggested(with_files).is_none());
+            let Next { message, command: line } = suggested(WITHOUT_FILES).unwrap();
+            assert_eq!(message, format!("try again with the {name} certificates on this machine"));
             assert!(line.contains(ca), "{line}");
             assert!(line.ends_with(&format!("{client}n1.example.key 'a b.db'")), "{line}");
         }

@@ -74,31 +74,6 @@ impl Drop for Staging<'_> {
     }
 }
 
-/// The deleted db of the running etcd. While this is open, the db outlives etcd's process.
-pub struct DeletedDb(File);
-
-impl DeletedDb {
-    pub fn open(node: &Node) -> Result<Self> {
-        let link = node
-            .deleted_db()
-            .context("cannot read the deleted db, because etcd has already closed the file")?;
-        Ok(Self(File::open(&link).with_context(doing("open", &link))?))
-    }
-
-    /// Copies it into `directory` once etcd has stopped, and returns the path of the copy.
-    pub fn save(mut self, directory: &Path) -> Result<PathBuf> {
-        let path = directory.join("deleted.db");
-        private_directory(directory, None)?;
-        let stage = Stage::file(&path)?;
-        let mut copy = stage.handle();
-        io::copy(&mut self.0, &mut copy)
-            .and_then(|_| copy.sync_all())
-            .with_context(doing("write", &path))?;
-        stage.commit()?;
-        Ok(path)
-    }
-}
-
 /// Removes what this program has staged and no server has seen.
 pub(super) fn discard_staged(node: &Node) -> Result<()> {
     let staged = node.staging_dir();
@@ -225,7 +200,7 @@ fn copy(file: &Path, target: &Path, owner: Option<Owner>) -> Result<()> {
     Ok(stage.commit()?)
 }
 
-fn rename(from: &Path, to: &Path) -> Result<()> {
+pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
     fs::rename(from, to).with_context(doing("move", from))?;
     Ok([to, from].map(parent).into_iter().try_for_each(sync_directory)?)
 }
@@ -298,6 +273,6 @@ fn exists(path: &Path) -> Result<bool> {
     path.try_exists().with_context(doing("find", path))
 }
 
-fn doing(what: &str, path: &Path) -> impl FnOnce() -> String {
+pub(super) fn doing(what: &str, path: &Path) -> impl FnOnce() -> String {
     move || format!("cannot {what} {}", path.display())
 }

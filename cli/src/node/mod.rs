@@ -7,6 +7,7 @@
 
 mod answer;
 mod console;
+mod deleted_db;
 mod dropped;
 mod failure;
 mod files;
@@ -20,6 +21,8 @@ mod owning;
 mod placing;
 pub mod plan;
 mod pods;
+mod process_exit;
+mod refusal;
 mod requests;
 mod run;
 mod systemd;
@@ -27,7 +30,7 @@ mod waiting;
 
 pub use console::Console;
 pub use dropped::DroppedDir;
-pub use files::{DeletedDb, Staging, fingerprint};
+pub use files::{Staging, fingerprint};
 pub use host::Host;
 pub use journal::Journal;
 pub use observation::Observation;

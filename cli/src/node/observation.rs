@@ -12,6 +12,7 @@ use etcdsnap_engine::{
 use serde::{Deserialize, Serialize};
 
 use super::{DroppedDir, Journal};
+pub use super::{process_exit::ProcessExit, refusal::LastRefusal};
 use crate::live::ProbeError;
 
 /// The result of a probe. One that failed is neither a yes nor a no.
@@ -48,14 +49,19 @@ pub struct Observation {
     pub old_dirs: Vec<OldDir>,
     /// The old dirs whose writes the user has given up.
     pub dropped_dirs: Vec<DroppedDir>,
+    /// The directories that may contain an old dir, but cannot be listed.
+    pub unlisted_dirs: Vec<PathBuf>,
     pub founding: Option<Founding>,
     pub log: Probed<Log>,
+    /// How etcd has failed, if it does not serve now.
+    pub last_exit: Option<ProcessExit>,
     pub journal: Option<Journal>,
     /// Without one, the highest revision in those of other data dirs. The settings may have named one of them before.
     pub earlier_revision: Option<i64>,
     pub leftovers: Leftovers,
     /// Why the last command could not start something, if the settings are still the same.
     pub last_failure: Option<String>,
+    pub last_refusal: Option<LastRefusal>,
     pub inputs: Inputs,
     pub local: Reply,
     pub peers: Vec<Peer>,

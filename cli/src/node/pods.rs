@@ -19,7 +19,10 @@ use etcdsnap_engine::{
 };
 use prost::Message;
 
-use super::files::{self, inside};
+use super::{
+    files::{self, inside},
+    process_exit::ProcessExit,
+};
 use crate::live::{Dialer, Remote};
 
 /// How long etcd may take to close its db. Its WAL has every acknowledged write in any case.
@@ -90,6 +93,8 @@ struct StatusAnswer {
 struct Status {
     #[prost(int32, tag = "7")]
     exit_code: i32,
+    #[prost(string, tag = "10")]
+    reason: String,
     #[prost(string, tag = "11")]
     message: String,
     #[prost(string, tag = "15")]
@@ -176,9 +181,10 @@ impl<'h> Pods<'h> {
         )
     }
 
-    /// Whether a container has ended with an error. An init container ends without one.
-    pub fn has_failed(&self, container: &Container) -> bool {
-        container.state == EXITED && self.status(container).is_ok_and(|it| it.exit_code != 0)
+    /// How a container has failed, if it has. An init container ends without an error.
+    pub fn failure_of(&self, container: &Container) -> Option<ProcessExit> {
+        let status = self.status(container).ok().filter(|_| container.state == EXITED)?;
+        ProcessExit::of_container(status.exit_code, &status.reason)
     }
 
     /// Whether the runtime says that it does not have the image `name`.

@@ -11,7 +11,13 @@ use etcdsnap_engine::{
     progress::Progress as _,
 };
 
-use super::{Console, Host, dropped, failure, files, placing, plan::Plan, pods, systemd};
+use super::{
+    Console, Host,
+    deleted_db::{DeletedDb, move_copy_aside},
+    dropped, failure, files, placing,
+    plan::Plan,
+    pods, systemd,
+};
 use crate::{
     exit::{self, Answer, Exit},
     suggest::Next,
@@ -194,7 +200,7 @@ impl<'h> Run<'h> {
             if action == Action::Confirm {
                 return files::require_unused(&self.host.node);
             }
-            let line = self.perform(&action)?;
+            let line = self.perform_keeping_db(&action)?;
             self.report(&line);
         }
         if self.plan.is_stop {
@@ -212,6 +218,17 @@ impl<'h> Run<'h> {
             written => written?,
         }
         Ok(())
+    }
+
+    fn perform_keeping_db(&mut self, action: &Action) -> Result<String> {
+        let Some(copy) = self.plan.db_copy.as_ref().filter(|copy| copy.etcd_stop == *action) else {
+            return self.perform(action);
+        };
+
+        let db = DeletedDb::copy_before_stop(&self.host.node, &copy.path)?;
+        // etcd may have exited even if the action fails.
+        let outcome = self.perform(action);
+        db.copy_after_stop().and(outcome)
     }
 
     /// Returns the outcome, which does not repeat the plan.
@@ -260,6 +277,9 @@ impl<'h> Run<'h> {
                 files::require_unused(node)?;
                 journal.enter(node, Phase::SettingAside)?;
                 files::set_aside(node, &journal.aside)?;
+                if let Some(copy) = &self.plan.db_copy {
+                    move_copy_aside(&copy.path, &journal.aside)?;
+                }
                 journal.enter(node, Phase::MovingIn)?;
                 self.aside().map_or("this node had no data", |_| DONE).to_owned()
             }

@@ -11,7 +11,7 @@ use std::{
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::time::Time;
 
-use super::{files, journal};
+use super::{files, journal, process_exit::ProcessExit};
 
 /// A unit in /etc cannot be masked. This drop-in works for any unit, and survives a boot.
 fn drop_in(unit: &str) -> PathBuf {
@@ -187,6 +187,30 @@ pub fn has_ended(unit: &str) -> Result<bool> {
     let has_job = !show(unit, "Job")?.is_empty();
     let state = show(unit, "SubState")?;
     Ok(state == "auto-restart" || (!has_job && matches!(state.as_str(), "dead" | "failed")))
+}
+
+/// How the program of `unit` has failed, unless it has started successfully since.
+pub fn last_exit(unit: &str) -> Result<Option<ProcessExit>> {
+    let limits = show(unit, "MemoryMax,MemoryLimit")?;
+    let memory_limit_bytes =
+        limits.lines().filter_map(|limit| limit.parse().ok()).find(|limit| *limit < u64::MAX);
+    let number = show(unit, "ExecMainStatus")?.parse().unwrap_or_default();
+
+    Ok(match show(unit, "Result")?.as_str() {
+        "exit-code" if number > 0 => Some(ProcessExit::Code(number)),
+        "signal" | "core-dump" if number > 0 => {
+            Some(ProcessExit::Signal { number, memory_limit_bytes })
+        }
+        "success" if show(unit, "SubState")? != "start" || show(unit, "NRestarts")? == "0" => None,
+        result @ ("oom-kill" | "timeout") => ProcessExit::of_unit_result(result),
+        // An automatic restart has reset the properties.
+        _ => {
+            let filter = format!("UNIT={unit}.service");
+            let journal =
+                run("journalctl", &["--quiet", "--output=cat", "--lines=20", "_PID=1", &filter])?;
+            ProcessExit::in_journal(&journal, memory_limit_bytes)
+        }
+    })
 }
 
 /// The end of what `unit` has logged, in its last run if systemd still knows that.

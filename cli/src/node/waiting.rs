@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 
 use super::{
     Host,
-    observation::{ControlPlane, Reply, TroubleKind},
+    observation::{ControlPlane, ProcessExit, Reply, TroubleKind},
     observe::control_plane,
     systemd,
 };
@@ -62,7 +62,7 @@ impl Host<'_> {
             }
             match (&self.node.unit, self.etcd_pod()) {
                 (Some(unit), _) if systemd::has_ended(unit)? => {
-                    bail!("etcd has exited: {}", reason(&systemd::log(unit)?))
+                    bail!("etcd {}", describe_exit(self.last_exit(), &systemd::log(unit)?))
                 }
                 (_, Some(pod)) => self.require_alive(pod, old, waited, 1)?,
                 _ => {}
@@ -139,8 +139,8 @@ impl Host<'_> {
             of == name && (container.runs() || !old.contains(&container.id))
         });
         match new.last() {
-            Some((_, last)) if new.len() >= failures && pods.has_failed(last) => {
-                bail!("{name} has exited: {}", reason(&pods.log(last)?))
+            Some((_, last)) if new.len() >= failures && pods.failure_of(last).is_some() => {
+                bail!("{name} {}", describe_exit(pods.failure_of(last), &pods.log(last)?))
             }
             None if waited > FIRST_PULL => {
                 let log = systemd::log("kubelet")?;
@@ -167,6 +167,18 @@ impl Host<'_> {
 
     fn etcd_pod(&self) -> Option<&StaticPod> {
         self.node.kubelet.as_ref()?.etcd.as_ref()
+    }
+
+    /// How etcd's last process has failed, if it has and that is known.
+    pub(super) fn last_exit(&self) -> Option<ProcessExit> {
+        if let Some(unit) = &self.node.unit {
+            return systemd::last_exit(unit).ok()?;
+        }
+
+        let name = &self.etcd_pod()?.name;
+        let pods = self.pods().ok()?;
+        let (_, last) = pods.containers().ok()?.into_iter().rfind(|(pod, _)| pod == name)?;
+        pods.failure_of(&last)
     }
 
     /// The end of the log of etcd's last run.
@@ -207,9 +219,22 @@ pub fn retry<T, E>(
     }
 }
 
-/// The line of a log that says why its program ended, or else the last one.
-pub fn reason(log: &str) -> String {
-    const LONGEST: usize = 400;
+/// Says how and why a program has ended, as the rest of a sentence that begins with its name.
+fn describe_exit(exit: Option<ProcessExit>, log: &str) -> String {
+    const ROUTINE: [&str; 4] = [r#""level":"info""#, " I | ", " N | ", " INFO: "];
+
+    let how = match exit {
+        Some(exit) if exit.was_killed() => return exit.to_string(),
+        Some(exit) => exit.to_string(),
+        None => "has exited".to_owned(),
+    };
+    match ROUTINE.iter().any(|sign| fatal_or_last_line(log).contains(sign)) {
+        true => format!("{how}, and its log does not end with an error"),
+        false => format!("{how}: {}", reason(log)),
+    }
+}
+
+fn fatal_or_last_line(log: &str) -> &str {
     const FATAL: [&str; 10] = [
         r#""level":"fatal""#,
         r#""level":"panic""#,
@@ -223,9 +248,15 @@ pub fn reason(log: &str) -> String {
         "\"command failed\"",
     ];
     let fatal = FATAL.iter().find_map(|sign| log.lines().rfind(|line| line.contains(sign)));
-    let line = fatal
+    fatal
         .or_else(|| log.lines().rfind(|line| !line.trim().is_empty()))
-        .unwrap_or("its log is empty");
+        .unwrap_or("its log is empty")
+}
+
+/// The message in a log that says why its program ended, or else the last one.
+pub fn reason(log: &str) -> String {
+    const LONGEST: usize = 400;
+    let line = fatal_or_last_line(log);
     let fields: serde_json::Value = serde_json::from_str(line).unwrap_or_default();
     let told = Vec::from_iter(["msg", "error"].iter().filter_map(|field| fields[field].as_str()))
         .join(": ");

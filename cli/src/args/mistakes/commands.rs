@@ -256,38 +256,16 @@ pub(super) fn of_other_tool(line: &Line<'_>) -> Option<Advice> {
     })
 }
 
-/// Finds a flag in the place of the command, as tar and pg_restore take it.
+/// Finds a flag in the place of the command.
 pub(super) fn as_flag(line: &Line<'_>) -> Option<Advice> {
     let first = line.rest.first().filter(|it| line.names.is_empty() && line.flag(it).is_none())?;
     let is_command = |word: &str| line.program.find_subcommand(word).is_some();
     if line.rest.iter().any(|word| is_command(word)) {
         return None;
     }
-    let word = first.trim_start_matches('-');
-    let lowercase = word.to_lowercase();
-    if is_command(&lowercase) {
-        let advice =
-            Advice::new(format!("etcdsnap has no command '{first}': use `etcdsnap {lowercase}`"));
-        return Some(advice.corrected(line.replaced(0..1, &[&lowercase])));
-    }
-    let has_mode = |mode: char| {
-        word.contains(mode) && word.chars().all(|it| it == mode || "vfzjJ".contains(it))
-    };
-    let lists = has_mode('t') || has_mode('l');
-    let fix = if lists {
-        "To list the contents of a snapshot, use `etcdsnap keys FILE`"
-    } else if has_mode('x') || first == "--extract" {
-        "To create a data dir from a snapshot, use `etcdsnap restore FILE --data-dir NEW-DIR`"
-    } else if has_mode('c') || first == "--create" {
-        "To create a snapshot, use `etcdsnap save DATA-DIR backup.db.zst`"
-    } else {
-        return None;
-    };
-    let advice = Advice::new(format!("no command was specified. {fix}"));
-    Some(match line.rest.as_slice() {
-        [_, file] if lists && is_input(file) => advice.corrected(line.replaced(0..1, &["keys"])),
-        _ => advice,
-    })
+    let name = first.trim_start_matches('-').to_lowercase();
+    let advice = Advice::new(format!("etcdsnap has no command '{first}': use `etcdsnap {name}`"));
+    is_command(&name).then(|| advice.respelt(line.replaced(0..1, &[&name])))
 }
 
 /// Finds a question about Kubernetes objects in a command that reads etcd's keys.

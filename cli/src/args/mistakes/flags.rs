@@ -1,7 +1,5 @@
 //! Mistakes in flags: those of other tools, those of other commands, and typing errors.
 
-use std::{cmp::Reverse, fs};
-
 use clap::Arg;
 use strsim::damerau_levenshtein;
 
@@ -14,10 +12,14 @@ use super::{
     },
     Advice, is_among,
     operands::{is_input, is_path, likeness},
-    paths::ONLY_HTML,
+    usage_of,
 };
 
-/// What people call a flag, and our names for it. The first of ours that the command has is the answer.
+pub(super) const AGE_OR_COUNT: &str = "to keep backups by age, use --keep-within with a unit, such as --keep-within 7d. To keep a number of backups, \
+     use --keep-last, or --keep-daily for one per day. Test the rule with --dry-run first";
+
+/// What people call a flag, and our names for it. No flag here removes data or turns off a check.
+/// The first of ours that the command has is the answer.
 const RENAMED: &[(&str, &str)] = &[
     ("--revision --rev --at-revision --to-revision --to-rev", "--rev --compaction --to"),
     ("--from-revision --from-rev --start-revision --start-rev", "--from"),
@@ -30,21 +32,16 @@ const RENAMED: &[(&str, &str)] = &[
     ("--keys --key-only --only-keys --name-only", "--keys-only"),
     ("--all", "--all-namespaces"),
     ("--ns", "--namespace"),
-    ("--key-prefix --filter --include --prefix", "--prefix --keep-prefix"),
-    ("--exclude --exclude-prefix", "--drop-prefix"),
+    ("--key-prefix --filter --include --prefix", "--prefix"),
     ("--count -c", "--count-only"),
     ("--value-only --values-only --raw", "--print-value-only"),
     ("--show-values --with-values", "--values"),
     ("--gzip --zstd --compression -z", "--compress"),
-    ("--keep --retain --retention --older-than --max-age", "--keep-last --keep-within --keep"),
     ("--recipient --public-key --encrypt-to", "--encrypt"),
     ("--encryption-provider-config --encryption-key --encryption-keys", "--encryption-config"),
-    ("--skip-verify --no-verify --skip-checksum --ignore-checksum", "--skip-hash-check"),
     ("--verify", "--read-back"),
     ("--port --addr --address --bind --listen-client-urls", "--listen"),
     ("--dry --simulate --check --plan --preview", "--dry-run"),
-    ("--assume-yes --non-interactive --confirm --no-confirm", "--yes"),
-    ("--in-place --inplace", "--apply"),
     ("--config --config-file", "--manifest"),
     ("--days --expires-within --expiring", "--warn-before"),
     ("--read-data-subset", "--subset"),
@@ -58,7 +55,6 @@ const RENAMED: &[(&str, &str)] = &[
     ("--cert-file --client-cert", "--cert"),
     ("--key-file --client-key", "--key"),
     ("--username -u", "--user"),
-    ("--insecure -k", "--insecure-skip-tls-verify"),
     ("--timeout", "--command-timeout"),
     ("--key-file --private-key --decrypt --decryption-key --age-key -i", "--identity"),
 ];
@@ -145,7 +141,7 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     ),
     ("--all -a", "get", "to read all keys, use --prefix with an empty key ('')"),
     (
-        REPAIR,
+        "--fix --repair --auto --auto-fix",
         "doctor verify check",
         "this command never changes anything. For repair instructions, run `etcdsnap doctor`",
     ),
@@ -200,9 +196,9 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
         "the largest entries are always listed first, so remove the flag",
     ),
     (
-        "--keep-days --days",
-        "prune save",
-        "use --keep-within 7d to keep all backups within a seven-day window, or --keep-daily 7 to keep one backup per day for seven days",
+        "--repo --repository",
+        "",
+        "etcdsnap has no repository: specify the path of a backup file. `etcdsnap list DIR` shows the backups in a directory",
     ),
     (
         "--name --iname",
@@ -212,14 +208,10 @@ const EXPLAINED: &[(&str, &str, &str)] = &[
     ("--version -V", "", "to print the version, use `etcdsnap --version`"),
 ];
 
-/// Flags with which other tools repair what they check.
-const REPAIR: &str = "--fix --repair --auto --auto-fix";
 /// Flags with which other tools name their input.
-const INPUT: &str = "--data-dir --datadir --input --in --db --db-path --snapshot --snapshot-file --backup --source --src --from";
+const INPUT: &str = "--data-dir --datadir --input --in --db --db-path --snapshot --snapshot-file --backup --source --src --from --file --path -f -i";
 /// Flags with which other tools name their output.
-const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir --html --into -C";
-/// Flags that can mean either.
-const EITHER: &str = "--dir --directory --file --path -f -D";
+const OUTPUT: &str = "-o --output --out --output-file --output-dir --out-dir --dest --destination --target --target-dir --html --into";
 /// The formats of `-w`, and those of kubectl.
 const FORMATS: &str = "simple table json fields";
 const KUBECTL_FORMATS: &str = "yaml wide jsonl name";
@@ -232,7 +224,7 @@ pub(super) fn with_one_dash(line: &Line<'_>) -> Option<Advice> {
         let name = long.split('=').next()?;
         let corrected = line.replaced(at..at + 1, &[&long]);
         if line.flag(name).is_some() {
-            return Some(Advice::new(format!("write {name} with two dashes")).corrected(corrected));
+            return Some(Advice::new(format!("write {name} with two dashes")).respelt(corrected));
         }
         // Two letters are more likely two short flags, such as -in.
         let typed = name.strip_prefix('-').filter(|typed| typed.len() > "-in".len())?;
@@ -247,7 +239,11 @@ pub(super) fn with_one_dash(line: &Line<'_>) -> Option<Advice> {
 pub(super) fn unknown(line: &Line<'_>, name: &str) -> Option<Advice> {
     let advice = line.given(&[name]).and_then(|flag| {
         let typed = Typed::new(line, flag);
-        typed.of_other_tool().or_else(|| typed.misspelt())
+        let known = typed.negated().or_else(|| typed.retention()).or_else(|| typed.of_other_tool());
+        match (known, typed.misspelt()) {
+            (Some(known), Some(respelt)) if known.corrected == respelt.corrected => Some(respelt),
+            (known, respelt) => known.or(respelt),
+        }
     });
     let advice = advice.or_else(|| elsewhere(line, name))?;
     let sentence = format!("unexpected argument '{name}': {}", advice.sentence);
@@ -304,88 +300,21 @@ fn elsewhere(line: &Line<'_>, name: &str) -> Option<Advice> {
         .command
         .get_positionals()
         .any(|it| is_among(it.get_id().as_str(), "key pattern question"));
-    let similar = similar_flags(line, name);
-    let listed = |flags: &[&Arg], separator: &str| {
-        Vec::from_iter(flags.iter().filter_map(|it| it.get_long()).map(|long| format!("--{long}")))
-            .join(separator)
-    };
     let mut hint = match owners.split_last() {
         Some((last, [])) => format!(" It belongs to {last}."),
         Some((last, others)) => format!(" It belongs to {} and {last}.", others.join(", ")),
-        None if takes_text && similar.is_empty() => {
-            " If the argument is not a flag, put -- before it.".to_owned()
-        }
+        None if takes_text => " If the argument is not a flag, put -- before it.".to_owned(),
         None => String::new(),
     };
-    let main = main_flags(line);
-    if !similar.is_empty() {
-        hint += &format!(" Did you mean {}?", listed(&similar, " or "));
-    } else if !main.is_empty() {
-        hint += &format!(" Main flags of `{command}`: {}.", listed(&main, ", "));
+    let main = Vec::from_iter(main_flags(line).iter().filter_map(|it| it.get_long()));
+    if !main.is_empty() {
+        hint += &format!(" Main flags of `{command}`: --{}.", main.join(", --"));
     }
-    let notes =
-        similar.iter().filter_map(|it| Some(format!("--{}: {}", it.get_long()?, it.get_help()?)));
+
     let advice = Advice::new(format!(
         "`{command}` has no such flag.{hint} For all flags, see `etcdsnap {command} --help`"
     ));
-    Some(Advice { notes: notes.collect(), ..advice.with_examples_of(line) })
-}
-
-/// Returns the flags of the command that share a word with `name`, the most similar first.
-fn similar_flags<'p>(line: &Line<'p>, name: &str) -> Vec<&'p Arg> {
-    const MAX_SIMILAR: usize = 3;
-    let typed = name.trim_start_matches('-').to_lowercase();
-    let shared_letters = |flag: &Arg| -> usize {
-        let long = flag.get_long().unwrap_or_default();
-        let is_shared = |word: &&str| {
-            long.split('-').any(|own| match own.len().min(word.len()) {
-                0..=2 => false,
-                3 => own == *word,
-                _ => own.contains(*word) || word.contains(own),
-            })
-        };
-        typed.split(['-', '_']).filter(is_shared).map(str::len).sum()
-    };
-    let mut similar = Vec::from_iter(
-        line.command.get_arguments().filter(|flag| !flag.is_hide_set() && shared_letters(flag) > 0),
-    );
-    similar.sort_by_key(|flag| Reverse(shared_letters(flag)));
-    similar.truncate(MAX_SIMILAR);
-    similar
-}
-
-/// Answers restic's repository `dir`, which has already been removed from `line`.
-fn without_repository(line: &Line<'_>, dir: &str) -> Advice {
-    let advice = |fix: &str| Advice::new(format!("etcdsnap has no repository: {fix}"));
-    let verb = line.verb();
-    let latest = match line.operands()[..] {
-        [] => Some(0..0),
-        [(at, "latest"), ..] => Some(at..at + 1),
-        _ => None,
-    };
-    if is_among(&verb, "list prune verify") {
-        return advice("specify the backup directory as a positional argument")
-            .corrected(line.replaced(latest.unwrap_or(0..0), &[dir]));
-    }
-    if verb == "save" {
-        return advice("specify the file to write as the last positional argument")
-            .with_examples_of(line);
-    }
-    let Some(place) = latest.filter(|_| verb == "restore") else {
-        return advice("specify the path of a backup file. `etcdsnap list DIR` shows the backups in a directory").with_examples_of(line);
-    };
-    let paths = Vec::from_iter(
-        fs::read_dir(dir).into_iter().flatten().flatten().take(2).map(|it| it.path()),
-    );
-    if let [only] = paths.as_slice()
-        && only.is_file()
-    {
-        let corrected = line.replaced(place, &[&only.display().to_string()]);
-        return advice("specify the path of the backup file").corrected(corrected);
-    }
-    // Only `restore` itself can tell which backup is the newest intact one.
-    let fix = "specify the path of a backup file. If you specify a backup directory instead, `restore` prints the command for the newest intact backup";
-    advice(fix).corrected(line.replaced(place, &[dir]))
+    Some(Advice { usage: usage_of(line), ..advice.with_examples_of(line) })
 }
 
 /// A wrong flag in its line.
@@ -438,6 +367,31 @@ impl<'l> Typed<'l> {
         Some(Advice::new(format!("use {ours}")).corrected(corrected))
     }
 
+    /// Answers the opposite of a switch that is off by default, such as `--no-overwrite`.
+    fn negated(&self) -> Option<Advice> {
+        let negations = ["no", "not", "dont", "never", "without", "hide", "mask", "redact"];
+        let typed = self.flag.name.strip_prefix("--")?;
+        let subjects = negations.iter().filter_map(|negation| typed.strip_prefix(negation));
+
+        let mut switches = subjects.flat_map(|subject| {
+            ["--", "--show-"].map(|lead| lead.to_owned() + subject.trim_start_matches('-'))
+        });
+        let is_switch =
+            |name: String| self.line.flag(&name).is_some_and(|it| !it.get_action().takes_values());
+        switches
+            .any(is_switch)
+            .then(|| Advice::new("this is already the default, so remove the flag"))
+    }
+
+    /// Answers a rule whose number may be an age or a count. Only the user knows which.
+    fn retention(&self) -> Option<Advice> {
+        self.line.flag("--keep-within")?;
+        let ages = "older newer age retain retention expire ttl hour day week month year";
+        let is_age =
+            self.flag.name.split('-').any(|word| is_among(word.trim_end_matches('s'), ages));
+        (is_age || self.flag.name == "--keep").then(|| Advice::new(AGE_OR_COUNT))
+    }
+
     /// Answers a flag that people know from another tool.
     fn of_other_tool(&self) -> Option<Advice> {
         self.format()
@@ -468,7 +422,10 @@ impl<'l> Typed<'l> {
             "json" | "table" | "yaml" | "wide" | "jsonl" | "name" if has_kubectl_formats => "-o",
             _ if is_among(format, FORMATS) => "-w",
             _ if self.line.verb() == "report" => {
-                return Some(Advice::new(ONLY_HTML).with_examples_of(self.line));
+                return Some(
+                    Advice::new("`report` writes only HTML. Specify the output file with --output")
+                        .with_examples_of(self.line),
+                );
             }
             _ => {
                 return Some(Advice::new(
@@ -482,7 +439,7 @@ impl<'l> Typed<'l> {
         }
         let new = [ours, format];
         let corrected = if is_switch { self.word_replaced(&new) } else { self.replaced(&new) };
-        Some(Advice::new(format!("use {ours} {format}")).corrected(corrected))
+        Some(Advice::new(format!("use {ours} {format}")).respelt(corrected))
     }
 
     fn explained(&self) -> Option<Advice> {
@@ -494,21 +451,6 @@ impl<'l> Typed<'l> {
         let (.., sentence) = EXPLAINED.iter().find(|(names, commands, _)| {
             self.is_among(names) && (commands.is_empty() || is_among(command, commands))
         })?;
-        let paths = self.line.operands();
-        if self.is_among(REPAIR) && !paths.is_empty() {
-            let corrected = match command.as_str() {
-                "doctor" => self.word_replaced(&[]),
-                _ => ["doctor"]
-                    .into_iter()
-                    .chain(paths.iter().map(|(_, path)| *path))
-                    .map(str::to_owned)
-                    .collect(),
-            };
-            let advice = Advice::new(
-                "this command never changes anything. `doctor` prints repair instructions",
-            );
-            return Some(advice.corrected(corrected));
-        }
         (!names_input).then(|| Advice::new(*sentence))
     }
 
@@ -527,9 +469,7 @@ impl<'l> Typed<'l> {
             ));
         }
         let rows = RENAMED.iter().filter(|(names, _)| self.is_among(names));
-        let ours = rows.flat_map(|(_, ours)| ours.split(' '));
-        let mut fitting = ours.filter(|ours| *ours != "--keep-last" || is_number);
-        fitting.find_map(|ours| self.rename(ours))
+        rows.flat_map(|(_, ours)| ours.split(' ')).find_map(|ours| self.rename(ours))
     }
 
     /// Answers a flag for a path that the command takes as an operand, or under another name.
@@ -543,26 +483,13 @@ impl<'l> Typed<'l> {
             return Some(advice.corrected([self.replaced(&[]), vec![value.to_owned()]].concat()));
         }
         let others = Line::new(line.program, self.replaced(&[]));
-        let has_input = others.operands().first().is_some_and(|(_, first)| is_input(first))
-            || others.given(&["--endpoints", "--data-dir"]).is_some();
-        // -C is tar's output directory, but grep's context.
-        if self.flag.name == "-C" && !is_among(&line.verb(), "restore recover salvage") {
-            return None;
-        }
-        let is_output = self.is_among(OUTPUT)
-            || (self.is_among(EITHER) || self.is_among("--snapshot --backup --data-dir"))
-                && (has_input || line.verb() == "restore" && self.is_among("--dir --directory -D"))
-                && !is_input(value);
-        if is_output {
+        if self.is_among(OUTPUT) {
             return self.output(value);
         }
-        // -r is restic's repository, but grep's recursion.
-        let is_repository =
-            self.flag.name == "-r" && !has_input && !is_among(&line.verb(), "get keys find");
-        if is_repository || self.is_among("--repo --repository") {
-            return Some(without_repository(&others, value));
-        }
-        if !self.is_among(INPUT) && !self.is_among(EITHER) && self.flag.name != "-i" {
+        // A new first operand would turn the present one into the output.
+        let has_input = others.operands().first().is_some_and(|(_, first)| is_input(first))
+            || others.given(&["--endpoints"]).is_some();
+        if !self.is_among(INPUT) || has_input {
             return None;
         }
         let Some(first) = line.command.get_positionals().next() else {
@@ -579,9 +506,7 @@ impl<'l> Typed<'l> {
     /// Says how the command is told to write to `path`.
     fn output(&self, path: &str) -> Option<Advice> {
         let line = self.line;
-        let flags = match self
-            .is_among("--dir --directory --output-dir --out-dir --target-dir --into -C")
-        {
+        let flags = match self.is_among("--output-dir --out-dir --target-dir --into") {
             true => ["--data-dir", "--output"],
             false => ["--output", "--data-dir"],
         };
@@ -635,10 +560,17 @@ impl<'l> Typed<'l> {
         {
             return None;
         }
-        let allowed = if typed.len() > 5 { 2 } else { 1 };
-        let longs = self.line.command.get_arguments().filter_map(Arg::get_long);
-        match Vec::from_iter(longs.filter(|long| damerau_levenshtein(typed, long) <= allowed))[..] {
-            [long] => self.rename(&format!("--{long}")),
+        // Two changes can turn a short word into another, such as --reply into --apply.
+        let allowed = if typed.len() > 8 { 2 } else { 1 };
+        let mut longs = Vec::from_iter(self.line.command.get_arguments().filter_map(Arg::get_long));
+        let opposite = ["de", "un", "no"].iter().find_map(|negation| typed.strip_prefix(negation));
+        longs.retain(|long| opposite != Some(long));
+
+        let within = |distance| {
+            Vec::from_iter(longs.iter().filter(|long| damerau_levenshtein(typed, long) <= distance))
+        };
+        match (1..=allowed).map(within).find(|nearest| !nearest.is_empty())?[..] {
+            [long] => Some(Advice { is_spelling: true, ..self.rename(&format!("--{long}"))? }),
             _ => None,
         }
     }

@@ -6,10 +6,10 @@
 
 mod accepted;
 mod commands;
+mod effects;
 mod examples;
 mod flags;
 mod operands;
-mod paths;
 mod values;
 
 use std::{env, ffi::OsString};
@@ -40,11 +40,29 @@ pub struct Mistake {
     pub is_guess: bool,
     /// The corrected words after the name of the program, in a spelling that the parser accepts. They may contain secrets.
     pub corrected: Option<Vec<OsString>>,
+    /// The general form of the command, if the user's intent is unclear.
+    pub usage: Option<String>,
     /// Command lines that show the right form, if the line could not be corrected.
     pub examples: Vec<String>,
 }
 
 impl Mistake {
+    /// Offers the `words` of a guessed `line`, but only in a form that can do no harm.
+    fn offer_guess(&mut self, line: &Line<'_>, mut words: Vec<OsString>) {
+        let changes_data = effects::changes_data(line);
+        if effects::overwrites_file(line) || (changes_data && line.flag("--dry-run").is_none()) {
+            self.usage = usage_of(line);
+            self.examples = nearest_examples(line);
+            return;
+        }
+
+        if changes_data {
+            let end_of_flags = words.iter().position(|word| word == "--").unwrap_or(words.len());
+            words.insert(end_of_flags, "--dry-run".into());
+        }
+        self.corrected = Some(words);
+    }
+
     /// Whether the user has to fill in a part of the corrected line.
     pub fn has_placeholder(&self) -> bool {
         self.corrected.iter().flatten().any(|word| word == PLACEHOLDER)
@@ -57,7 +75,10 @@ struct Advice {
     sentence: String,
     notes: Vec<String>,
     is_guess: bool,
+    /// Whether the correction changes only how the same request is written.
+    is_spelling: bool,
     corrected: Option<Vec<String>>,
+    usage: Option<String>,
     examples: Vec<String>,
 }
 
@@ -68,6 +89,10 @@ impl Advice {
 
     fn corrected(self, words: Vec<String>) -> Self {
         Self { corrected: Some(words), ..self }
+    }
+
+    fn respelt(self, words: Vec<String>) -> Self {
+        Self { is_spelling: true, ..self.corrected(words) }
     }
 
     /// Adds the examples from the help of the command in `line`.
@@ -83,6 +108,7 @@ pub fn mistake() -> Option<Mistake> {
     let mut program = Arguments::command();
     program.build();
     let mut mistake = Mistake::default();
+    let mut guesses_intent = false;
     for round in 0..MAX_MISTAKES {
         let line = Line::new(&program, words.clone());
         if round > 0 && may_have_stray_secret(&line) {
@@ -92,6 +118,7 @@ pub fn mistake() -> Option<Mistake> {
         let Some(advice) = advice(&line, parsed.as_ref().err()) else {
             match parsed.map(|it| it.connection.decide(&it.command)) {
                 _ if round == 0 => return None,
+                Ok(Ok(_)) if guesses_intent => mistake.offer_guess(&line, accepted),
                 Ok(Ok(_)) => mistake.corrected = Some(accepted),
                 Ok(Err(refusal)) => mistake.sentences.push(refusal.to_string()),
                 Err(error) if !error.use_stderr() => {}
@@ -99,16 +126,23 @@ pub fn mistake() -> Option<Mistake> {
             }
             break;
         };
+        guesses_intent |= !advice.is_spelling;
         mistake.is_guess |= round == 0 && advice.is_guess;
         if !mistake.sentences.contains(&advice.sentence) {
             mistake.sentences.push(advice.sentence);
         }
         mistake.sentences.extend(advice.notes);
         mistake.examples = advice.examples;
+        mistake.usage = advice.usage;
         let Some(corrected) = advice.corrected else { break };
         words = corrected;
     }
     Some(mistake)
+}
+
+fn usage_of(line: &Line<'_>) -> Option<String> {
+    let usage = line.command.clone().render_usage().to_string();
+    Some(usage.lines().next()?.strip_prefix("Usage: ")?.to_owned())
 }
 
 /// Parses the `words` after the name of the program. Also returns them as the parser has read them.
@@ -121,7 +155,7 @@ fn parsed(words: &[String]) -> (Vec<OsString>, Result<Arguments, Error>) {
 /// Applies the first rule that fits. The parser's `error` is missing if the parser accepts the line.
 fn advice(line: &Line<'_>, error: Option<&Error>) -> Option<Advice> {
     if error.is_none_or(Error::use_stderr)
-        && let Some(advice) = paths::advice(line)
+        && let Some(advice) = operands::data_dir_as_output(line)
     {
         return Some(advice);
     }

@@ -9,7 +9,10 @@ use clap::{
 
 use super::{
     super::{Connection, line::Line},
-    Advice, PLACEHOLDER, is_among, may_have_stray_secret,
+    Advice, PLACEHOLDER,
+    effects::input_operands,
+    flags::AGE_OR_COUNT,
+    is_among, may_have_stray_secret,
 };
 
 /// The [`likeness`] of a file that exists.
@@ -37,7 +40,7 @@ pub(super) fn is_input(word: &str) -> bool {
     likeness(word) >= EXISTS
 }
 
-pub(super) fn is_data_dir(path: &Path) -> bool {
+fn is_data_dir(path: &Path) -> bool {
     ["member", "snap/db"].iter().any(|inner| path.join(inner).exists())
 }
 
@@ -58,14 +61,11 @@ fn takes_input_and_text(line: &Line<'_>) -> bool {
 
 /// Answers a line that the parser accepts, but whose first operand is no input.
 pub(super) fn misplaced(line: &Line<'_>) -> Option<Advice> {
-    server_as_input(line).or_else(|| input_last(line)).or_else(|| backup_as_data_dir(line)).or_else(
-        || {
-            let advice = input_misspelt(line)
-                .or_else(|| input_as_id(line))
-                .or_else(|| input_forgotten(line))?;
-            Some(Advice { is_guess: true, ..advice })
-        },
-    )
+    server_as_input(line).or_else(|| input_last(line)).or_else(|| {
+        let advice =
+            input_misspelt(line).or_else(|| input_as_id(line)).or_else(|| input_forgotten(line))?;
+        Some(Advice { is_guess: true, ..advice })
+    })
 }
 
 /// Finds the input after the key, as grep and most other tools take it, or after the output.
@@ -95,23 +95,26 @@ pub(super) fn input_last(line: &Line<'_>) -> Option<Advice> {
     Some(Advice::new(sentence).corrected(corrected.words()))
 }
 
-/// Finds the backup after --data-dir, and the new directory in the place of the backup.
-fn backup_as_data_dir(line: &Line<'_>) -> Option<Advice> {
-    let [(at, dir)] = line.operands()[..] else { return None };
-    let flag = line.given(&["--data-dir"]).filter(|_| line.verb() == "restore")?;
-    let backup = flag.value.filter(|it| Path::new(it).is_file() && likeness(dir) == 0)?;
-    let swapped = Line::new(line.program, line.replaced(at..at + 1, &[&backup]));
-    let advice = Advice::new("the backup and the new data dir are swapped");
-    Some(advice.corrected(swapped.replaced(flag.words, &["--data-dir", dir])))
+/// Finds the damaged data dir in the place of the output. To merely choose another output would lose its writes.
+pub(super) fn data_dir_as_output(line: &Line<'_>) -> Option<Advice> {
+    let flag = line.given(&["--data-dir", "--output", "--all-members"])?;
+    let dir = flag.value.filter(|dir| is_data_dir(Path::new(dir)))?;
+    let is_read = line.operands().iter().any(|(_, input)| Path::new(input) == Path::new(&dir));
+    if line.verb() != "recover" || is_read || line.given(&["--apply"]).is_some() {
+        return None;
+    }
+
+    let advice = Advice::new(format!(
+        "{} sets the output, but {dir} is an existing data dir. To recover the writes in {dir}, specify it as an input and choose a new output",
+        flag.name
+    ));
+    Some(Advice { is_guess: true, ..advice.with_examples_of(line) })
 }
 
 /// Finds the only file whose name differs from that of the missing input by one typing error or by an extension. It does not correct the line, because
 /// the names of two backups may differ as little.
 pub(super) fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
-    let mut inputs = Vec::from_iter(line.operands().into_iter().map(|(_, it)| Path::new(it)));
-    if !is_among(&line.verb().replace(' ', "-"), "diff kube-diff doctor recover report verify") {
-        inputs.truncate(1);
-    }
+    let inputs = Vec::from_iter(input_operands(line).into_iter().map(Path::new));
     let path = inputs.iter().find(|path| !path.exists())?;
     let name = path.file_name()?.to_str().filter(|name| name.len() > 3)?;
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
@@ -128,7 +131,7 @@ pub(super) fn input_misspelt(line: &Line<'_>) -> Option<Advice> {
 /// Finds restic's `latest`, or something that the shell has not expanded, in the place of the input.
 fn input_as_id(line: &Line<'_>) -> Option<Advice> {
     line.command.get_positionals().next().filter(|it| is_path(it))?;
-    let &(_, first) = line.operands().first().filter(|(_, it)| !Path::new(it).exists())?;
+    let first = *input_operands(line).first().filter(|it| !Path::new(it).exists())?;
     Some(Advice::new(if first == "latest" || first.ends_with("/latest") || first.contains("::") {
         "pass the path of a backup file. `etcdsnap list DIR` shows the backups in a directory with their timestamps"
     } else if first.starts_with('~') || (first.contains('*') && likeness(first) > 0) {
@@ -189,7 +192,7 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
             let joined = format!("{}={value}", flag.name);
             let corrected = line.replaced(flag.words.start..flag.words.end + 1, &[&joined]);
             return Some(
-                Advice::new(format!("{}: write {joined}", lead(value))).corrected(corrected),
+                Advice::new(format!("{}: write {joined}", lead(value))).respelt(corrected),
             );
         }
     }
@@ -219,7 +222,7 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
         && line.flag(&format!("--{long}")).is_some()
     {
         let advice = Advice::new(format!("write --{long} with two dashes"));
-        return Some(advice.corrected(line.replaced(at..at + 1, &[&format!("--{word}")])));
+        return Some(advice.respelt(line.replaced(at..at + 1, &[&format!("--{word}")])));
     }
     let is_number = word.parse::<u64>().is_ok();
     let flag = match line.verb().as_str() {
@@ -230,7 +233,6 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
         "top" if is_number && line.flag("--limit").is_some() => "--limit",
         "top" | "diff" | "put-back" | "wal" if likeness(word) == 0 => "--prefix",
         "hashkv" if is_number => "--rev",
-        "compact" if is_number => "--compaction",
         "demo" => "--keep",
         _ => "",
     };
@@ -251,7 +253,7 @@ pub(super) fn surplus(line: &Line<'_>) -> Option<Advice> {
         "defrag" if Path::new(word).is_file() => "defrag requires a data dir. To write a smaller copy of a file, use `etcdsnap compact FILE OUT`".to_owned(),
         _ if line.given(&["--compress"]).is_some_and(|flag| flag.words.end == at) => "snapshots are always compressed with zstd, so use --compress without a value".to_owned(),
         "hashkv" | "info" | "members" if is_input(word) => format!("`{name}` accepts only one input; run the command separately for each input"),
-        "prune" if is_number => format!("to keep the newest {word} backups, use --keep-last {word}, and test the rule with --dry-run first"),
+        "prune" if is_number => AGE_OR_COUNT.to_owned(),
         "explain" => "put the whole message in quotes".to_owned(),
         "find" => {
             "find accepts only one PATH and one PATTERN. Quote the pattern if it contains spaces".to_owned()
@@ -379,12 +381,6 @@ fn instead_of_operand(line: &Line<'_>, operand: &Arg) -> Option<Advice> {
             )
             .with_examples_of(line),
         );
-    }
-    if verb == "recover"
-        && line.given(&["--data-dir"]).and_then(|flag| flag.value).is_some_and(|dir| is_input(&dir))
-    {
-        let sentence = "--data-dir sets the output data dir. Specify the input data dir as the first positional argument";
-        return Some(Advice::new(sentence).with_examples_of(line));
     }
     if let ("compact", [(_, revision)]) = (verb.as_str(), &line.operands()[..])
         && revision.parse::<u64>().is_ok()

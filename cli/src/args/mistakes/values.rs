@@ -94,7 +94,7 @@ pub(super) fn of_switch(line: &Line<'_>, name: &str) -> Option<Advice> {
     ));
     Some(match (name, flag.value.as_deref()?) {
         (_, "true") | ("--dry-run", "client" | "server") => {
-            advice.corrected(line.replaced(flag.words.clone(), &[name]))
+            advice.respelt(line.replaced(flag.words.clone(), &[name]))
         }
         ("--prefix", prefix) if line.operands().len() == 1 => {
             let corrected =

@@ -105,6 +105,14 @@ fn verdict(answer: &Answer) -> String {
     }
 }
 
+/// A cluster that was wiped is healthy too, so this note does not wait for `--verbose`.
+fn bootstrap_note(answer: &Answer) -> String {
+    let is_shown = answer.typed_verdict == Verdict::Healthy && !is_verbose();
+    let mut notes = answer.findings.iter().filter(|it| is_shown && it.severity == Severity::Note);
+    let note = notes.find(|it| it.code == Code::NewlyFounded);
+    note.map(|it| wrapped("note: ", &output::coded(&it.message, it.code))).unwrap_or_default()
+}
+
 /// Points to the section of the guide that comes before any step.
 fn guide(answer: &Answer) -> String {
     let Some(title) = answer.guide_section else { return String::new() };
@@ -117,6 +125,7 @@ fn calm(answer: &Answer) -> String {
     let mut text = verdict(answer);
     let founded = answer.findings.iter().find(|it| it.code == Code::NewlyFounded);
     text.extend(founded.map(|finding| found("", finding)));
+    text += &bootstrap_note(answer);
     let data = |member: &MemberAnswer| contents(member).join(", ");
     for equal in answer.members.chunk_by(|one, other| data(one) == data(other)) {
         let paths: Vec<String> = equal.iter().map(|member| escape(&member.path)).collect();
@@ -160,6 +169,7 @@ fn simple(answer: &Answer) -> String {
     for finding in of_all_paths(answer).filter(|it| it.severity != Severity::Damage) {
         text += &found("", finding);
     }
+    text += &bootstrap_note(answer);
     text += &settle(answer);
     text += "\n";
     for member in &answer.members {

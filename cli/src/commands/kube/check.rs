@@ -24,7 +24,7 @@ use crate::{
         kube::{Input, Survey},
     },
     commands::deletion::opening,
-    exit::{Answer, Exit},
+    exit::{Answer, Exit, say},
     output::{self, Table, for_terminal},
 };
 
@@ -37,10 +37,15 @@ pub fn run(context: &Context, args: &Survey) -> Result<Answer> {
     let answered = objects::told(context, check(&args.input.path, &options, &context.ui)?);
     let (found, flaws) = (&answered.answer, &answered.answer.flaws);
     objects::say_closed(context, &args.input, &found.closed);
+    if found.decrypts_nothing {
+        say(
+            "warning: the encryption configuration decrypts no object, so it is probably the wrong file. Pass the file that the API server used when this data was written",
+        );
+    }
     let repairs = |one| repairs(context, &args.input, one);
     let repairs = Vec::from_iter(flaws.broken.iter().map(repairs));
     let text = match objects::format(context, args.form) {
-        Format::Simple => simple(flaws, &repairs) + &summary(found),
+        Format::Simple => simple(found, &repairs) + &summary(found),
         Format::Table => table(flaws) + &summary(found),
         Format::Fields => rows(flaws).map(|row| output::fields(&row) + "\n").collect(),
         Format::Json => {
@@ -85,6 +90,8 @@ struct Repair {
     key: String,
     why: String,
     command: Option<String>,
+    #[serde(skip)]
+    deletes_object: bool,
 }
 
 /// The ways to repair an object, the one that loses least first.
@@ -114,7 +121,14 @@ fn repairs(context: &Context, args: &Input, one: &Flawed) -> Vec<Repair> {
     let why = "delete the object from etcd and recreate it from its manifest or a backup. Kubernetes will delete its dependent objects";
     ways.push(with_key(why.to_owned(), delete(stored)));
     let key = || stored.to_string_lossy().into_owned();
-    ways.into_iter().map(|(why, command)| Repair { key: key(), why, command }).collect()
+    let deletion = ways.len() - 1;
+    let repair = |(position, (why, command))| Repair {
+        key: key(),
+        why,
+        command,
+        deletes_object: position == deletion,
+    };
+    ways.into_iter().enumerate().map(repair).collect()
 }
 
 /// The version is not served, and its schema keeps every field.
@@ -155,7 +169,8 @@ fn reason(one: &Flawed) -> String {
     for_terminal(format!("{}{colon}{}", one.field, one.reason).as_bytes())
 }
 
-fn simple(flaws: &Flaws, repairs: &[Vec<Repair>]) -> String {
+fn simple(checked: &Checked, repairs: &[Vec<Repair>]) -> String {
+    let flaws = &checked.flaws;
     let head = |state, one: &Flawed| {
         let (name, reason, key) = (name(one), reason(one), key(one));
         format!("{state}: {name}: {reason}\n  key: {key} (revision {})\n", one.revision)
@@ -163,10 +178,15 @@ fn simple(flaws: &Flaws, repairs: &[Vec<Repair>]) -> String {
     let mut text = String::from_iter(flaws.warnings.iter().map(|one| head("warning", one)));
     for (one, ways) in flaws.broken.iter().zip(repairs) {
         text += &head("broken", one);
+        if checked.decrypts_nothing && one.needs_configuration && !output::is_verbose() {
+            continue;
+        }
         for (at, way) in ways.iter().enumerate() {
             let lead = if at == 0 { "repair" } else { "or" };
             text += &format!("  {lead}: {}\n", for_terminal(way.why.as_bytes()));
-            if let Some(command) = &way.command {
+            if way.deletes_object && way.command.is_some() && !output::is_verbose() {
+                text += "    add --verbose to see the command\n";
+            } else if let Some(command) = &way.command {
                 text += &output::command_line("    ", &for_terminal(command.as_bytes()));
             }
         }

@@ -1,11 +1,11 @@
 //! `restore --apply` and `recover --apply`: make this node a cluster of its own, with new data.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{
     finding::counted,
-    jobs::node::{Action, Node, Order},
+    jobs::node::{Action, Node, OldDir, Order},
 };
 
 use super::{
@@ -17,13 +17,16 @@ use crate::{
     context::Context,
     exit::Answer,
     node::{
-        Console, DeletedDb, Host, Observation, OldWrites, Run, Staging, Verb, fingerprint, observe,
+        Console, Host, Observation, OldWrites, Run, Staging, Verb, fingerprint,
+        observation::LastRefusal,
+        observe,
         plan::{
             self,
             staged::{self, Loss, Verdict},
         },
     },
     output,
+    suggest::Next,
 };
 
 /// One run of `--apply`.
@@ -101,7 +104,7 @@ impl Applying<'_> {
         staging.into_iter().for_each(Staging::keep);
         let rescues =
             is_new && !self.console.is_dry_run && staged::rescues_deleted_db(seen, &host.request);
-        let deleted_db = rescues.then(|| DeletedDb::open(&host.node)).transpose()?;
+        let rescued = self.run.plan.db_copy.clone().filter(|_| rescues).map(|copy| copy.path);
         if self.run.begin()? {
             let has_own_changed = is_preview || fingerprint(&host.node).ok() != Some(before);
             // etcd may also have written to an old dir, or to its deleted db.
@@ -109,7 +112,7 @@ impl Applying<'_> {
                 || (!self.source.inputs().contains(&"-".into())
                     && seen.old_dirs.iter().any(|dir| dir.is_running))
                 || rescues;
-            let outcome = self.confirm(uses_own, is_outdated, deleted_db);
+            let outcome = self.confirm(uses_own, is_outdated, rescued);
             self.run.go_on(outcome)?;
         }
         self.run.finish()
@@ -117,7 +120,18 @@ impl Applying<'_> {
 
     fn preview(&mut self, seen: &Observation, uses_own: bool) -> Result<()> {
         let request = &self.host.request;
-        let next = self.stage(seen, uses_own, None)?;
+        let has_no_backup = request.inputs.iter().all(|path| self.host.node.is_own(path));
+        if has_no_backup && staged::rescues_deleted_db(seen, request) {
+            self.console
+                .say("new data: ", "will be recovered from the deleted db after etcd has stopped");
+            return Ok(());
+        }
+
+        let next = self.stage(seen, uses_own, None).inspect_err(|error| {
+            if let Some(Next { message, command }) = error.downcast_ref() {
+                LastRefusal::store(self.host, seen, format!("{message}: `{command}`"), None);
+            }
+        })?;
         let verdict =
             next.as_ref().map(|it| staged::judge(seen, request, &it.facts)).transpose()?;
         let Some((next, verdict)) = next.zip(verdict).filter(|(next, _)| !next.is_partial) else {
@@ -130,7 +144,7 @@ impl Applying<'_> {
         self.show(&next, &verdict);
         if self.order.goes_back || (request.verb == Verb::Restore && !seen.inputs.has_own) {
             going_back::show(self.host, self.console, seen, &next.staged, &mut self.run);
-        } else if !uses_own && seen.data.has_log {
+        } else if !uses_own && seen.data.has_log && !seen.has_deleted_db {
             self.console
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
         }
@@ -141,7 +155,9 @@ impl Applying<'_> {
             );
         }
         self.run.plan.warnings.extend(next.warnings.iter().chain(&verdict.warnings).cloned());
-        verdict.require_accepted(request).inspect_err(|_| {
+        verdict.require_accepted(seen, request).inspect_err(|refusal| {
+            let next = refusal.next.as_ref().and_then(plan::Step::command);
+            LastRefusal::store(self.host, seen, refusal.message.clone(), next);
             self.run.plan.warnings.iter().for_each(|it| self.console.say("warning: ", it))
         })?;
         self.adopt(next, verdict);
@@ -169,13 +185,14 @@ impl Applying<'_> {
         &mut self,
         used_own: bool,
         is_outdated: bool,
-        deleted_db: Option<DeletedDb>,
+        rescued: Option<PathBuf>,
     ) -> Result<String> {
-        let aside = &self.run.plan.journal.as_ref().context("no journal")?.aside;
-        let rescued = deleted_db.map(|db| db.save(aside)).transpose()?;
         let (host, seen) = (self.host, observe(self.host, None)?);
         if !self.run.plan.is_resumed {
-            let uses_own = staged::uses_own_data(&seen, &host.request);
+            let uses_own = match &rescued {
+                Some(db) => has_wal_writes_after(host, db),
+                None => staged::uses_own_data(&seen, &host.request),
+            };
             let (next, losses) = self.shown.take().unzip();
             let next = match next.filter(|_| uses_own == used_own && !is_outdated) {
                 Some(next) => next,
@@ -240,4 +257,15 @@ impl Applying<'_> {
         );
         verdict.losses.iter().for_each(|loss| console.say("loss or possible loss: ", &loss.text));
     }
+}
+
+/// Whether the node's WAL has writes that `db` lacks, because etcd was killed before its last commit.
+fn has_wal_writes_after(host: &Host<'_>, db: &Path) -> bool {
+    let Host { node, reading, context, .. } = host;
+    let mut copy = OldDir::default();
+    copy.path = db.to_owned();
+
+    let applied_index = node.history_of(&copy, reading, &context.ui).applied;
+    let logged = node.history(reading, &context.ui).logged;
+    logged.iter().map(|write| write.entry).any(|(_, index)| index > applied_index)
 }

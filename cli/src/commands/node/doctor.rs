@@ -148,7 +148,10 @@ impl Report<'_> {
                 own.revision,
                 if own.has_leader { "with a" } else { "no" }
             ),
-            None if seen.local.is_closed() => "is not listening".to_owned(),
+            None if seen.local.is_closed() => match &seen.last_exit {
+                Some(exit) => format!("is not listening, and its last process {exit}"),
+                None => "is not listening".to_owned(),
+            },
             None => "is listening, but does not answer".to_owned(),
         };
         let files = self.diagnosis.0.as_ref().map_or_else(ToString::to_string, |files| {
@@ -186,6 +189,10 @@ impl Report<'_> {
             Probed::Skipped => {}
         }
         if advice.state == State::Healthy {
+            let notes = self.diagnosis.findings().filter(|it| it.severity == Severity::Note);
+            let bootstrap = notes.filter(|it| it.code == Code::NewlyFounded);
+            facts.extend(bootstrap.map(|it| ("note: ", it.message.clone())));
+
             // The lines for the files and the warnings already name those two.
             let unchecked = self.checks.iter().filter(|check| {
                 check.result == CheckResult::NotChecked
@@ -220,10 +227,9 @@ impl Report<'_> {
         let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
         all.extend(seen.dirs_beside_present().into_iter().map(|(_, text)| text));
         if is_healthy {
-            let latent = seen
-                .faults
-                .iter()
-                .filter(|it| matches!(it.kind, FaultKind::Unstartable | FaultKind::Manifest));
+            let latent = seen.faults.iter().filter(|it| {
+                matches!(it.kind, FaultKind::Unstartable | FaultKind::Manifest | FaultKind::Owner)
+            });
             all.extend(latent.map(|it| &it.cause).chain(&seen.control_plane.unchecked).cloned());
             all.extend(
                 seen.unasked()
@@ -283,6 +289,7 @@ impl Report<'_> {
             }))),
             "checks": self.checks,
             "lastExchange": journal,
+            "lastExit": seen.last_exit.as_ref().map(|exit| format!("etcd {exit}")),
             "files": self.diagnosis.0.as_ref().ok(),
         })
     }

@@ -13,7 +13,7 @@ use etcdsnap_engine::{Error, Hint, jobs::node::Managed};
 pub use self::{apply::apply, doctor::doctor, next_data::Source};
 use super::Context;
 use crate::{
-    args::{Connection, Node, Rejoin, Start},
+    args::{Connection, Node, Rejoin, Start, Stop},
     exit::Answer,
     node::{
         Console, Host, Run, Staging, observe,
@@ -24,8 +24,9 @@ use crate::{
 
 /// Runs a `node` command.
 pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result<Answer> {
-    let (Node::Stop(on) | Node::Start(Start { on, .. }) | Node::Rejoin(Rejoin { on, .. })) =
-        command;
+    let (Node::Stop(Stop { on, .. })
+    | Node::Start(Start { on, .. })
+    | Node::Rejoin(Rejoin { on, .. })) = command;
     let host =
         Host::find(context, connection, (on.manifest.as_deref(), on.unit.as_deref()), !on.dry_run);
     let host = &host
@@ -56,7 +57,9 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     run.undo = run.plan.journal.as_ref().map(|journal| undo(&seen, journal)).unwrap_or_default();
     run.ask()?;
     if matches!(command, Node::Rejoin(_)) && !on.yes && !on.dry_run {
-        run.plan.actions = plan_again(host, &run.plan)?.actions;
+        let current = plan_again(host, &run.plan)?;
+        run.plan.actions = current.actions;
+        run.plan.db_copy = run.plan.db_copy.take().or(current.db_copy);
     }
     staging.into_iter().for_each(Staging::keep);
     if run.begin()? {

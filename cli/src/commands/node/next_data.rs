@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 use anyhow::{Context as _, Result, bail};
 use etcdsnap_engine::{
     Error,
-    datadir::size_bytes,
+    datadir::{self, size_bytes},
     finding::{Code, Finding, Severity},
     jobs::{
         node::{Order, Staged},
@@ -285,23 +285,20 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         ([], []) => {
             ("Pass a backup too".to_owned(), command("recover", &["BACKUP".to_owned()], None))
         }
-        (choices @ [_, ..], [_]) => (
-            format!("Choose {}. Restoring moves this node's current data to another directory", choices.join(" or ")),
-            command("restore", &given, None),
-        ),
-        _ => {
-            let own = Some(&host.node.data_dir).filter(|_| host.node.member_dir().exists());
-            let doctor = Request::new("doctor", own.into_iter().chain(&args.evidence.paths));
-            (
-                "Run doctor for details".to_owned(),
-                doctor
-                    .keeping(
-                        &host.request.line,
-                        &["--restored-with-bump", "--for-etcd", "--manifest"],
-                    )
-                    .to_string(),
-            )
+        (choices @ [_, ..], [backup]) => {
+            let choose = format!("Choose {}", choices.join(" or "));
+            let restore = command("restore", &given, None);
+            if is_newest_choice(found, backup) {
+                (format!("{choose}. Restoring moves this node's current data to another directory"), restore)
+            } else {
+                let keep = command("recover", &[], None);
+                let what = format!(
+                    "{choose}. To keep this node's data, run `{keep}`. To go back to {backup}, run `{restore}`. Run doctor for details"
+                );
+                (what, doctor_of_inputs(host, args))
+            }
         }
+        _ => ("Run doctor for details".to_owned(), doctor_of_inputs(host, args)),
     };
     Next {
         message: format!(
@@ -311,4 +308,44 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         command,
     }
     .into()
+}
+
+/// Whether `input` has a higher revision than every other choice, and was also written last.
+fn is_newest_choice(found: &Found, input: &str) -> bool {
+    let last_write = |path: &str| {
+        let member = found.answer.members.iter().find(|member| member.path == path)?;
+        Some(member.last_write?.not_before?.time)
+    };
+
+    let choices = &found.answer.choices;
+    let Some(own) = choices.iter().find(|choice| choice.paths == [input]) else { return false };
+    choices.iter().filter(|other| other.paths != own.paths).all(|other| {
+        other.revision < own.revision
+            && other.paths.iter().all(|path| last_write(path) <= last_write(input))
+    })
+}
+
+/// The `doctor` command for the node's data dir and the inputs of `args`.
+fn doctor_of_inputs(host: &Host<'_>, args: &Recover) -> String {
+    let node = &host.node;
+    let inputs = &args.evidence.paths;
+    let adds_own = node.member_dir().exists() && !inputs.iter().any(|path| node.is_own(path));
+    let paths = Vec::from_iter(adds_own.then_some(&node.data_dir).into_iter().chain(inputs));
+
+    // If one data dir has a --wal-dir, each needs one, in the same order.
+    let usual_wal_dir = |path: &&PathBuf| match node.is_own(path) {
+        true => Some(node.log_dir()),
+        false => Some(datadir::locate(path).ok()?.member?.1.join("wal")),
+    };
+    let mut wal_dirs = args.evidence.wal_dir.clone();
+    if wal_dirs.is_empty() && node.wal_dir.is_some() {
+        wal_dirs.extend(paths.iter().filter_map(usual_wal_dir));
+    } else if adds_own && !wal_dirs.is_empty() {
+        wal_dirs.insert(0, node.log_dir());
+    }
+
+    Request::new("doctor", paths)
+        .with_paths("--wal-dir", &wal_dirs)
+        .keeping(&host.request.line, &["--restored-with-bump", "--for-etcd", "--manifest"])
+        .to_string()
 }

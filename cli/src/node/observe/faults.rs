@@ -5,13 +5,15 @@ mod certificates;
 use std::{
     fs, io,
     net::{IpAddr, UdpSocket},
-    os::unix::fs::MetadataExt as _,
-    path::PathBuf,
     process::{Command, Stdio},
 };
 
 use anyhow::{Context as _, Result, ensure};
 use etcdsnap_engine::{Error, datadir::size_bytes, jobs::node::Kubelet, shell};
+use rustix::{
+    fs::{Access, access},
+    io::Errno,
+};
 
 use super::control_plane;
 use crate::{
@@ -65,21 +67,25 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
     }
     if let Err(error) = require_movable(host) {
         add(FaultKind::Unmovable, sentence(&error), None);
-    } else if let Some((user, owner)) =
-        node.user.as_ref().zip(node.owner).filter(|(_, it)| it.uid != 0)
-    {
-        let is_closed = |path: &PathBuf| {
-            path.symlink_metadata().is_ok_and(|it| it.uid() != owner.uid && it.mode() & 0o022 == 0)
+    } else if let Some(missing) = node.missing_permission() {
+        let cause =
+            format!("etcd's user does not have permission to use {}", missing.path.display());
+        add(FaultKind::Owner, cause, Some(missing.command));
+    }
+    for path in [node.data_dir.clone(), node.log_dir(), node.member_dir().join("snap/db")] {
+        let why = match access(&path, Access::WRITE_OK) {
+            Err(Errno::ROFS) => {
+                "its file system is read-only. Look for disk errors with `dmesg` before you mount it for writing"
+            }
+            Err(Errno::PERM) => "it is immutable. Remove that attribute with `chattr -i`",
+            _ => continue,
         };
-        if let Some(closed) = [node.data_dir.clone(), node.member_dir()].into_iter().find(is_closed)
-        {
-            let cause = format!("etcd's user does not own {}", closed.display());
-            add(
-                FaultKind::Owner,
-                cause,
-                Some(format!("chown -Rh {} {}", shell::quote(user), shell::quote(closed))),
-            );
-        }
+        add(
+            FaultKind::Unstartable,
+            format!("etcd cannot write to {}, because {why}", path.display()),
+            None,
+        );
+        break;
     }
     for error in node.units().filter_map(|unit| systemd::require(unit).err()) {
         add(FaultKind::Unstartable, sentence(&error), None);

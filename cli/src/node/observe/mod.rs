@@ -25,7 +25,9 @@ pub use self::{comparison::OldWrites, faults::lacks_address, stored::Diagnosis};
 use super::{
     Host, Journal, failure,
     members::Member,
-    observation::{Client, ControlPlane, Log, Observation, Probed, Reply, Settings, TroubleKind},
+    observation::{
+        Client, ControlPlane, LastRefusal, Log, Observation, Probed, Reply, Settings, TroubleKind,
+    },
     plan::{PLAYBOOK, RESCUED},
     requests::Verb,
     retry, systemd,
@@ -92,16 +94,23 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
     let is_resumable =
         seen.journal.iter().any(|it| it.phase == Phase::Exchanged && it.goal == Goal::NewCluster);
     if let Some(diagnosis) = diagnosis {
-        seen.files = diagnosis.files(&seen.data);
+        seen.files = diagnosis.files(host, &seen.data);
     } else if verb == Verb::Rejoin
         || (is_resumable && matches!(verb, Verb::Restore | Verb::Recover))
     {
-        seen.files = Diagnosis::plain(host)?.files(&seen.data);
+        seen.files = Diagnosis::plain(host)?.files(host, &seen.data);
     }
     stored::add_journal_and_inputs(host, &mut seen);
     let log = host.log();
     peers::add(host, &mut seen, log.as_deref().unwrap_or_default());
     seen.log = log.map(|log| read_log(node, &log)).into();
+    if verb == Verb::Doctor {
+        seen.last_refusal = LastRefusal::load(&seen);
+        seen.unlisted_dirs = node.unlisted_dirs();
+        if seen.local.with_leader().is_none() && !seen.is_held {
+            seen.last_exit = host.last_exit();
+        }
+    }
     seen.faults = faults::all(host, &seen);
     if !seen.is_held && verb != Verb::Stop && seen.local.with_leader().is_some() {
         // The control plane may be starting.

@@ -85,13 +85,23 @@ impl Diagnosis {
         self.0.iter().flat_map(|files| &files.members).flat_map(|member| &member.findings)
     }
 
-    pub(super) fn files(&self, data: &Data) -> Probed<Files> {
+    pub(super) fn files(&self, host: &Host<'_>, data: &Data) -> Probed<Files> {
         const HINDERING: [Code; 4] =
             [Code::SnapshotAhead, Code::FileOwner, Code::RefusingRelease, Code::NextSegmentMissing];
         let hinders = |it: &Finding| {
-            !data.is_running && it.severity == Severity::Warning && HINDERING.contains(&it.code)
+            // The diagnosis can only guess which user etcd runs as.
+            let applies = it.code != Code::FileOwner || host.node.missing_permission().is_some();
+            applies
+                && !data.is_running
+                && it.severity == Severity::Warning
+                && HINDERING.contains(&it.code)
         };
         let damage = self.findings().find(|it| it.severity == Severity::Damage || hinders(it));
+        let read_error = self.0.iter().find_map(|answer| answer.members.first()?.error.clone());
+        if let Some(error) = read_error.filter(|_| damage.is_none()) {
+            return Probed::Unknown(error);
+        }
+
         match &self.0 {
             Err(why) => Probed::Unknown(why.reason().to_owned()),
             Ok(answer) => Probed::Known(Files {

@@ -11,6 +11,7 @@ use serde::Serialize;
 use super::{
     Check, Guard, Refusal, Standing, names,
     old_dirs::data_dir_of,
+    only_copy::{needs_deleted_file, save_step},
     plan,
     rejoin::require_asked,
     standing::{continuation, lacks_only_answer},
@@ -131,6 +132,16 @@ impl Adviser<'_> {
             Ok(plan) => plan,
             Err(refusal) => return self.instead(state, cause, &request, refusal),
         };
+        if let Some(last) = self.seen.last_refusal.as_ref().filter(|last| last.is_of(&request)) {
+            let task =
+                format!("`etcdsnap {}` was refused: {}", shell::line(&last.words), last.message);
+            return Advice::new(
+                state,
+                cause,
+                last.next.clone().map_or(Step::Person(task), Step::Shell),
+            );
+        }
+
         let repeats = plan.is_resumed
             || typed.verb == Verb::Start
             || (plan.obstacle.is_some() && plan.removals.is_empty());
@@ -313,30 +324,43 @@ impl Adviser<'_> {
     }
 
     pub(super) fn of_vanished_files(&self) -> Advice {
-        let (seen, cause) = (self.seen, "etcd is still serving requests, but its files are gone");
+        let seen = self.seen;
+        let cause = match seen.has_deleted_db && seen.data.has_db {
+            true => "etcd is using a deleted db, and another file has taken its place",
+            false => "etcd is still serving requests, but its files are gone",
+        };
         if !seen.is_alone() {
-            self.rejoin(State::NoData, cause)
-        } else if let Some(dir) = seen.old_dirs.iter().find(|it| it.is_running) {
+            return self.rejoin(State::NoData, cause);
+        }
+
+        let moved_dir = seen.old_dirs.iter().find(|dir| dir.is_running);
+        if let Some(dir) = moved_dir.filter(|_| !seen.has_deleted_db) {
             let cause = format!(
                 "etcd is still using {}, but will not use that directory after a restart. Stop etcd and run doctor again",
                 dir.path.display()
             );
-            self.offer(State::NoData, &cause, self.request.sibling("node stop"))
-        } else if let Some(saved) = seen.client.rescued_revision {
-            if seen.revision() <= Some(saved) {
-                self.offer(State::NoData, cause, self.request.line.applying("restore", [RESCUED]))
-            } else if seen.has_deleted_db || seen.data.has_db {
-                // This also takes the writes since the snapshot, from the db of the stopped etcd.
-                self.recover(State::NoData, cause, vec![RESCUED.into()])
-            } else {
-                let task = format!(
-                    "clients have written data since {RESCUED} was saved. Stop the clients, delete that snapshot and rerun doctor"
-                );
-                Advice::new(State::NoData, cause, Step::Person(task))
-            }
+            return self.offer(State::NoData, &cause, self.request.sibling("node stop"));
+        }
+
+        if needs_deleted_file(seen) {
+            return self.recover(State::NoData, cause, Vec::new());
+        }
+
+        let Some(saved_revision) = seen.client.rescued_revision else {
+            let cause = format!("{cause}. Save the data before etcd stops");
+            return Advice::new(State::NoData, cause, save_step(seen, self.request));
+        };
+
+        if seen.has_deleted_db || seen.data.has_db {
+            // This also takes the writes since the snapshot, from the db of the stopped etcd.
+            self.recover(State::NoData, cause, vec![RESCUED.into()])
+        } else if seen.revision() <= Some(saved_revision) {
+            self.offer(State::NoData, cause, self.request.line.applying("restore", [RESCUED]))
         } else {
-            let save = Step::Shell(format!("{} etcdsnap save {RESCUED}", seen.client.variables));
-            Advice::new(State::NoData, format!("{cause}. Save the data before etcd stops"), save)
+            let task = format!(
+                "clients have written data since {RESCUED} was saved. Stop the clients, delete that snapshot and rerun doctor"
+            );
+            Advice::new(State::NoData, cause, Step::Person(task))
         }
     }
 
@@ -436,6 +460,9 @@ impl Adviser<'_> {
         {
             return Advice::of_fault(State::Damaged, fault);
         }
+        let last_kill = seen.last_exit.as_ref().filter(|exit| exit.was_killed());
+        let last_kill =
+            last_kill.map(|exit| format!(". Its last process {exit}")).unwrap_or_default();
         let has_leader = self.clusters().next().is_some();
         let has_others = !seen.peers.is_empty() && (!seen.is_alone() || lacks_entries);
         match broken {
@@ -456,7 +483,7 @@ impl Adviser<'_> {
                 self.start(State::Stopped, "this node remains stopped after `node stop`")
             }
             None if !seen.data.is_running && !seen.old_dirs.iter().any(|dir| dir.is_running) => {
-                self.start(State::Down, "etcd is not running")
+                self.start(State::Down, &format!("etcd is not running{last_kill}"))
             }
             None if seen.lacks_kubelet() => self.start(State::Down, "the kubelet is not running"),
             None if has_others && !has_leader => {
@@ -469,7 +496,7 @@ impl Adviser<'_> {
                 );
                 Advice::new(
                     State::Starting,
-                    "etcd is running, but has no leader yet",
+                    format!("etcd is running, but has no leader yet{last_kill}"),
                     Step::Person(task),
                 )
             }

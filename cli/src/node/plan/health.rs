@@ -165,7 +165,8 @@ impl Adviser<'_> {
         let running = seen.old_dirs.iter().find(|dir| dir.is_running);
         let is_repointed =
             seen.has_newer_settings && running.is_some_and(|dir| dir.path.ends_with("member"));
-        if (!data.has_db || !data.has_log) && !is_repointed {
+        let is_db_replaced = seen.has_deleted_db && data.is_running;
+        if (!data.has_db || !data.has_log || is_db_replaced) && !is_repointed {
             return Outcome::Failed(self.of_vanished_files());
         }
         let named = settings.data_dir.display();

@@ -10,12 +10,15 @@ mod apply;
 mod facts;
 mod health;
 mod old_dirs;
+mod only_copy;
 mod rejoin;
 pub mod staged;
 mod standing;
 mod start;
 #[cfg(test)]
 mod tests;
+
+use std::path::PathBuf;
 
 use etcdsnap_engine::{
     ids::MemberId,
@@ -58,6 +61,15 @@ pub struct Plan {
     pub obstacle: Option<String>,
     /// The old dirs whose writes the user gives up by agreeing to this plan.
     pub dropped_dirs: Vec<DroppedDir>,
+    pub db_copy: Option<DbCopy>,
+}
+
+/// The copy of a deleted db that etcd still has open.
+#[derive(Clone, Debug)]
+pub struct DbCopy {
+    /// This is in the data dir, so that `doctor` finds the copy if the command fails.
+    pub path: PathBuf,
+    pub etcd_stop: Action,
 }
 
 /// Why a request must not run.
@@ -122,7 +134,7 @@ pub fn plan(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> 
     let mut plan = match (verb, standing.resumed_by(seen, request)?) {
         (_, Some(journal)) => resume(seen, journal)?,
         (Verb::Doctor, _) => return Ok(Plan::default()),
-        (Verb::Stop, _) => start::stop(seen, request)?,
+        (Verb::Stop, _) => start::stop(seen),
         (Verb::Start, _) => start::start(seen, request)?,
         (Verb::StartFrom, _) => start::start_from(seen, request)?,
         (Verb::Rejoin, _) => rejoin::rejoin(seen, request)?,
@@ -135,6 +147,7 @@ pub fn plan(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> 
         }
         Standing::Open(_) | Standing::None => None,
     };
+    only_copy::guard_stop(seen, request, &mut plan)?;
     require_machine(seen, &plan)?;
     // Whoever only starts a node may have put manifests away on purpose.
     let is_restore = plan.journal.iter().any(|it| it.goal != Goal::Rejoin);

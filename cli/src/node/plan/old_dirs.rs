@@ -217,13 +217,16 @@ impl Adviser<'_> {
         let Some(dir) = seen.dir_ahead().or_else(|| seen.counting_dirs().find(is_recent_fork))
         else {
             let is_open = |dir: &&OldDir| {
-                dir.relation == Relation::Unknown && dir.modified + CURRENT_SECONDS >= seen.now
+                let is_unread = dir.modified == 0 || dir.last_index == 0;
+                let is_recent = dir.modified + CURRENT_SECONDS >= seen.now;
+                dir.relation == Relation::Unknown && (is_recent || is_unread)
             };
             let dirs = seen.dirs_beside_present();
-            return match dirs.iter().map(|(dir, _)| *dir).find(is_open) {
-                Some(dir) => Outcome::NotChecked(format!(
+            let open_dir = dirs.iter().map(|(dir, _)| *dir).find(is_open);
+            return match open_dir.map(|dir| &dir.path).or(seen.unlisted_dirs.first()) {
+                Some(path) => Outcome::NotChecked(format!(
                     "cannot determine whether {} contains newer writes",
-                    dir.path.display()
+                    path.display()
                 )),
                 None => Outcome::Passed,
             };

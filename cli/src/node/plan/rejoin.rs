@@ -14,7 +14,7 @@ use super::{
 };
 use crate::node::{
     DroppedDir, Journal, NodeRequest, Observation,
-    observation::{Comparison, Listed, MemberStatus, Origin, Peer, Probed, Source},
+    observation::{Comparison, Listed, MemberStatus, Origin, Peer, Probed, Source, host_of},
 };
 
 pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
@@ -60,6 +60,7 @@ pub(super) fn rejoin(seen: &Observation, request: &NodeRequest) -> Result<Plan, 
         return Err(Refusal::new(Guard::NoMajority, message));
     }
     require_release(seen, cluster)?;
+    require_reachable_peer_url(seen, peer, &answering)?;
     plan.obstacle = (!absent.is_empty()).then(|| {
         format!(
             "etcd cannot add a member while another member is unreachable or is a learner. First run `etcdsnap doctor` on {}. If that machine is permanently gone, run `{}` here",
@@ -201,6 +202,31 @@ fn removals<'m>(
         return Err(Refusal::new(Guard::Obstacle, format!("--replace {name}: {problem}")));
     }
     Ok(removed)
+}
+
+/// A restore with etcdutl's defaults leaves a member that no other machine can reach.
+fn require_reachable_peer_url(
+    seen: &Observation,
+    peer: &Peer,
+    voters: &[&Listed],
+) -> Result<(), Refusal> {
+    const DEFAULT_URL: &str = "http://localhost:2380";
+
+    let [voter] = voters else { return Ok(()) };
+    let host = host_of(&peer.url).unwrap_or_default();
+    let is_on_this_machine = ["localhost", "127.0.0.1"].contains(&host)
+        || seen.settings.peer_urls.iter().any(|url| host_of(url) == Some(host));
+    if voter.peer_urls != [DEFAULT_URL] || is_on_this_machine {
+        return Ok(());
+    }
+
+    let right_url =
+        peer.peer_urls.iter().find(|url| *url != DEFAULT_URL).map_or("URL", String::as_str);
+    let message = format!(
+        "the member at {host} has the peer URL {DEFAULT_URL}, as after a restore with etcdutl's defaults, so no other node can join it. Run `etcdctl member update {} --peer-urls={right_url}` on that node",
+        voter.id
+    );
+    Err(Refusal::new(Guard::Obstacle, message))
 }
 
 fn require_release(seen: &Observation, cluster: &MemberStatus) -> Result<(), Refusal> {

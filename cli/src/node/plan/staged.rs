@@ -8,6 +8,7 @@ use super::{
     Guard, Refusal,
     apply::require_word,
     old_dirs::{Destination, data_dir_of},
+    only_copy::save_step,
 };
 use crate::node::{DroppedDir, NodeRequest, Observation, Verb, observation::DirComparison};
 
@@ -70,7 +71,7 @@ pub fn is_choice_to_go_back(seen: &Observation, request: &NodeRequest) -> bool {
 
 /// Whether `recover` reads the deleted db of the running etcd once that has stopped.
 pub fn rescues_deleted_db(seen: &Observation, request: &NodeRequest) -> bool {
-    request.verb == Verb::Recover && seen.has_deleted_db && !seen.data.has_db
+    request.verb == Verb::Recover && seen.has_deleted_db
 }
 
 /// Whether `recover` takes the node's own data. A cluster that etcd has founded by itself is no rival of the other inputs.
@@ -78,6 +79,8 @@ pub fn uses_own_data(seen: &Observation, request: &NodeRequest) -> bool {
     let has_others = request.inputs.len() > usize::from(seen.inputs.has_own);
     let is_filler = seen.founding.iter().any(|it| !it.is_used || seen.has_founded_by_itself());
     match request.verb {
+        // The deleted db has all writes, and the files in the data dir may not fit together.
+        Verb::Recover if seen.has_deleted_db => false,
         Verb::Recover => (seen.data.has_db || seen.data.has_log) && !(has_others && is_filler),
         _ => seen.inputs.has_own,
     }
@@ -103,23 +106,23 @@ pub fn judge(seen: &Observation, request: &NodeRequest, next: &Facts) -> Result<
             ),
         );
     }
-    // A server goes on with files that were deleted. They are gone once it stops, and nothing can set them aside.
+    let serves_other_db = !seen.data.has_db || seen.has_deleted_db;
     if let Some(local) =
-        seen.local.status().filter(|it| !seen.data.has_db && it.revision > next.revision)
+        seen.local.status().filter(|it| serves_other_db && it.revision > next.revision)
         && !rescues_deleted_db(seen, request)
     {
         lose(
             LossKind::Unsaved,
             format!(
-                "etcd serves revision {} from a db that is not in {}. If that db was deleted, stopping etcd loses the writes after \
-             revision {}. `etcdsnap save --endpoints` can still save those writes",
+                "etcd serves revision {} from a db that is not in {}, and the new data lacks the writes after \
+             revision {}",
                 local.revision,
                 seen.settings.data_dir.display(),
                 next.revision
             ),
         );
     }
-    let recovers = request.verb == Verb::Recover;
+    let recovers = request.verb == Verb::Recover && !seen.has_deleted_db;
     if let Some(founding) =
         seen.founding.as_ref().filter(|it| recovers && it.is_used && !uses_own_data(seen, request))
     {
@@ -149,14 +152,17 @@ fn add_old_dirs(seen: &Observation, request: &NodeRequest, next: &Facts, verdict
         revision: next.revision,
         modified: if uses_own { seen.now } else { seen.inputs.modified.unwrap_or_default() },
         comparisons: &next.dirs,
-        covers_present: uses_own,
+        // If a part of the present data cannot be recovered, an earlier copy may still have it.
+        covers_present: uses_own
+            && !next.losses.iter().any(|loss| matches!(loss.kind, LossKind::Input(_))),
         is_chosen: is_choice_to_go_back(seen, request),
         has_had_node: false,
     };
     for concern in seen.concerns(&result) {
         let (dir, path) = (concern.dir, data_dir_of(concern.dir));
         // The recovery itself accounts for every write of its inputs.
-        if request.inputs.iter().any(|input| dir.path.starts_with(input)) {
+        let is_rescued = dir.is_running && rescues_deleted_db(seen, request);
+        if is_rescued || request.inputs.iter().any(|input| dir.path.starts_with(input)) {
             continue;
         }
         let is_loss = concern.is_loss && request.verb == Verb::Recover;
@@ -176,7 +182,11 @@ fn add_old_dirs(seen: &Observation, request: &NodeRequest, next: &Facts, verdict
 
 impl Verdict {
     /// A dry run only shows the losses.
-    pub fn require_accepted(&self, request: &NodeRequest) -> Result<(), Refusal> {
+    pub fn require_accepted(
+        &self,
+        seen: &Observation,
+        request: &NodeRequest,
+    ) -> Result<(), Refusal> {
         let has = |kind| self.losses.iter().any(|it| it.kind == kind);
         if !self.losses.is_empty() && !request.accepts_loss && !request.is_dry_run {
             let dirs = self.losses.iter().filter_map(|loss| match &loss.kind {
@@ -201,7 +211,8 @@ impl Verdict {
             } else {
                 "the new data has known or possible data loss, so nothing was changed. Specify more inputs or add --accept-loss"
             };
-            return Err(Refusal::new(Guard::Loss, message));
+            let next = has(LossKind::Unsaved).then(|| save_step(seen, request));
+            return Err(Refusal { next, ..Refusal::new(Guard::Loss, message) });
         }
         Ok(())
     }

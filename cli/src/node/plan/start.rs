@@ -11,25 +11,13 @@ use crate::node::{
     observation::{FaultKind, Probed, Source, TroubleKind, overlap},
 };
 
-pub(super) fn stop(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
-    let mut plan = Plan { actions: seen.settings.layout.stop(), is_stop: true, ..Plan::default() };
-    if !seen.data.has_db
-        && !seen.old_dirs.iter().any(|it| it.is_running)
-        && seen.local.status().is_some()
-        && !matches!(seen.files, Probed::Unknown(_))
-    {
-        let loss =
-            "etcd is using a deleted db, so stopping etcd will destroy this copy of the data";
-        if seen.is_alone() {
-            let message = format!(
-                "{loss}, and no other member has a copy. Save a snapshot, and restore it with --apply"
-            );
-            return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
-        }
-        plan.warnings.push(format!("{loss}. `etcdsnap save --endpoints` can still save the data"));
+pub(super) fn stop(seen: &Observation) -> Plan {
+    Plan {
+        actions: seen.settings.layout.stop(),
+        is_stop: true,
+        warnings: Vec::from_iter(taken_majority(seen)),
+        ..Plan::default()
     }
-    plan.warnings.extend(taken_majority(seen));
-    Ok(plan)
 }
 
 /// Says so if the others cannot go on without this member.
@@ -166,7 +154,7 @@ pub(super) fn require_no_other_cluster(
 /// Starts what an exchange has stopped before it changed anything. `before` is the observation from before its stop.
 pub fn undo(before: &Observation, journal: &Journal) -> Vec<Action> {
     let layout = &before.settings.layout;
-    if journal.was_stopped || !before.data.has_log {
+    if journal.was_stopped || !before.data.has_log || before.has_deleted_db {
         return Vec::new();
     }
     let mut actions =

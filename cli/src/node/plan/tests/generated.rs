@@ -11,7 +11,7 @@ use crate::{
     node::{DroppedDir, Journal, NodeRequest, observation::*},
 };
 
-pub const REQUESTS: [&str; 12] = [
+pub const REQUESTS: [&str; 13] = [
     "restore /b --apply",
     "restore /b --apply --others-stopped",
     "recover --apply --others-stopped --accept-loss",
@@ -24,6 +24,7 @@ pub const REQUESTS: [&str; 12] = [
     "node start",
     "node stop",
     "node start --accept-loss",
+    "node stop --accept-loss",
 ];
 
 /// The node is `n1`. Member N has the peer URL `pN`, and the client URL `cN`.
@@ -70,7 +71,7 @@ impl Draw {
             return Reply::Silent(if self.one_in(5) { odd } else { ProbeError::Closed });
         }
         let details = Details {
-            version: "3.6.1".into(),
+            version: self.pick(["3.6.1", "3.6.16"]).into(),
             is_learner: self.members.iter().any(|it| it.id.0 == n && it.is_learner),
             has_no_space: self.one_in(20),
             corrupt: self.one_in(20).then_some(MemberId(1)).into_iter().collect(),
@@ -132,6 +133,8 @@ impl Draw {
         if self.one_in(2) {
             self.journal(&mut seen, requests);
         }
+        seen.has_deleted_db = !seen.local.is_closed() && self.one_in(10);
+        seen.client.rescued_revision = self.pick([None, None, Some(50)]);
         seen
     }
 

@@ -6,6 +6,7 @@ use serde_json::Value;
 use super::request;
 use crate::node::{
     Observation,
+    observation::LastRefusal,
     plan::{
         CheckResult, Step, advise, checks, confirm, plan,
         staged::{Facts, Loss, LossKind, Verdict, is_choice_to_go_back, judge, uses_own_data},
@@ -90,7 +91,9 @@ fn doctor_names_the_state_and_one_step() {
         deaf-kubelet-healthy | doctor | api-server: …without a revision bump… => etcdsnap node start
         deaf-kubelet-healthy /restore_after_kubelet/Known/isBumped=true | doctor | healthy: …
         deleted-files | doctor | no-data: … => etcdsnap recover rescued.db --apply
-        deleted-files /client/rescued_revision=9999 | doctor | no-data: … => etcdsnap restore rescued.db --apply
+        deleted-files /has_deleted_db=false /client/rescued_revision=9999 | doctor | no-data: … => etcdsnap restore rescued.db --apply
+        deleted-files /data/hasDb=true /data/hasLog=true /data/isRunning=true /client/rescued_revision=null | doctor --user root | no-data: …deleted db… => … etcdsnap save rescued.db --user root
+        deleted-files /local/Status/details/version="3.4.23" | doctor | no-data: … => etcdsnap recover --apply
         deleted-files /has_deleted_db=false | doctor | no-data: … => person: clients have written…
     "#;
     check(table, |seen, line| {
@@ -122,6 +125,9 @@ fn a_request_gets_its_actions_or_its_refusal() {
         idle-unit-chosen /data/hasDb=false /files="Skipped" | node stop | Loss: …
         idle-unit-chosen /inputs/from={"Known":["1",5]} | node start --from /d | NotStopped: …
         old-journal | restore /backup/last.db --apply | ends the last, begins …
+        deleted-files /data/hasDb=true | node stop | Loss: …no other member has a copy…
+        deleted-files /data/hasDb=true | node stop --accept-loss | begins …
+        deleted-files /data/hasLog=true /is_held=true | node start | Loss: …deleted db…
         old-journal | node stop | ends the last, begins …
         interrupted-early /local={"Silent":"Closed"} | restore /backup/last.db --apply | resumes …
         interrupted-early /local={"Silent":"Closed"} /leftovers/has_other_input=true | restore /backup/last.db --apply | ends the last, begins …
@@ -158,6 +164,7 @@ fn a_request_gets_its_actions_or_its_refusal() {
         after-recovery /peers/0/comparison={"Unknown":"gone"} | node rejoin | Unasked: gone
         after-recovery /peers/0/comparison={"Known":{"lacks_history":true}} | node rejoin | begins …no write history could be read…
         after-recovery /peers/0/comparison={"Known":{"lacks_history":true}} /data/hasLog=false /data/revision=1 | node rejoin | begins …] []
+        after-recovery /peers/0/reply/Status/members/0/peer_urls=["http://localhost:2380"] | node rejoin | Obstacle: …etcdctl member update…
         after-restore | node rejoin | begins …
         wrote-after-restore | node rejoin | Loss: …written-afterwards…
         doctor-stops-right-cluster | node rejoin | Loss: …
@@ -234,7 +241,8 @@ fn the_next_data_needs_the_users_word_for_what_it_lacks() {
         judge(seen, &asked, &next).map_or_else(
             |refusal| format!("{:?}", refusal.guard),
             |it| {
-                let word = if it.require_accepted(&asked).is_ok() { "accepted" } else { "refused" };
+                let word =
+                    if it.require_accepted(seen, &asked).is_ok() { "accepted" } else { "refused" };
                 format!(
                     "{:?} {word} {:?}",
                     Vec::from_iter(it.losses.iter().map(|it| &it.kind)),
@@ -246,6 +254,21 @@ fn the_next_data_needs_the_users_word_for_what_it_lacks() {
     check(
         "moved-data | recover /b --apply | false\nidle-unit-chosen | recover /b --apply | true",
         |seen, line| uses_own_data(seen, &request(line)).to_string(),
+    );
+}
+
+#[test]
+fn an_earlier_copy_counts_only_if_the_present_data_is_not_fully_recovered() {
+    let seen = observed(r#"stale-copy-started /old_dirs/0/relation="behind""#);
+    let dropped_dirs = |losses| {
+        let next = Facts { losses, ..Facts::default() };
+        judge(&seen, &request("recover /b --apply"), &next).unwrap().dropped_dirs.len()
+    };
+
+    assert_eq!(dropped_dirs(Vec::new()), 0);
+    assert_eq!(
+        dropped_dirs(vec![Loss { kind: LossKind::Input("WAL".into()), text: String::new() }]),
+        1
     );
 }
 
@@ -302,4 +325,29 @@ fn what_changes_before_the_stop_is_decided_again() {
         verdict.is_worse(Some(&[]), &asked.line.clone().switched("--accept-loss").into()).is_err()
     );
     assert!(!verdict.is_worse(Some(&verdict.losses), &asked).unwrap());
+}
+
+#[test]
+fn doctor_does_not_repeat_a_command_that_was_refused() {
+    let mut seen = observed("red-hat-unit");
+    let mut step_after = |refused: &str| {
+        let words = refused.split(' ').map(str::to_owned).collect();
+        seen.last_refusal = Some(LastRefusal { words, ..LastRefusal::default() });
+        advise(&seen, &request("doctor")).step
+    };
+
+    assert!(matches!(step_after("restore /b --apply"), Step::Person(_)));
+    assert!(matches!(step_after("recover /b --apply"), Step::Run(_)));
+    assert!(matches!(step_after("restore /b --apply --rev=5"), Step::Run(_)));
+}
+
+#[test]
+fn a_directory_that_cannot_be_listed_does_not_pass() {
+    let mut seen = observed("no-false-alarm");
+    seen.unlisted_dirs.push("/var/lib/etcd-ssd".into());
+
+    let all = checks(&seen, &request("doctor"));
+
+    let check = all.iter().find(|check| check.name == "old-dirs").unwrap();
+    assert_eq!(check.result, CheckResult::NotChecked);
 }

@@ -126,7 +126,10 @@ fn goes_on(seen: &Observation, doctor: &NodeRequest) -> Option<bool> {
     Some(match outcome {
         Ok(plan) => plan.is_resumed || (plan.ended.is_some() && !must_resume),
         Err(refusal) if must_resume => {
-            matches!(refusal.guard, Guard::Fault(_) | Guard::SecondCluster)
+            let must_save = refusal.guard == Guard::Loss
+                && (seen.has_deleted_db || !seen.data.has_db)
+                && matches!(seen.local, Reply::Status(_));
+            must_save || matches!(refusal.guard, Guard::Fault(_) | Guard::SecondCluster)
         }
         Err(refusal) => refusal.guard != Guard::HalfMoved,
     })
@@ -149,6 +152,7 @@ fn is_well(seen: &Observation) -> bool {
         && seen.data.has_db
         && seen.data.has_log
         && !seen.is_held
+        && !seen.has_deleted_db
         && !is_proven_split(seen)
         && (seen.data.is_running || seen.old_dirs.iter().all(|dir| !dir.is_running))
         && kept_dirs(seen).all(|dir| ![Relation::Ahead, Relation::Forked].contains(&dir.relation))
@@ -249,14 +253,31 @@ fn recovers_without_passing_over(
     let verdict = staged::judge(seen, asked, &next).ok()?;
     Some(
         passed.iter().all(|dir| is_named(dir, verdict.losses.iter().map(|loss| &loss.text)))
-            && verdict.require_accepted(asked).is_ok() == asked.line.has("--accept-loss"),
+            && verdict.require_accepted(seen, asked).is_ok() == asked.line.has("--accept-loss"),
     )
 }
 
 /// `node start` asks for its flag only if another dir continues the present history.
 fn start_refuses_only_an_outdated_copy(seen: &Observation, asked: &NodeRequest) -> Option<bool> {
     let refusal = plan(seen, asked).err().filter(|_| asked.line.verb() == "node start")?;
-    Some(refusal.guard != Guard::Loss || kept_dirs(seen).any(|dir| dir.relation == Relation::Ahead))
+    let may_use_deleted_db = seen.has_deleted_db || !seen.data.has_db;
+    Some(
+        refusal.guard != Guard::Loss
+            || may_use_deleted_db
+            || kept_dirs(seen).any(|dir| dir.relation == Relation::Ahead),
+    )
+}
+
+fn keeps_the_only_db(seen: &Observation, asked: &NodeRequest, plan: &Plan) -> Option<bool> {
+    let stops = [Action::Hold("etcd".into()), Action::StopContainers];
+    let stop = plan.actions.iter().find(|it| seen.has_deleted_db && stops.contains(it))?;
+
+    let is_copied = plan.db_copy.iter().any(|copy| copy.etcd_stop == *stop);
+    let is_accepted = asked.line.has("--accept-loss") && !plan.losses.is_empty();
+    let is_on_peer = seen.peers.iter().filter_map(|peer| led(&peer.reply)).any(|peer| {
+        matches!(&seen.local, Reply::Status(own) if own.cluster == peer.cluster && own.revision <= peer.revision)
+    });
+    Some(is_copied || is_accepted || is_on_peer)
 }
 
 #[test]
@@ -271,6 +292,7 @@ fn no_plan_and_no_advice_breaks_a_rule() {
             planned.and_then(|it| starts_only_on_whole_data(&seen, it)),
             planned.and_then(|it| founds_only_beside_silence(&seen, asked, it)),
             planned.and_then(|it| removes_only_beside_a_majority(&seen, asked, it)),
+            planned.and_then(|it| keeps_the_only_db(&seen, asked, it)),
             goes_on(&seen, &doctor),
             planned.and_then(|it| stops_only_what_starts(&seen, it)),
             (advice.state == State::Healthy).then(|| is_well(&seen)),

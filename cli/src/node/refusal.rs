@@ -1,0 +1,72 @@
+//! Remembers that `--apply` has refused its inputs, so that `doctor` does not advise the same
+//! command again. The planner cannot foresee such a refusal, because it does not read the inputs.
+
+use std::{fs, path::Path};
+
+use serde::{Deserialize, Serialize};
+
+use super::{Host, Observation, files, plan::RESCUED};
+use crate::request::Request;
+
+const FILE: &str = "/run/etcdsnap-refusal.json";
+/// The user may have fixed the cause in a way that no observation shows.
+const REMEMBERED_SECONDS: i64 = 600;
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct LastRefusal {
+    /// The command, its inputs, and the flags that select the data.
+    pub words: Vec<String>,
+    pub message: String,
+    /// A command that makes progress and needs no decision.
+    pub next: Option<String>,
+    /// In Unix seconds.
+    pub time: i64,
+    /// The refusal holds only while this stays the same.
+    pub situation: String,
+}
+
+impl LastRefusal {
+    pub fn store(host: &Host<'_>, seen: &Observation, message: String, next: Option<String>) {
+        if host.request.is_dry_run {
+            return;
+        }
+
+        let words = host.request.line.identity();
+        let situation = describe_situation(seen, &words);
+        let refusal = Self { words, message, next, time: seen.now, situation };
+
+        // Without the file, `doctor` only repeats itself.
+        let text = serde_json::json!(refusal).to_string();
+        let _unstored = files::write(FILE.as_ref(), text.as_bytes(), 0o600);
+    }
+
+    pub(super) fn load(seen: &Observation) -> Option<Self> {
+        let last: Self = serde_json::from_slice(&fs::read(FILE).ok()?).ok()?;
+        let is_recent = seen.now - last.time < REMEMBERED_SECONDS;
+        (is_recent && last.situation == describe_situation(seen, &last.words)).then_some(last)
+    }
+
+    /// Whether `advised` is the refused command. Its placeholder BACKUP stands for any path.
+    pub fn is_of(&self, advised: &Request) -> bool {
+        let matches = |(advised, typed): (&String, &String)| match advised.as_str() {
+            "BACKUP" => !typed.starts_with("--"),
+            RESCUED => Path::new(typed).ends_with(RESCUED),
+            _ => advised == typed,
+        };
+        let advised = advised.identity();
+        advised.len() == self.words.len() && advised.iter().zip(&self.words).all(matches)
+    }
+}
+
+/// Describes the node's data, and the input files among `words`.
+fn describe_situation(seen: &Observation, words: &[String]) -> String {
+    let paths = words.iter().map(Path::new).filter(|path| path.is_absolute());
+    let input_times =
+        Vec::from_iter(paths.filter_map(|path| path.metadata().ok()?.modified().ok()));
+    let old_dirs = Vec::from_iter(seen.counting_dirs().map(|dir| &dir.path));
+
+    // The revision of a serving member grows all the time.
+    let revision = seen.data.revision.filter(|_| seen.local.with_leader().is_none());
+    let data_dir = seen.settings.data_dir.display();
+    format!("{data_dir} {:?} {revision:?} {old_dirs:?} {input_times:?}", seen.data.cluster)
+}
