@@ -218,11 +218,19 @@ class Admin:
             cluster.learner = None
             self.refusals.clear()
             return "removed a learner"
+        if update := re.search(
+            r"member at (\S+) .*?`etcdctl (member update \w+)", told
+        ):
+            [node] = (it for it in cluster.nodes if address(it) == update[1])
+            at(node, f"ctl {update[2]} --peer-urls={cluster.peer_url(node)}")
+            return "corrected a peer URL"
         if any(it.task and it.state == "two-clusters" for it in answers.values()):
             forks = {"forced", "hasty-recover", "wiped", "no-wal", "old-disk"}
             if forks & {fault for fault, _ in self.outage.faults}:
                 raise Choice("has to choose between two clusters")
         if deed := self.correct_settings(answers) or self.name_cluster(answers):
+            return deed
+        if deed := self.move_member_dir(answers):
             return deed
         has_task = any(
             it.task and it.state in ("two-clusters", "alarm") for it in answers.values()
@@ -231,7 +239,7 @@ class Admin:
             raise Choice("has to choose between clusters that all take writes")
         if self.judge.has_complete_state():
             return None
-        for (node, line), said in list(self.refusals.items()):
+        for (node, line), said in reversed(list(self.refusals.items())):
             flag = "-e etcd_accept_loss=true" if node == "w4" else "--accept-loss"
             is_asked = re.search("accept.loss", said) and flag not in line
             if is_asked and self.obey(node, f"{line} {flag}"):
@@ -267,6 +275,13 @@ class Admin:
             if used != named and {used, named} <= set(paths):
                 at(node, f"setting DATA_DIR={used}")
                 return "corrected the data dir in the settings"
+        return None
+
+    def move_member_dir(self, answers: dict[str, Advice]) -> str | None:
+        for node, advice in answers.items():
+            if re.search(r"Move \S+/member elsewhere", advice.task or ""):
+                at(node, "move_data inside")
+                return "moved the member dir, as doctor asked"
         return None
 
     def name_cluster(self, answers: dict[str, Advice]) -> str | None:

@@ -100,6 +100,21 @@ class Cluster:
             f" setting SNAPSHOT_COUNT=10 NAME={self.names[self.nodes.index(node)]}"
             f" {self.initial_cluster()}; systemctl daemon-reload",
         )
+        if setup.has_wal_dir:
+            at(node, "own /srv/wal; setting WAL_DIR=/srv/wal/log")
+
+    def purge_and_compact(self) -> None:
+        """Lets every member drop its present WAL segments and its history."""
+        newest = each(self.nodes, "last_segment")
+        for node in self.nodes:
+            at(node, f"fill_segment {newest[node]}")
+        at(self.nodes[0], "take_raft_snapshot; compact_history")
+
+        # etcd purges at its start, and otherwise only every 30 seconds.
+        each(self.nodes, "setting MAX_WALS=1; systemctl restart --no-block etcd")
+        for node in self.nodes:
+            at(node, f"within 90 test ! -e {newest[node]}")
+        each(self.nodes, "within 90 serves; within 30 ctl defrag")
 
     def peer_url(self, node: str) -> str:
         is_plain = self.setup.tls == "plain" and not self.setup.is_kubeadm

@@ -1,7 +1,8 @@
 """What a seed draws: a cluster, and the faults of each of its outages."""
 
 import random
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Literal
 
 TLS = {
     "plain": ":",
@@ -18,7 +19,7 @@ SCRIPTS = {
     "bad-db": "bad_db; start",
     "no-db": "crash; rm -f $member/snap/db; start",
     "bad-wal": "bad_wal; start",
-    "no-wal": "crash; rm -rf $member/wal; start",
+    "no-wal": "crash; rm -rf $(wal_dir); start",
     "old-disk": "old_disk; start",
     "owner": "crash; [[ ! -d $member ]] || chown -R root: $member; start",
     "removed": 'within 8 ctl member remove "$(id_of $HOSTNAME)" || true',
@@ -55,6 +56,16 @@ BLANK = ("blank", "blank-alone", "blank-all-down")
 BY_HAND = (*SCRIPTS_BY_HAND, *ETCDUTL, *BLANK, "all-down")
 BY_HAND_OF_SEVERAL = {"only-itself", "wiped-alone", "blank-alone", "blank-all-down"}
 
+# Seeds from this one on draw old members, which have a purged WAL and a compacted db.
+# Some have a separate WAL dir.
+FIRST_SEED_OF_OLD_MEMBERS = 200_000
+SCRIPTS_OF_OLD_MEMBERS = {
+    "db-deleted": "rm -f $member/snap/db",
+    "db-replaced": "replace_db",
+}
+Purge = Literal["never", "before the backup", "after the backup"]
+PURGES: dict[Purge, int] = {"never": 1, "before the backup": 4, "after the backup": 4}
+
 
 @dataclass(frozen=True)
 class Setup:
@@ -64,6 +75,7 @@ class Setup:
     has_password: bool = False
     # Whether the admin gives credentials as variables, rather than as flags.
     exports: bool = False
+    has_wal_dir: bool = False
 
     @property
     def is_kubeadm(self) -> bool:
@@ -72,7 +84,7 @@ class Setup:
     def __str__(self) -> str:
         words = [f"{self.size} of {self.release}"] + [self.tls] * (not self.is_kubeadm)
         words += ["password"] * self.has_password + ["exported"] * self.exports
-        return " ".join(words)
+        return " ".join(words + ["wal-dir"] * self.has_wal_dir)
 
 
 @dataclass(frozen=True)
@@ -83,6 +95,7 @@ class Outage:
     # Whether the clients write between the faults.
     drifts: bool = False
     killed_at: int = 3
+    purge: Purge = "never"
 
     @staticmethod
     def parse(text: str) -> "Outage":
@@ -90,14 +103,19 @@ class Outage:
         return Outage(tuple((fault, int(n) - 1) for fault, n in pairs), drifts=True)
 
     def __str__(self) -> str:
-        return " ".join(f"{fault}@{place + 1}" for fault, place in self.faults)
+        faults = " ".join(f"{fault}@{place + 1}" for fault, place in self.faults)
+        return faults if self.purge == "never" else f"{faults}, purged {self.purge}"
 
 
 FIXED = [
-    Outage((("bad-db", 2), ("interrupted", 2))),
+    Outage((("bad-db", 2), ("interrupted", 2)), purge="after the backup"),
     Outage((("down", 0), ("emptied", 1)), drifts=True),
     Outage((("replaced", 1),)),
 ]
+
+
+def has_old_members(seed: str) -> bool:
+    return seed.isdigit() and int(seed) >= FIRST_SEED_OF_OLD_MEMBERS
 
 
 def draw_setup(seed: str, is_kubeadm: bool) -> Setup:
@@ -106,7 +124,13 @@ def draw_setup(seed: str, is_kubeadm: bool) -> Setup:
         return Setup(dice.choice((1, 3, 3)), "kubeadm")
     size, release = dice.choice((1, 2, 3, 3, 3, 3)), f"3.{dice.randint(4, 7)}"
     tls = dice.choice(list(TLS))
-    return Setup(size, release, tls, dice.random() < 0.35, dice.random() < 0.5)
+    setup = Setup(size, release, tls, dice.random() < 0.35, dice.random() < 0.5)
+    if not has_old_members(seed):
+        return setup
+
+    # A purged WAL matters most where no other member has a copy of the db.
+    size = dice.choice((1, 1, 2, 3, 3))
+    return replace(setup, size=size, has_wal_dir=dice.random() < 0.3)
 
 
 def draw_outage(seed: str, number: int, setup: Setup) -> Outage:
@@ -122,6 +146,11 @@ def draw_outage(seed: str, number: int, setup: Setup) -> Outage:
     faults = dice.choices(kinds, k=dice.randint(1, 3))
     if seed.isdigit() and int(seed) >= FIRST_SEED_BY_HAND and not setup.is_kubeadm:
         faults = mix_in_by_hand(dice, faults, setup)
+    purge: Purge = "never"
+    if has_old_members(seed) and not setup.is_kubeadm:
+        [purge] = dice.choices(list(PURGES), list(PURGES.values()))
+        if dice.random() < 0.2:
+            faults[-1] = dice.choice(list(SCRIPTS_OF_OLD_MEMBERS))
     if len(faults) > 1 and dice.random() < 0.25:
         faults[-1] = "interrupted"
     places = dice.sample(range(setup.size), setup.size) * 3
@@ -130,12 +159,16 @@ def draw_outage(seed: str, number: int, setup: Setup) -> Outage:
         first=dice.randrange(setup.size),
         drifts=dice.choice((False, True)),
         killed_at=dice.randint(1, 7),
+        purge=purge,
     )
 
 
 def mix_in_by_hand(dice: random.Random, faults: list[str], setup: Setup) -> list[str]:
     """Replaces the first fault in three of four outages, and each later one in two of five."""
     kinds = [it for it in BY_HAND if setup.size > 1 or it not in BY_HAND_OF_SEVERAL]
+    if setup.has_wal_dir:
+        # The judge could not tell which of two data dirs the WAL belongs to.
+        kinds = [it for it in kinds if not it.startswith("repointed")]
     return [
         dice.choice(kinds) if dice.random() < (0.4 if index else 0.75) else fault
         for index, fault in enumerate(faults)

@@ -5,23 +5,28 @@ import time
 
 from admin import REJOIN, Admin
 from cluster import BACKUP, OBSERVATIONS
-from draws import BLANK, ETCDUTL, SCRIPTS, SCRIPTS_BY_HAND
+from draws import BLANK, ETCDUTL, SCRIPTS, SCRIPTS_BY_HAND, SCRIPTS_OF_OLD_MEMBERS
 from machines import MACHINES, address, at, attempt, each, host
 
 
 def prepare(admin: Admin) -> None:
     """Takes the backup and the old copies, and waits for later writes."""
     cluster, nodes = admin.cluster, admin.cluster.nodes
+    if admin.outage.purge == "before the backup":
+        cluster.purge_and_compact()
     saved = at("w4", f"more 1; snapshot {nodes[0]} {BACKUP}")
     admin.judge.saved = set(saved.split())
-    each(nodes, f"rm -rf {OBSERVATIONS}; scp -qr w4:/backup /")
+    each(nodes, f"rm -rf {OBSERVATIONS} rescued*.db; scp -qr w4:/backup /")
     cluster.predecessors.clear()
     if not cluster.setup.is_kubeadm:
         each(nodes, f"! lists_only_itself || setting {cluster.initial_cluster()}")
     for fault, place in admin.outage.faults:
-        if fault.startswith(("old-disk", "stale-copy", "repointed")):
+        if fault.startswith(("old-disk", "stale-copy", "repointed", "db-replaced")):
             at(nodes[place], "copy_disk")
     at("w4", f"more {len(nodes) + 1}")
+    if admin.outage.purge == "after the backup":
+        cluster.purge_and_compact()
+        at("w4", "more 1")
 
 
 def inflict_all(admin: Admin) -> None:
@@ -108,4 +113,4 @@ def inflict(admin: Admin, fault: str, place: int) -> None:
             if fault != "blank":
                 at(node, "list_only_itself")
         case _:
-            at(node, (SCRIPTS | SCRIPTS_BY_HAND)[fault])
+            at(node, (SCRIPTS | SCRIPTS_BY_HAND | SCRIPTS_OF_OLD_MEMBERS)[fault])

@@ -24,6 +24,7 @@ import sys
 import time
 from collections import Counter
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 from shlex import quote
 
@@ -85,7 +86,10 @@ def main() -> None:
         setup = draw_setup(seed, is_kubeadm)
         outages = [draw_outage(seed, n, setup) for n in range(count)]
         if chosen := os.environ.get("FAULTS"):
-            outages = [Outage.parse(text) for text in chosen.split(",")]
+            outages = [
+                replace(Outage.parse(text), purge=draw_outage(seed, n, setup).purge)
+                for n, text in enumerate(chosen.split(","))
+            ]
         plans.append((seed, setup, outages))
     tally: Counter[str] = Counter(well=0, person=0, stuck=0, harm=0)
     lines = []
