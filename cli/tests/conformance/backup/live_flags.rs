@@ -248,12 +248,7 @@ fn explained(line: Line, dir: &Path) -> Result<()> {
             &server,
             CLIENT,
             2,
-            &[
-                reason,
-                &format!("subject CN={name}, issuer CN="),
-                "valid from",
-                "next: etcdsnap save",
-            ],
+            &[reason, &format!("subject CN={name}, issuer CN="), "valid from"],
         )?;
         save(&server, "--insecure-skip-tls-verify", 0, &[])?;
     }

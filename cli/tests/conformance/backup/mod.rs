@@ -15,6 +15,7 @@ pub mod one_pass_restore;
 pub mod packings;
 pub mod plaintext;
 pub mod proven;
+pub mod replacing;
 pub mod retention;
 pub mod saving;
 pub mod shelf;
@@ -37,6 +38,7 @@ pub fn trials(suite: &mut Suite) {
     one_pass_restore::trials(suite);
     shelf::trials(suite);
     retention::trials(suite);
+    replacing::trials(suite);
     live::trials(suite);
     proven::trials(suite);
     live_flags::trials(suite);

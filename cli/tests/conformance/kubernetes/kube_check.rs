@@ -108,7 +108,7 @@ fn sound(dir: &Path) -> Result<()> {
         desk.expect(&format!("{check} --encryption-config encryption.json"), 0, &clean)?;
         desk.expect(&format!("{check} -q"), 1, &[clean[0], "encrypted and not checked"])?;
         write_plain_configuration(&desk.dir)?;
-        let lost = ["/registry/secrets/", "repair: correct the encryption configuration"];
+        let lost = ["/registry/secrets/", "probably the wrong file"];
         desk.expect(&format!("{check} --encryption-config encryption.json"), 1, &lost)?;
     }
     Ok(())
@@ -248,7 +248,7 @@ fn repairs(dir: &Path) -> Result<()> {
         ensure!(bench.cluster.kubectl(&["delete", "--raw", path]).is_err(), "{path} was deleted");
     }
     bench.run("etcdsnap save --endpoints URL now.db")?;
-    let said = bench.desk.expect("etcdsnap kube check now.db", 1, &["3 broken"])?;
+    let said = bench.desk.expect("etcdsnap kube check now.db --verbose", 1, &["3 broken"])?;
     for repair in said.split("  repair: ").skip(1) {
         bench.run(repair.lines().nth(1).context("no command")?)?;
     }

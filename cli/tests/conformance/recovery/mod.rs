@@ -15,6 +15,7 @@ pub mod memberships;
 pub mod mended;
 pub mod new_wal;
 pub mod partial_logs;
+pub mod permissions;
 pub mod power_cut;
 pub mod rebuilt;
 pub mod starting;
@@ -22,6 +23,7 @@ pub mod statements;
 pub mod troubles;
 pub mod typed;
 pub mod ward;
+pub mod wiped;
 
 use crate::support::suite::Suite;
 
@@ -45,5 +47,7 @@ pub fn trials(suite: &mut Suite) {
     advised::trials(suite);
     diverged::trials(suite);
     typed::trials(suite);
+    wiped::trials(suite);
+    permissions::trials(suite);
     statements::trials(suite);
 }

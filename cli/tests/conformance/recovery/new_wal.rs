@@ -21,6 +21,7 @@ pub fn trials(suite: &mut Suite) {
     suite.add("new_wal::skipped_writes_are_no_loss", needs(), |dir| lost_wal(dir, 30, false));
     suite.add("new_wal::writes_after_the_db_are_kept", needs(), |dir| lost_wal(dir, 3, true));
     suite.add("new_wal::writes_under_a_copied_db_are_a_loss", needs(), copied_db);
+    suite.add("new_wal::writes_beside_a_swapped_data_dir_are_a_loss", needs(), swapped_data_dir);
 }
 
 /// Tries `count` puts, and returns the keys of those that were acknowledged.
@@ -73,5 +74,20 @@ fn copied_db(dir: &Path) -> Result<()> {
     stopped_with_keys(spec, "young", 3)?;
     fs::rename(dir.join("old/member/snap/db"), dir.join("etcd/member/snap/db"))?;
     Desk::new(dir).expect("etcdsnap recover etcd --data-dir recovered", 1, &["young00"])?;
+    Ok(())
+}
+
+/// With a separate WAL dir, the times of the files are those of a WAL that was lost.
+fn swapped_data_dir(dir: &Path) -> Result<()> {
+    let mut spec = Spec::single(Line::V34, &dir.join("etcd"), &free_url()?);
+    spec.wal_dir = Some(dir.join("wal"));
+    let (spec, _) = stopped_with_keys(spec, "old", 30)?;
+    let desk = Desk::new(dir);
+    desk.ok("mv etcd old; rm -r wal; sleep 3")?;
+    let (spec, _) = stopped_with_keys(spec, "young", 3)?;
+    desk.ok("rm -r etcd; mv old etcd")?;
+    Member::start(spec)?.sigkill()?;
+
+    desk.expect("etcdsnap recover etcd --wal-dir wal --data-dir recovered", 1, &["young00"])?;
     Ok(())
 }

@@ -14,12 +14,13 @@ use crate::support::{
 };
 
 /// The cases of a group share their lives, which cost more than their nights.
-const CASES: [(&str, &str); 5] = [
+const CASES: [(&str, &str); 6] = [
     (
         "folders",
         "suggestion-forgets-flags copy-in-backup-folder packed-folder-copied backups-in-data-dir foreign-files-in-folder",
     ),
     ("second_outage", "second-outage-before-backup"),
+    ("old_member", "truncated-old-member"),
     ("left_behind", "history-left-behind"),
     ("abandoned", "abandoned-backup-wins"),
     ("mishaps", "log-after-rollback mishap-stays-a-doubt"),

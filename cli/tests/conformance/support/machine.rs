@@ -25,12 +25,14 @@ pub enum Ability {
     CountingReads,
     /// Gives a process a loopback network and mounts of its own.
     OwnNetwork,
+    /// Gives files to other users, and runs programs as them.
+    OtherUsers,
 }
 
 impl Ability {
     /// Returns why this machine lacks the ability, or `None`.
     pub fn missing(self) -> Option<String> {
-        static PROBED: [OnceLock<Option<String>>; 5] = [const { OnceLock::new() }; 5];
+        static PROBED: [OnceLock<Option<String>>; 6] = [const { OnceLock::new() }; 6];
         let probe = || self.probe().err().map(|error| format!("no {self:?} here: {error:#}"));
         PROBED[self as usize].get_or_init(probe).clone()
     }
@@ -51,6 +53,7 @@ impl Ability {
             }
             Ability::Mounting => succeeds(dir.path(), &private, &format!("mkdir out; {TMPFS}")),
             Ability::OwnNetwork => succeeds(dir.path(), &["unshare", "--net", "--mount"], "true"),
+            Ability::OtherUsers => succeeds(dir.path(), &[], "chown 54321:54321 ."),
             Ability::LoopDevices => {
                 let script = format!(
                     "mkdir -p work/out; cd work; {FORMAT}; {EXT4}; ls /sys/dev/block/$(mountpoint -d out)/loop"

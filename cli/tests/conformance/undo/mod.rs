@@ -2,6 +2,7 @@
 
 mod changes;
 mod chapter;
+mod deletion_runs;
 mod drill;
 mod failures;
 mod lives;
@@ -40,6 +41,7 @@ pub fn trials(suite: &mut Suite) {
     lives::trials(suite);
     changes::trials(suite);
     writers::trials(suite);
+    deletion_runs::trials(suite);
     drill::trials(suite);
     mounts::trials(suite);
     failures::trials(suite);

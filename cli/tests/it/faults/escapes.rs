@@ -118,7 +118,8 @@ fn the_undo_of_a_deletion_in_the_wal_names_that_key_or_is_left_out() {
 #[test]
 fn the_repair_of_an_object_deletes_that_key_or_has_no_command() {
     let dir = files();
-    let text = shown(dir.path(), "kube check backups/2.db".split(' '));
+    assert!(!shown(dir.path(), "kube check backups/2.db".split(' ')).contains("etcdctl del"));
+    let text = shown(dir.path(), "kube check backups/2.db --verbose".split(' '));
     let mut expected = passable("/registry/pods/bad/");
     expected.retain(|key| str::from_utf8(key).is_ok());
     assert_eq!(typed(&text, "etcdctl del", 1), expected, "{text}");

@@ -291,7 +291,7 @@ fn a_member_that_changes_during_the_read_is_refused() {
 }
 
 #[test]
-fn damage_below_a_running_server_is_first_a_reason_to_stop_it() {
+fn damage_below_a_running_server_is_first_a_reason_to_take_a_snapshot() {
     let dir = unpack("clean-36");
     let db = dir.path().join("data/member/snap/db");
     let mut bytes = fs::read(&db).unwrap();
@@ -308,7 +308,7 @@ fn damage_below_a_running_server_is_first_a_reason_to_stop_it() {
         let output = etcdsnap(&args);
         let said = String::from_utf8_lossy(&output.stderr);
         assert_eq!(output.status.code(), Some(1), "{args:?}: {said}");
-        assert!(said.contains("stop it first"), "{args:?}: {said}");
+        assert!(said.contains("take a snapshot of the running member"), "{args:?}: {said}");
     }
 }
 

@@ -8,6 +8,7 @@ pub mod help;
 pub mod host_guard;
 pub mod layering;
 pub mod mistakes;
+pub mod mistyped;
 pub mod shell;
 pub mod spelling;
 pub mod terminal;

@@ -14,6 +14,7 @@ pub mod joining;
 pub mod mending;
 pub mod node_steps;
 pub mod odd_dirs;
+pub mod other_products;
 pub mod pinned;
 pub mod recover;
 pub mod restored_logs;

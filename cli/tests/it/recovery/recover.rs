@@ -321,7 +321,9 @@ fn a_healthy_cluster_takes_a_few_lines() {
         "{short}"
     );
     assert!(
-        !short.contains("note: ") && shown(dir, "doctor n1 n2 n3 --verbose", 0).contains("note: ")
+        short.matches("note: ").count() == 1
+            && short.contains("[newly-founded]")
+            && shown(dir, "doctor n1 n2 n3 --verbose", 0).matches("note: ").count() > 1
     );
 
     let _locks = crate::recovery::health::as_if_running(&dir.join("n1"));
@@ -330,7 +332,7 @@ fn a_healthy_cluster_takes_a_few_lines() {
         running.starts_with("HEALTHY: 1 member is running") && !running.contains("lost"),
         "{running}"
     );
-    assert!(shown(dir, "recover n1 n2 --all-members new", 2).contains("stop it first"));
+    assert!(shown(dir, "recover n1 n2 --all-members new", 2).contains("a server is running"));
 }
 
 #[test]

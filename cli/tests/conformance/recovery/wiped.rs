@@ -1,0 +1,106 @@
+//! Members lose their data dir or their db, and etcd starts again on what is left.
+
+use std::{
+    fs,
+    path::Path,
+    thread::sleep,
+    time::{Duration, SystemTime},
+};
+
+use anyhow::{Context as _, Result, ensure};
+use etcdsnap_engine::time::Time;
+use serde_json::json;
+
+use crate::support::{
+    gateway::key,
+    peers::{Line, Needs},
+    server::{Member, Spec, free_url, start_cluster},
+    suite::Suite,
+    workdir::Desk,
+};
+
+pub fn trials(suite: &mut Suite) {
+    let needs = || Needs::lines(&[Line::V36]);
+    suite.add("wiped::a_cluster_with_a_wiped_voter_is_not_healthy", needs(), wiped_voter);
+    suite.add("wiped::the_db_of_a_failed_start_is_no_divergence", needs(), failed_start);
+    suite.add("wiped::a_sole_member_is_noticed_and_its_backup_is_kept", needs(), wiped_sole_member);
+}
+
+pub fn put_keys(member: &Member, prefix: &str, count: usize) -> Result<()> {
+    for number in 0..count {
+        member
+            .gateway()
+            .call("kv/put", &json!({ "key": key(format!("{prefix}{number}").as_bytes()) }))?;
+    }
+    Ok(())
+}
+
+fn start_and_fail(spec: Spec) -> Result<()> {
+    let mut member = Member::spawn(spec)?;
+    for _ in 0..600 {
+        if member.has_ended()? {
+            return Ok(());
+        }
+        sleep(Duration::from_millis(100));
+    }
+    anyhow::bail!("etcd is still running: {}", member.log()?)
+}
+
+fn wiped_voter(dir: &Path) -> Result<()> {
+    let mut members = start_cluster(Spec::cluster(Line::V36, dir, 3)?)?;
+    put_keys(&members[0], "/app/", 10)?;
+    let wiped = members.remove(0).sigterm()?;
+    fs::remove_dir_all(&wiped.data_dir)?;
+    start_and_fail(wiped)?;
+
+    let answer = Desk::new(dir).expect("etcdsnap doctor m0 m1 m2", 1, &["member add m0"])?;
+
+    ensure!(answer.starts_with("RECOVERABLE: 1 voting member has lost its data"), "{answer}");
+    ensure!(
+        !answer.contains("stop it first") && !answer.contains("no recovery is required"),
+        "{answer}"
+    );
+    Ok(())
+}
+
+fn failed_start(dir: &Path) -> Result<()> {
+    let mut specs = Spec::cluster(Line::V36, dir, 2)?;
+    specs.iter_mut().for_each(|spec| spec.extra.push("--snapshot-count=10".into()));
+    let members = start_cluster(specs.clone())?;
+    put_keys(&members[0], "/app/", 25)?;
+    sleep(Duration::from_secs(2));
+    members.into_iter().try_for_each(Member::sigkill)?;
+    fs::remove_file(dir.join("m0/member/snap/db"))?;
+    start_and_fail(specs.remove(0))?;
+
+    let desk = Desk::new(dir);
+    desk.ok("test -s m0/member/snap/db; etcdsnap recover m0 m1 --output new.db")?;
+
+    ensure!(desk.ok("etcdsnap keys new.db")?.lines().count() == 25);
+    Ok(())
+}
+
+fn wiped_sole_member(dir: &Path) -> Result<()> {
+    let desk = Desk::new(dir);
+    let save = |member: &Member| format!("etcdsnap save --endpoints {} last.db", member.client_url);
+    let member = Member::start(Spec::single(Line::V36, &dir.join("m1"), &free_url()?))?;
+    put_keys(&member, "/app/", 30)?;
+    desk.ok(&format!("{} 2> said; test ! -s said; cp last.db good", save(&member)))?;
+
+    let spec = member.sigterm()?;
+    fs::remove_dir_all(&spec.data_dir)?;
+    let wiped_at = Time::from(SystemTime::now()).seconds();
+    let member = Member::start(spec)?;
+    let started_at = Time::from(SystemTime::now()).seconds();
+
+    desk.expect(&save(&member), 0, &["[empty-store]", "from 31 to 1"])?;
+    desk.ok("cmp good last.kept-r31.db")?;
+    desk.expect("etcdsnap verify last.db", 0, &["[empty-store]"])?;
+
+    put_keys(&member, "/defaults/", 2)?;
+    member.sigterm()?;
+    let answer = desk.ok("etcdsnap doctor m1")?;
+    let mut times = (wiped_at..=started_at).map(|second| Time::from_seconds(second).to_string());
+    times.find(|time| answer.contains(&format!("bootstrapped at {time}"))).context(answer)?;
+    Ok(())
+}
