@@ -248,8 +248,12 @@ fn recovers_without_passing_over(
     let dirs = Draw::new(seed).dir_comparisons(seen);
     let next =
         staged::Facts { revision: 100, has_kubernetes: true, dirs, ..staged::Facts::default() };
-    let passed = passed_over(seen, &next.dirs);
+
+    // `recover` reads the deleted db of a running etcd, which has the writes of the dir it runs in.
+    let mut passed = passed_over(seen, &next.dirs);
+    passed.retain(|dir| !(dir.is_running && seen.has_deleted_db));
     passed.first()?;
+
     let verdict = staged::judge(seen, asked, &next).ok()?;
     Some(
         passed.iter().all(|dir| is_named(dir, verdict.losses.iter().map(|loss| &loss.text)))
