@@ -55,7 +55,7 @@ fn the_files_go_to_the_owner_of_an_empty_target() {
 
     chown(dir.join("lib/member"), Some(0), Some(0)).unwrap();
     let told = shown(dir, "doctor lib", 0);
-    assert!(told.starts_with("RECOVERABLE") && told.contains("cannot read lib/member"), "{told}");
+    assert!(told.starts_with("RECOVERABLE") && told.contains("to use lib/member"), "{told}");
 
     for line in ["restore backup.db --data-dir parent/default", "restore lib --data-dir beside"] {
         let told = shown(dir, line, 0);
