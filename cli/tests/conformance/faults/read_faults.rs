@@ -212,9 +212,11 @@ impl<'c> Case<'c> {
         ensure!(fault.effect != "short", "it must continue");
         let explanations: &[_] = match fault.effect {
             "EIO" => &[("Input/output error", "`dmesg`")],
-            "shrink" | "replace" => {
-                &[("changed while it was read", "stop"), ("was truncated", "`dmesg`")]
-            }
+            "shrink" | "replace" => &[
+                ("changed while it was read", "stop"),
+                ("changed while it was read", "take a snapshot of the running member"),
+                ("was truncated", "`dmesg`"),
+            ],
             _ => &[("the disk failed", "`dmesg`")],
         };
         let explains = |line: &str| {
