@@ -98,7 +98,7 @@ impl Identities {
     /// The same keys, with the passphrase of `recipients` in place of a question to the user.
     pub(crate) fn without_prompt(&self, recipients: Option<&Recipients>) -> Self {
         let mut identities = Self { passphrase: None, ..self.clone() };
-        if let Some(passphrase) = recipients.and_then(|it| it.passphrase.clone()) {
+        if let Some(passphrase) = recipients.and_then(|it| it.0.passphrase.clone()) {
             identities.ask_passphrase(move || Ok(passphrase.expose_secret().to_owned()));
         }
         identities
@@ -125,7 +125,10 @@ impl Identities {
 
 /// Those who can decrypt a file.
 #[derive(Clone)]
-pub struct Recipients {
+pub struct Recipients(RecipientKeys);
+
+#[derive(Clone)]
+struct RecipientKeys {
     keys: Vec<(String, Recipient)>,
     passphrase: Option<SecretString>,
 }
@@ -164,7 +167,7 @@ impl Recipients {
             });
             all.extend(keys.map_err(|problem| Error::Key(format!("{word}: {problem}")))?);
         }
-        Ok(Self { keys: all, passphrase: None })
+        Ok(Self(RecipientKeys { keys: all, passphrase: None }))
     }
 
     /// Everyone who knows `passphrase`.
@@ -172,12 +175,13 @@ impl Recipients {
         let passphrase = SecretString::from(passphrase);
         let mut recipient = scrypt::Recipient::new(passphrase.clone());
         recipient.set_work_factor(work_factor::USUAL);
-        Self { keys: vec![(String::new(), Arc::new(recipient))], passphrase: Some(passphrase) }
+        let keys: Vec<(String, Recipient)> = vec![(String::new(), Arc::new(recipient))];
+        Self(RecipientKeys { keys, passphrase: Some(passphrase) })
     }
 
     /// Tells one set of public keys from another, in whatever order they were given. It says nothing about a passphrase.
     pub(crate) fn fingerprint(&self) -> String {
-        let keys = set_of(self.keys.iter().map(|(text, _)| text.as_str()));
+        let keys = set_of(self.0.keys.iter().map(|(text, _)| text.as_str()));
         Digest::of(Vec::from_iter(keys).join("\n").as_bytes()).to_string()
     }
 
@@ -187,11 +191,11 @@ impl Recipients {
         out: &mut (dyn Write + Send),
         write: impl FnOnce(&mut (dyn Write + Send)) -> io::Result<T>,
     ) -> io::Result<T> {
-        let has_passphrase = self.keys.iter().any(|(public_key, _)| public_key.is_empty());
+        let has_passphrase = self.0.keys.iter().any(|(public_key, _)| public_key.is_empty());
         if has_passphrase {
             work_factor::require_memory(work_factor::USUAL)?;
         }
-        let keys = self.keys.iter().map(|(_, key)| &**key as &dyn age::Recipient);
+        let keys = self.0.keys.iter().map(|(_, key)| &**key as &dyn age::Recipient);
         let encryptor = Encryptor::with_recipients(keys);
         let mut out = encryptor.map_err(|error| Error::Key(error.to_string()))?.wrap_output(out)?;
         let written = write(&mut out)?;
