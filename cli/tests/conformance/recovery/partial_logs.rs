@@ -48,7 +48,7 @@ fn rounds() -> u64 {
     if is_long() { 25 } else { 2 }
 }
 
-/// Returns the maximum number of changed values for each member.
+/// Returns the usual number of changed values for each member.
 fn changes() -> usize {
     if is_long() { 40 } else { 5 }
 }
@@ -97,7 +97,10 @@ fn changed(line: Line, round: u64, dir: &Path) -> Result<()> {
             _ if is_named => found += 1,
             _ => bail!("{name}: {}", advice.ran),
         }
-        if found + noted + missed.len() == changes() {
+
+        // A few records have no proof in the WAL. A small sample can consist of these by chance,
+        // so only all records together can fail the test.
+        if found + noted + missed.len() >= changes() && found > 0 && missed.len() <= found + noted {
             break;
         }
     }
