@@ -319,9 +319,12 @@ fn is_newest_choice(found: &Found, input: &str) -> bool {
 
     let choices = &found.answer.choices;
     let Some(own) = choices.iter().find(|choice| choice.paths == [input]) else { return false };
+    let is_not_later = |path: &String| {
+        last_write(path).zip(last_write(input)).is_some_and(|(theirs, own)| theirs <= own)
+    };
     choices.iter().filter(|other| other.paths != own.paths).all(|other| {
-        other.revision < own.revision
-            && other.paths.iter().all(|path| last_write(path) <= last_write(input))
+        let is_empty = other.revision <= 1;
+        other.revision < own.revision && (is_empty || other.paths.iter().all(is_not_later))
     })
 }
 
