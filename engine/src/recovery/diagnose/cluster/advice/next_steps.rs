@@ -738,8 +738,7 @@ fn add_steps_without_chosen_input(
         if !needs_salvage || is_big_endian || checked.salvage.is_some() {
             continue;
         }
-        let out = one.path.file_name().map(PathBuf::from).unwrap_or_else(|| "member".into());
-        let output = format!("salvaged-{}", out.display()).into();
+        let output = salvage_output(&one.path);
         let survey = Task::SurveySalvage {
             input: one.path.clone(),
             wal_dir: one.given_wal_dir.clone(),
@@ -822,4 +821,13 @@ fn add_writes_since_restore_step(
         member.path.display()
     );
     steps.push(step(why, (gathered.command)(&save)));
+}
+
+/// `salvage` refuses a name that implies compression or encryption, so only `.db` stays.
+fn salvage_output(input: &Path) -> PathBuf {
+    let name = input.file_name().map_or("member".into(), |name| name.to_string_lossy());
+    match name.split_once('.').filter(|_| !input.is_dir() && !name.ends_with(".db")) {
+        Some((stem, _)) => format!("salvaged-{stem}.db").into(),
+        None => format!("salvaged-{name}").into(),
+    }
 }
