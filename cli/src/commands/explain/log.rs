@@ -18,11 +18,12 @@ use super::{
     line::Line,
     messages::{self, DOCTOR, ELECTIONS, INDEX_PANIC, Message},
     panic::Panic,
+    quote::quote,
     speaker::{Speaker, announced_errors},
 };
 use crate::{
     args::Format,
-    exit::{Answer, Exit},
+    exit::{Answer, Exit, say},
     output::{self, Table, Tone, verdict_line, wrapped},
 };
 
@@ -35,6 +36,8 @@ const NEAR_LINES: u64 = 100;
 
 const UNKNOWN: &str = "the text is not a finding code and contains no recognised messages. This does not mean that \
                        the member is healthy, so check its files with `etcdsnap doctor`. To check a backup, use `etcdsnap verify`.";
+const EMPTY: &str =
+    "the input is empty. etcd writes its log to standard error, so a pipe may need 2>&1";
 const CUT: &str = "failed to read the input to the end. If the input is compressed, extract as much as possible, for example with `zcat`, and run explain on the result";
 const NO_CAUSE: &str = "These messages do not necessarily mean that etcd has stopped, because they can also be logged while a member is running. If etcd has exited, check its files with `etcdsnap doctor`.";
 
@@ -47,6 +50,15 @@ struct Seen {
     /// How many lines have it.
     lines: u64,
     last_line: u64,
+    /// The words of that line that matched, with `…` for what lies between them.
+    quote: String,
+}
+
+/// A line that has a known message.
+struct MatchedLine {
+    message: &'static Message,
+    number: u64,
+    quote: String,
 }
 
 #[derive(Serialize)]
@@ -63,12 +75,12 @@ pub fn of_text(format: Format, text: &str) -> Result<Answer> {
         // A terminal or a chat may have wrapped the line.
         seen = search(Vec::from_iter(text.split_whitespace()).join(" ").as_bytes())?;
     }
-    answer(format, &seen)
+    answer_unless_empty(format, Some(seen).filter(|_| !text.trim().is_empty()))
 }
 
 /// Explains the log on standard input.
 pub fn of_input(format: Format) -> Result<Answer> {
-    answer(format, &search_stream(io::stdin().lock()).context("read standard input")?)
+    answer_unless_empty(format, search_stream(io::stdin().lock()).context("read standard input")?)
 }
 
 /// Explains the log in a file.
@@ -80,7 +92,7 @@ pub fn of_file(format: Format, path: &Path) -> Result<Answer> {
         );
         search_stream(BufReader::new(File::open(path)?))
     };
-    answer(format, &read().with_context(|| path.display().to_string())?)
+    answer_unless_empty(format, read().with_context(|| path.display().to_string())?)
 }
 
 /// Explains why a log cannot be read.
@@ -89,10 +101,13 @@ fn unreadable(error: io::Error) -> anyhow::Error {
     anyhow::Error::new(error).context(why)
 }
 
-/// Searches a log that may be compressed, as after a rotation.
-fn search_stream(stream: impl BufRead) -> Result<Vec<Seen>> {
+/// Searches a log that may be compressed, as after a rotation. Returns `None` if it is empty.
+fn search_stream(stream: impl BufRead) -> Result<Option<Vec<Seen>>> {
     let (mut log, mut head) = (decompressing(stream)?, Vec::new());
     log.by_ref().take(HEAD_BYTES).read_to_end(&mut head).map_err(unreadable)?;
+    if head.len() < HEAD_BYTES as usize && head.trim_ascii().is_empty() {
+        return Ok(None);
+    }
     // Docker's API puts a binary header before each line.
     let is_framed = matches!(*head, [1 | 2, 0, 0, 0, ..]);
     // The values in a db may quote any error. Zeros prove nothing: a truncated log or one in UTF-16 has them.
@@ -101,14 +116,21 @@ fn search_stream(stream: impl BufRead) -> Result<Vec<Seen>> {
         "the input is neither plain text nor text compressed with gzip, zstd, xz or bzip2. If the file is compressed in another format, unpack it \
          first. To read a systemd journal, use `journalctl --file`. To check a backup, use `etcdsnap verify`"
     );
-    search(BufReader::new(head.as_slice().chain(log)))
+    search(BufReader::new(head.as_slice().chain(log))).map(Some)
 }
 
 /// Lists all messages.
 pub fn all(format: Format) -> Result<String> {
     match format {
         Format::Json => output::json(&Vec::from_iter(messages::all())),
-        _ => Ok(list(format, messages::all().map(|message| (message, String::new())))),
+        _ => Ok(list(
+            format,
+            messages::all().map(|message| Listed {
+                message,
+                words: message.text.to_owned(),
+                place: String::new(),
+            }),
+        )),
     }
 }
 
@@ -131,7 +153,12 @@ fn search(mut log: impl BufRead) -> Result<Vec<Seen>> {
         );
         let line = Line::new(&bytes);
         let found = signs.iter().find(|(_, parts)| line.has(parts));
-        tally.read(&line, number, found.map(|(message, _)| *message));
+        let matched = found.map(|(message, parts)| MatchedLine {
+            message,
+            number,
+            quote: quote(&bytes, parts),
+        });
+        tally.read(&line, number, matched);
     }
     tally.finish();
     let mut seen = Vec::from_iter(messages::all().filter_map(|one| tally.seen.remove(one.id)));
@@ -170,16 +197,16 @@ struct Tally {
     running: Option<(Speaker, u64)>,
     /// The last line of the errors that a tool has announced. The list can be longer than [`NEAR_LINES`].
     list_end: u64,
-    /// Messages that a stack trace may still follow, each with its line and its likely speaker.
-    open: Vec<(&'static Message, u64, Option<Speaker>)>,
-    panic: Option<Panic>,
+    /// Messages that a stack trace may still follow, each with its likely speaker.
+    open: Vec<(MatchedLine, Option<Speaker>)>,
+    panic: Option<(Panic, MatchedLine)>,
 }
 
 impl Tally {
-    fn read(&mut self, line: &Line, number: u64, message: Option<&'static Message>) {
+    fn read(&mut self, line: &Line, number: u64, matched: Option<MatchedLine>) {
         let is_near = |earlier: u64| number - earlier <= NEAR_LINES;
         let own = Speaker::of(line);
-        if self.open.first().is_some_and(|(_, first, _)| own.is_some() || !is_near(*first)) {
+        if self.open.first().is_some_and(|(first, _)| own.is_some() || !is_near(first.number)) {
             self.settle(Speaker::of_frame(line));
         }
         if let Some(speaker @ (Speaker::Server | Speaker::Tool)) = own {
@@ -190,42 +217,37 @@ impl Tally {
         }
         // Every healthy member starts an election too.
         if line.has(&["raft.node: ", " elected leader "]) {
-            self.open.retain(|(message, ..)| message.id != ELECTIONS.id);
+            self.open.retain(|(matched, _)| matched.message.id != ELECTIONS.id);
             self.seen.remove(ELECTIONS.id);
         }
-        let Some((message, number)) = self.unless_foreign_panic(line, number, message) else {
-            return;
-        };
-        if self.has_cause && message.is_last_words() {
+        let Some(matched) = self.unless_foreign_panic(line, number, matched) else { return };
+        if self.has_cause && matched.message.is_last_words() {
             return;
         }
-        self.has_cause |= !message.is_symptom();
-        self.open.push((
-            message,
-            number,
-            self.running_at(number).or_else(|| Speaker::of_field(line)),
-        ));
+        self.has_cause |= !matched.message.is_symptom();
+        let likely = self.running_at(matched.number).or_else(|| Speaker::of_field(line));
+        self.open.push((matched, likely));
         if own.is_some() {
             self.settle(own);
         }
     }
 
-    /// Returns a message with the number of its line. It holds a panic back until the stack shows bbolt.
+    /// Holds a panic back until the stack shows bbolt.
     fn unless_foreign_panic(
         &mut self,
         line: &Line,
         number: u64,
-        mut message: Option<&'static Message>,
-    ) -> Option<(&'static Message, u64)> {
-        if message.take_if(|one| one.id == INDEX_PANIC.id).is_some() {
-            self.panic = Some(Panic::new(number));
+        mut matched: Option<MatchedLine>,
+    ) -> Option<MatchedLine> {
+        if let Some(first_line) = matched.take_if(|it| it.message.id == INDEX_PANIC.id) {
+            self.panic = Some((Panic::new(number), first_line));
         }
-        if let Some(is_of_db) = self.panic.as_mut().and_then(|panic| panic.read(line, number))
-            && let Some(panic) = self.panic.take().filter(|_| is_of_db)
+        if let Some(is_of_db) = self.panic.as_mut().and_then(|(panic, _)| panic.read(line, number))
+            && let Some((_, first_line)) = self.panic.take().filter(|_| is_of_db)
         {
-            return Some((&INDEX_PANIC, panic.at));
+            return Some(first_line);
         }
-        Some((message?, number))
+        matched
     }
 
     fn running_at(&self, number: u64) -> Option<Speaker> {
@@ -235,20 +257,28 @@ impl Tally {
     }
 
     fn finish(&mut self) {
-        if let Some(panic) = self.panic.take().filter(|panic| !panic.has_stack()) {
-            self.open.push((&INDEX_PANIC, panic.at, self.running_at(panic.at)));
+        if let Some((panic, first_line)) = self.panic.take().filter(|(it, _)| !it.has_stack()) {
+            self.open.push((first_line, self.running_at(panic.at)));
         }
         self.settle(None);
     }
 
     fn settle(&mut self, certain: Option<Speaker>) {
-        for (message, number, likely) in self.open.drain(..) {
+        for (MatchedLine { message, number, quote }, likely) in self.open.drain(..) {
             let Some(message) = message.said_by(certain.or(likely)) else { continue };
-            let seen =
-                self.seen.entry(message.id).or_insert(Seen { message, lines: 0, last_line: 0 });
-            (seen.lines, seen.last_line) = (seen.lines + 1, number);
+            let lines = self.seen.get(message.id).map_or(0, |seen| seen.lines) + 1;
+            self.seen.insert(message.id, Seen { message, lines, last_line: number, quote });
         }
     }
+}
+
+fn answer_unless_empty(format: Format, seen: Option<Vec<Seen>>) -> Result<Answer> {
+    if seen.is_none() {
+        // Scripts still get their empty list.
+        ensure!(format == Format::Json, EMPTY);
+        say(&format!("error: {EMPTY}"));
+    }
+    answer(format, &seen.unwrap_or_default())
 }
 
 fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
@@ -263,7 +293,14 @@ fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
         _ if seen.is_empty() => {
             verdict_line("UNKNOWN", Tone::Uneasy, UNKNOWN) + &output::next_line(DOCTOR)
         }
-        _ => list(format, seen.iter().map(|one| (one.message, place(one)))),
+        _ => list(
+            format,
+            seen.iter().map(|one| Listed {
+                message: one.message,
+                words: output::escape(&one.quote),
+                place: place(one),
+            }),
+        ),
     };
     let has_only_symptoms = seen.iter().all(|one| one.message.is_symptom());
     if format == Format::Simple && has_only_symptoms && seen.iter().any(|one| one.last_line > 1) {
@@ -272,28 +309,34 @@ fn answer(format: Format, seen: &[Seen]) -> Result<Answer> {
     Ok(Answer::new(text, if seen.is_empty() { Exit::CouldNot } else { Exit::Sound }))
 }
 
-/// Formats messages, each with its place in the log.
-fn list(format: Format, messages: impl Iterator<Item = (&'static Message, String)>) -> String {
+/// A message with the words and the place to show for it.
+struct Listed {
+    message: &'static Message,
+    words: String,
+    place: String,
+}
+
+fn list(format: Format, messages: impl Iterator<Item = Listed>) -> String {
     if format == Format::Table {
-        let mut table = Table::new(&["MESSAGE", "CAUSE", "COMMANDS"]).left();
-        for (one, place) in messages {
+        let mut table = Table::new(&["MESSAGE", "CAUSE", "COMMANDS"]).left().keeping(&["CAUSE"]);
+        for Listed { message: one, words, place } in messages {
             table.row(vec![
-                format!("{}{place}", one.text),
+                format!("{words}{place}"),
                 one.cause.to_owned(),
                 one.commands.join("; "),
             ]);
         }
         return table.render();
     }
-    let each = messages.map(|(one, place)| match format {
+    let each = messages.map(|Listed { message: one, words, place }| match format {
         Format::Fields => output::fields(&[
-            ("Text", one.text.to_owned()),
+            ("Text", words),
             ("Cause", one.cause.to_owned()),
             ("Advice", one.advice.to_owned()),
             ("Commands", one.commands.join("; ")),
         ]),
         _ => {
-            wrapped("message: ", &format!("{}{place}", one.text))
+            wrapped("message: ", &format!("{words}{place}"))
                 + &cause_and_advice(one.cause, one.advice, one.commands)
         }
     });

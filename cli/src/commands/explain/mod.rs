@@ -4,6 +4,7 @@ mod line;
 mod log;
 mod messages;
 mod panic;
+mod quote;
 mod speaker;
 
 use std::sync::{Arc, atomic::AtomicBool};
@@ -128,7 +129,7 @@ fn cause_and_advice(cause: &str, advice: &str, commands: &[&str]) -> String {
 }
 
 fn table(codes: impl Iterator<Item = impl std::borrow::Borrow<Json>>) -> String {
-    let mut table = Table::new(&["CODE", "SEVERITY", "SUMMARY"]).left();
+    let mut table = Table::new(&["CODE", "SEVERITY", "SUMMARY"]).left().keeping(&["SUMMARY"]);
     for one in codes {
         let one = one.borrow();
         table.row(vec![one.code.to_string(), one.severities.join(" or "), one.summary.to_owned()]);
