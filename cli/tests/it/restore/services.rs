@@ -154,3 +154,16 @@ fn latin_1_is_taken_where_systemd_and_etcd_take_it() {
         assert!(shown(dir, &restore(file), 2).contains("line 2 is not UTF-8"), "{file}");
     }
 }
+
+#[test]
+fn a_comment_after_a_value_gets_a_warning() {
+    let env = "ETCD_NAME=db1\nETCD_INITIAL_ADVERTISE_PEER_URLS=http://a:1\nETCD_DATA_DIR=@/d  # it's new\nNOTE=\"a # b\"\n";
+    let dir = node(&[("etcd.env", env)]);
+
+    let told = shown(dir.path(), &format!("recover three.db --manifest etcd.env {MEMBERS}"), 0);
+    assert!(
+        told.contains("keeps the comment after ETCD_DATA_DIR") && !told.contains("after NOTE"),
+        "{told}"
+    );
+    assert!(dir.path().join("d  # it's new-restored").is_dir(), "{told}");
+}

@@ -256,6 +256,9 @@ impl Service {
                     continue;
                 }
             }
+            if text.get(place.clone()).is_some_and(syntax::has_trailing_comment) {
+                self.doubts.push(format!("systemd keeps the comment after {name} in {} as part of the value. Move the comment to a line of its own", path.display()));
+            }
             self.variables.insert(name, Variable { value, file, place });
         }
     }
