@@ -24,12 +24,19 @@ pub struct Peers {
     pub disagreement: Option<Disagreement>,
     /// The other members that did not answer.
     pub unreachable: Vec<MemberId>,
+    /// Whether the endpoint is etcd's gRPC proxy, which hides the members.
+    pub is_behind_proxy: bool,
 }
 
 /// Compares `sender`, which `client` talks to, with each member that answers within the dial timeout.
 pub async fn ask(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> Peers {
     let members = timeout(settings.dial_timeout, client.clone().members()).await;
     let members = members.ok().flatten().unwrap_or_default();
+    // A proxy lists itself instead of the members, without an ID.
+    if members.iter().any(|member| member.id == 0) {
+        return Peers { is_behind_proxy: true, ..Peers::default() };
+    }
+
     let voters = members.iter().filter(|member| !member.is_learner).count();
     let others = members.into_iter().filter(|member| member.id != sender.member_id.0);
     let others: Vec<Member> = others.collect();
@@ -54,6 +61,7 @@ pub async fn ask(client: &Client, sender: &Sender, settings: &Arc<Settings>) -> 
     let mut peers = Peers {
         leader_revision: sender.leader.and_then(reading_of).map(|leader| leader.revision),
         disagreement: None,
+        is_behind_proxy: false,
         unreachable: ids.filter(|id| reading_of(*id).is_none()).collect(),
     };
     let own = reading_of(sender.member_id);

@@ -175,6 +175,10 @@ impl Cluster<'_> {
                 .warn(&format!("note: member {id} did not respond, so it was skipped when the members' data was compared"));
         }
         let mut transfer = receiver.begin(sender)?;
+        if peers.is_behind_proxy {
+            self.context.warn("note: the members cannot be compared through a gRPC proxy. To check that the snapshot is current, pass their own endpoints");
+            transfer.set_behind_proxy();
+        }
         if let Some(disagreement) = peers.disagreement {
             transfer.set_disagreement(disagreement);
         }

@@ -95,8 +95,16 @@ fn member_ids(asked: &Asked<'_>) -> Option<Vec<MemberId>> {
 }
 
 fn hash(asked: &Asked<'_>, revision: i64) -> Option<KeyHash> {
-    let answer: HashKvResponse =
-        asked.remote.ask("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision }).ok()?;
+    let ask = |revision| -> Option<HashKvResponse> {
+        asked.remote.ask("/etcdserverpb.Maintenance/HashKV", HashKvRequest { revision }).ok()
+    };
+
+    // For a compacted revision, etcd answers from a cache that a restart empties, with the
+    // previous compact revision. Revision 0 stands for the newest one, and bypasses that cache.
+    let is_at_revision =
+        |it: &HashKvResponse| it.header.as_ref().is_some_and(|it| it.revision == revision);
+    let answer = ask(0).filter(is_at_revision).or_else(|| ask(revision))?;
+
     // Releases differ in which records of the compact revision itself they hash.
     let version = status(asked)?.version;
     Some(KeyHash { version, compact_revision: answer.compact_revision, hash: answer.hash })

@@ -90,13 +90,15 @@ impl Sender {
     }
 
     /// Why its snapshot at `revision` may lack acknowledged writes.
-    fn doubts(&self, revision: i64, disagreement: Option<&Disagreement>) -> Vec<Finding> {
+    fn doubts(&self, revision: i64, peers: &PeerFacts) -> Vec<Finding> {
+        let disagreement = peers.disagreement.as_ref();
         let lag = match (self.leader, self.leader_revision) {
             // The revisions of members that have diverged say nothing about lag.
             (Some(leader), _) if disagreement.is_some_and(|found| found.includes(leader)) => None,
             (None, _) => Some("has no leader, so other members may have newer writes".to_owned()),
             // A learner does not say where its leader is.
             (_, None) if self.is_learner => None,
+            (_, None) if peers.is_behind_proxy => None,
             (Some(leader), None) => {
                 Some(format!("may be behind: its leader {leader} did not respond"))
             }
@@ -203,7 +205,7 @@ impl<'r> Receiver<'r> {
             order,
             time,
             sender,
-            disagreement: None,
+            peers: PeerFacts::default(),
             file,
             hasher: Hashed::default(),
             last: Vec::new(),
@@ -227,11 +229,18 @@ fn write_piece(stage: &Stage, piece: &mut Vec<u8>, end: u64) -> Result<(), IoErr
     Ok(())
 }
 
+/// What is known about the other members of the sender's cluster.
+#[derive(Default)]
+struct PeerFacts {
+    disagreement: Option<Disagreement>,
+    is_behind_proxy: bool,
+}
+
 /// One attempt to receive a snapshot.
 pub struct Transfer<'t> {
     order: &'t Order<'t>,
     sender: Sender,
-    disagreement: Option<Disagreement>,
+    peers: PeerFacts,
     /// The snapshot has the state of its start, however long it takes to arrive.
     time: Time,
     file: Landing,
@@ -245,7 +254,12 @@ pub struct Transfer<'t> {
 impl Transfer<'_> {
     /// Notes that other members have diverged from the sender. The snapshot is then saved with a warning.
     pub fn set_disagreement(&mut self, disagreement: Disagreement) {
-        self.disagreement = Some(disagreement);
+        self.peers.disagreement = Some(disagreement);
+    }
+
+    /// Notes that a gRPC proxy hides the members, so the leader could not be asked.
+    pub fn set_behind_proxy(&mut self) {
+        self.peers.is_behind_proxy = true;
     }
 
     /// Takes the next bytes of the snapshot.
@@ -285,7 +299,7 @@ impl Transfer<'_> {
     /// If the snapshot is incomplete or damaged, or the output cannot be written.
     pub fn finish(self) -> Result<Received, Error> {
         let is_complete = self.is_complete();
-        let Self { order, time, sender, disagreement, mut file, mut hasher, bytes, .. } = self;
+        let Self { order, time, sender, peers, mut file, mut hasher, bytes, .. } = self;
         let (options, progress) = (order.options, order.progress);
         let (label, access) = (Path::new(&sender.endpoint), options.reading.access);
         if !is_complete {
@@ -305,7 +319,7 @@ impl Transfer<'_> {
         };
         let input = Input::of_source(label, source);
         let (trailer, sha256) = hasher.seal();
-        refuse_worse(order, &sender, disagreement.as_ref(), &input)?;
+        refuse_worse(order, &sender, &peers, &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
         let origin = |time| {
@@ -348,8 +362,8 @@ impl Transfer<'_> {
             true => publish()?,
             false => order.keeping_better_backup(&input, Some(sender.member_id), publish)?,
         };
-        saved.findings.extend(disagreement.as_ref().map(Disagreement::finding));
-        saved.findings.extend(sender.doubts(saved.revision, disagreement.as_ref()));
+        saved.findings.extend(peers.disagreement.as_ref().map(Disagreement::finding));
+        saved.findings.extend(sender.doubts(saved.revision, &peers));
         let listed = members::members(&Store::new(input.db()?))?.records;
         let member_name =
             listed.into_iter().find(|one| one.id == sender.member_id).map(|one| one.name);
@@ -362,7 +376,7 @@ impl Transfer<'_> {
 fn refuse_worse(
     order: &Order<'_>,
     sender: &Sender,
-    disagreement: Option<&Disagreement>,
+    peers: &PeerFacts,
     input: &Input,
 ) -> Result<(), Error> {
     let Output { path, replaced, .. } = &order.outlet.output;
@@ -371,9 +385,13 @@ fn refuse_worse(
     let Some(revision) = space.filter(|_| *replaced).map(|space| space.current_revision()) else {
         return Ok(());
     };
-    let (doubt, better) = match disagreement.filter(|found| !found.has_quorum()) {
+    let (doubt, better) = match peers.disagreement.as_ref().filter(|found| !found.has_quorum()) {
         Some(found) => (Some(found.finding()), "another member"),
-        None => (sender.doubts(revision, disagreement).pop(), "the leader"),
+        None if peers.is_behind_proxy && sender.leader_revision.is_none() => {
+            let message = "the proxy may have chosen a member that is behind";
+            (Some(Finding::warning(Code::SenderBehind, Place::File, message)), "the leader")
+        }
+        None => (sender.doubts(revision, peers).pop(), "the leader"),
     };
     let Some(doubt) = doubt else { return Ok(()) };
     let why =
@@ -411,10 +429,10 @@ mod tests {
             applied_index: 0,
             db_bytes: 0,
         };
-        assert_eq!(follower.doubts(10, None), []);
-        assert!(follower.doubts(7, None)[0].message.contains("lags 3 revisions"));
+        assert_eq!(follower.doubts(10, &PeerFacts::default()), []);
+        assert!(follower.doubts(7, &PeerFacts::default())[0].message.contains("lags 3 revisions"));
         let learner = Sender { is_learner: true, applied_index: 1, ..follower.clone() };
-        assert!(learner.doubts(10, None)[0].message.contains("learner"));
+        assert!(learner.doubts(10, &PeerFacts::default())[0].message.contains("learner"));
         let corrupt_leader = Sender { member_id: MemberId(2), ..follower.clone() };
         assert!(corrupt_leader.health() < learner.health() && learner.health() < follower.health());
     }
