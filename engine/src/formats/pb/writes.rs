@@ -44,6 +44,12 @@ impl InternalRaftRequest {
         self.operations().map(|operation| operation.change)
     }
 
+    /// Whether some of its operations may not run although etcd accepts the request.
+    pub(crate) fn has_branches(&self) -> bool {
+        let mut txns = self.txn.iter().flat_map(TxnRequest::iter);
+        txns.any(|(_, _, txn)| !txn.compare.is_empty() || !txn.failure.is_empty())
+    }
+
     /// The same with their conditions.
     pub(crate) fn operations(&self) -> impl Iterator<Item = Operation<'_>> {
         let alone = self.put.iter().map(KeyWrite::Put);

@@ -7,9 +7,12 @@ use super::{
 use crate::{
     base::ids::MemberId,
     base::parallel,
-    formats::{pb::entry::Decoded, wal::LoggedEntry},
-    input::member::Opened,
-    input::replay::matching::origins::{Revision, Write, made},
+    formats::{
+        pb::{entry::Decoded, requestpb::AlarmAction},
+        wal::LoggedEntry,
+    },
+    input::member::{Opened, WalFacts},
+    input::replay::matching::origins::{Revision, Write, first_applied, made},
     keyspace::mvcc::Error,
     keyspace::schema::{Store, members, small},
 };
@@ -19,6 +22,7 @@ struct Entry {
     index: u64,
     signed: Signed,
     writes: Vec<Write>,
+    alarm: Option<AlarmAction>,
 }
 
 impl AsRef<[Write]> for Entry {
@@ -41,6 +45,8 @@ pub(crate) struct MadeBy {
 /// The applied entries, and the server processes that proposed them.
 pub(super) struct Entries {
     applied: Vec<Entry>,
+    /// The entries before this position may only repeat writes that are older than the log.
+    first_proven: usize,
     pub processes: Processes,
 }
 
@@ -55,7 +61,7 @@ impl Entries {
         let log = log.map(|(report, raft)| (report.applied_to(), raft.as_log()));
         let Some((applied_to, log)) = log else {
             let processes = Processes::new(None, std::iter::empty(), known, &leases);
-            return Ok(Self { applied: Vec::new(), processes });
+            return Ok(Self { applied: Vec::new(), first_proven: 0, processes });
         };
         let read = |logged: &LoggedEntry<'_>| {
             let decoded = Decoded::new(logged.entry.r#type.unwrap_or_default(), logged.entry.data);
@@ -63,13 +69,38 @@ impl Entries {
                 index: logged.entry.index,
                 signed: Signed::of(&decoded),
                 writes: Write::all(&decoded),
+                alarm: match &decoded {
+                    Decoded::Request(request) => request.alarm.as_ref().map(|alarm| alarm.action()),
+                    _ => None,
+                },
             }
         };
         let mut applied: Vec<Entry> = parallel::map(&log.effective(), read);
         let signed = applied.iter().map(|entry| entry.signed);
         let processes = Processes::new(Some(log), signed, known, &leases);
         applied.truncate(applied.partition_point(|entry| entry.index <= applied_to));
-        Ok(Self { applied, processes })
+
+        // A lost entry may have repeated the content of an earlier one.
+        let newest_first = applied.iter().rev().zip((0..=applied_to).rev());
+        let unbroken = newest_first.take_while(|(entry, index)| entry.index == *index).count();
+        if unbroken == applied.len() && opened.wal().is_some_and(WalFacts::is_complete) {
+            return Ok(Self { applied, first_proven: 0, processes });
+        }
+        applied.drain(..applied.len() - unbroken);
+
+        let refused = entries_under_old_alarm(&applied, !small::alarms(store)?.records.is_empty());
+        let first_proven = first_applied(&applied[refused..]).map_or(usize::MAX, |at| refused + at);
+        Ok(Self { applied, first_proven, processes })
+    }
+}
+
+/// Counts the first entries, whose puts an alarm from before the log may have refused.
+fn entries_under_old_alarm(entries: &[Entry], has_alarm_now: bool) -> usize {
+    let changes_alarm = |entry: &Entry| entry.alarm.is_some_and(|it| it != AlarmAction::Get);
+    match entries.iter().position(changes_alarm) {
+        Some(first) if entries[first].alarm == Some(AlarmAction::Deactivate) => first,
+        None if has_alarm_now => entries.len(),
+        _ => 0,
     }
 }
 
@@ -81,7 +112,7 @@ impl Entries {
 
     /// Finds the entry that created each of `revisions`. The result starts with the newest revision.
     pub(super) fn made(&self, revisions: &[Revision<'_>]) -> Vec<Option<usize>> {
-        made(&self.applied, revisions)
+        made(&self.applied, revisions, self.first_proven)
     }
 
     /// Describes the entry at `place`.

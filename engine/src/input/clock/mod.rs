@@ -8,6 +8,8 @@
 //! Kubernetes objects, `replay::matching` finds the log entry that created a revision, and `evidence` calculates the intervals. `log`
 //! calculates them for log entries whose revisions are compacted, from the requests that `wal_changes` passes to it.
 
+#[cfg(feature = "kube")]
+mod cbor;
 mod entries;
 mod evidence;
 mod log;

@@ -30,6 +30,10 @@ impl Stamps {
             None if value.starts_with(b"{") => {
                 serde_json::from_slice(value).map(Self::of_json).unwrap_or_default()
             }
+            #[cfg(feature = "kube")]
+            None if value.starts_with(super::cbor::PREFIX) => {
+                super::cbor::stamps(value).unwrap_or_default()
+            }
             None => Self::default(),
         }
     }

@@ -4,6 +4,9 @@
 //! and the records of that revision contain what the entry wrote. So entries and revisions are matched from the newest to the
 //! oldest, and then again in the other direction. An entry is certain if both results agree, or if the condition of its request
 //! shows that it succeeded.
+//!
+//! Equal content proves nothing about a revision that may be older than the log, because a failed
+//! request can repeat an old write. [`first_applied`] finds the entry from which that is excluded.
 
 use super::writes::{digest, keeps};
 use crate::{
@@ -34,6 +37,10 @@ pub struct Write {
     what: What,
     /// The request only succeeds if this is the revision of the key. Kubernetes always sets this.
     demands: Option<i64>,
+    /// Whether its request has a comparison or a failure branch.
+    is_conditional: bool,
+    /// A digest of the name of its etcd user.
+    user: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -51,12 +58,19 @@ enum What {
 impl Write {
     /// Returns all writes that an entry can make.
     pub fn all(entry: &Decoded) -> Vec<Self> {
-        let is_revoke =
-            matches!(entry, Decoded::Request(request) if request.lease_revoke.is_some());
-        let revoked = is_revoke.then_some(Self { what: What::Revoke, demands: None });
+        let Decoded::Request(request) = entry else { return Vec::new() };
+        let is_conditional = request.has_branches();
+        let user = request.header.as_ref().map_or(0, |it| digest(it.username.as_ref(), 0, &[]));
+        let revocation = Self { what: What::Revoke, demands: None, is_conditional, user };
+        let revoked = request.lease_revoke.is_some().then_some(revocation);
+
         // Most entries have one write, and `collect` would reserve room for four.
         let mut writes = Vec::with_capacity(1);
-        entry.operations().map(Self::of).chain(revoked).for_each(|write| writes.push(write));
+        entry
+            .operations()
+            .map(|it| Self::of(it, is_conditional, user))
+            .chain(revoked)
+            .for_each(|write| writes.push(write));
         writes
     }
 
@@ -65,7 +79,7 @@ impl Write {
         self.what == What::Revoke
     }
 
-    fn of(operation: Operation<'_>) -> Self {
+    fn of(operation: Operation<'_>, is_conditional: bool, user: u64) -> Self {
         let what = match operation.change {
             KeyWrite::Put(put) if keeps(put) => What::Keep(put.key.as_slice().into()),
             KeyWrite::Put(put) => What::Put(digest(&put.key, put.lease, &put.value)),
@@ -74,7 +88,7 @@ impl Write {
                 end: delete.range_end.as_slice().into(),
             },
         };
-        Self { what, demands: operation.demands() }
+        Self { what, demands: operation.demands(), is_conditional, user }
     }
 
     fn explains(&self, wrote: &Wrote<'_>) -> bool {
@@ -107,17 +121,46 @@ fn must_make(writes: &[Write], revision: &Revision<'_>, follows_known: bool) -> 
     if first.before == Some(0) && !follows_known {
         return false;
     }
-    let met = |write: &Write| write.demands.is_some() && write.demands == first.before;
+    let met = |write: &Write| {
+        // etcd refuses such a put if its lease has ended, and it fits any later record of its key.
+        let may_be_refused = matches!(write.what, What::Keep(_));
+        write.demands.is_some() && write.demands == first.before && !may_be_refused
+    };
     writes.iter().any(|write| met(write) && write.explains(first))
 }
 
+/// Finds the first of `entries` by which the log has created a revision: a put without a
+/// condition, or the last of several writes whose clients had seen ever newer revisions.
+pub fn first_applied<W: AsRef<[Write]>>(entries: &[W]) -> Option<usize> {
+    const RISING_COMPARISONS: usize = 8;
+
+    let mut highest_demanded = Some(0);
+    let mut rises = 0;
+    entries.iter().map(AsRef::as_ref).position(|writes| {
+        let demanded = writes.iter().filter_map(|write| write.demands).max();
+        if demanded > highest_demanded {
+            highest_demanded = demanded;
+            rises += 1;
+        }
+        rises == RISING_COMPARISONS
+            || writes
+                .iter()
+                .any(|write| !write.is_conditional && matches!(write.what, What::Put(_)))
+    })
+}
+
 /// Finds the entry that created each of the newest `revisions`, which must be consecutive. The result starts with the newest
-/// revision and ends at the start of the log. It has the position in `entries`, or `None` if several entries are possible.
-pub fn made<W: AsRef<[Write]>>(entries: &[W], revisions: &[Revision<'_>]) -> Vec<Option<usize>> {
+/// revision and ends at the position `first_applied`. It has the position in `entries`, or `None` if several entries are possible.
+pub fn made<W: AsRef<[Write]>>(
+    entries: &[W],
+    revisions: &[Revision<'_>],
+    first_applied: usize,
+) -> Vec<Option<usize>> {
     let mut latest = Vec::new();
     let mut rest = entries;
     for revision in revisions.iter().rev() {
-        let Some(at) = rest.iter().rposition(|writes| may_make(writes.as_ref(), revision)) else {
+        let found = rest.iter().rposition(|writes| may_make(writes.as_ref(), revision));
+        let Some(at) = found.filter(|at| *at >= first_applied) else {
             break;
         };
         latest.push(at);
@@ -135,6 +178,9 @@ pub fn made<W: AsRef<[Write]>>(entries: &[W], revisions: &[Revision<'_>]) -> Vec
         let must = entries
             .get(earliest)
             .is_some_and(|own| must_make(own.as_ref(), revision, follows_known));
+        // etcd may have refused the first request for lack of permission.
+        let user = |at: usize| Some(entries.get(at)?.as_ref().first()?.user);
+        let must = must && user(earliest) == user(latest);
         made.push((earliest == latest || must).then_some(earliest));
         next = earliest + 1;
     }
@@ -147,7 +193,7 @@ mod tests {
     use super::*;
 
     fn write(what: What) -> Vec<Write> {
-        vec![Write { what, demands: None }]
+        vec![Write { what, demands: None, is_conditional: false, user: 0 }]
     }
 
     fn put(key: &str, value: &str) -> Vec<Write> {
@@ -165,7 +211,7 @@ mod tests {
         let entries = [put("a", "1"), vec![], put("a", "1"), put("b", "1"), put("a", "1")];
         let a = revision("a", Some("1"));
         let revisions = [a, a, revision("b", Some("1")), a];
-        assert_eq!(made(&entries, &revisions), [Some(4), Some(3), Some(2), Some(0)]);
+        assert_eq!(made(&entries, &revisions, 0), [Some(4), Some(3), Some(2), Some(0)]);
     }
 
     #[test]
@@ -173,7 +219,7 @@ mod tests {
         let entries = [put("z", "1"), put("lock", "x"), put("lock", "x"), put("b", "1")];
         let revisions =
             [revision("z", Some("1")), revision("lock", Some("x")), revision("b", Some("1"))];
-        assert_eq!(made(&entries, &revisions), [Some(3), None, Some(0)]);
+        assert_eq!(made(&entries, &revisions, 0), [Some(3), None, Some(0)]);
     }
 
     /// Kubernetes does this if it deletes an object that was just changed: the second attempt succeeds.
@@ -181,25 +227,55 @@ mod tests {
     fn a_request_for_another_revision_of_the_key_was_refused() {
         let delete = |demanded| {
             let what = What::Delete { key: Box::new(*b"a"), end: Box::default() };
-            vec![Write { what, demands: Some(demanded) }]
+            vec![Write { what, demands: Some(demanded), is_conditional: true, user: 0 }]
         };
         let mut deleted = revision("a", None);
-        assert_eq!(made(&[delete(7), delete(8)], &[deleted]), [None]);
+        assert_eq!(made(&[delete(7), delete(8)], &[deleted], 0), [None]);
         deleted.first.before = Some(8);
-        assert_eq!(made(&[delete(7), delete(8)], &[deleted]), [Some(1)]);
+        assert_eq!(made(&[delete(7), delete(8)], &[deleted], 0), [Some(1)]);
         deleted.first.before = Some(7);
-        assert_eq!(made(&[delete(7), delete(7), delete(8)], &[deleted]), [Some(0)]);
+        assert_eq!(made(&[delete(7), delete(7), delete(8)], &[deleted], 0), [Some(0)]);
+    }
+
+    #[test]
+    fn a_true_condition_proves_nothing_if_another_user_repeats_the_write() {
+        let mut swap = put("a", "1");
+        swap[0].demands = Some(7);
+        let mut changed = revision("a", Some("1"));
+        changed.first.before = Some(7);
+        assert_eq!(made(&[swap.clone(), put("a", "1")], &[changed], 0), [Some(0)]);
+
+        swap[0].user = 1;
+        assert_eq!(made(&[swap, put("a", "1")], &[changed], 0), [None]);
     }
 
     /// The first creation and the deletion after it are compacted.
     #[test]
     fn of_equal_creations_before_the_first_known_revision_none_is_chosen() {
-        let create = || vec![Write { what: What::Put(digest(b"a", 0, b"1")), demands: Some(0) }];
+        let create = || {
+            vec![Write {
+                what: What::Put(digest(b"a", 0, b"1")),
+                demands: Some(0),
+                is_conditional: true,
+                user: 0,
+            }]
+        };
         let mut created = revision("a", Some("1"));
         created.first.before = Some(0);
-        assert_eq!(made(&[create(), create()], &[created]), [None]);
+        assert_eq!(made(&[create(), create()], &[created], 0), [None]);
         let revisions = [revision("z", Some("1")), created];
-        assert_eq!(made(&[put("z", "1"), create(), create()], &revisions), [Some(1), Some(0)]);
+        assert_eq!(made(&[put("z", "1"), create(), create()], &revisions, 0), [Some(1), Some(0)]);
+    }
+
+    #[test]
+    fn a_repeated_creation_is_not_the_origin_of_an_old_record() {
+        let mut create = put("a", "1");
+        create[0].is_conditional = true;
+        let entries = [create, put("b", "1")];
+        let revisions = [revision("a", Some("1")), revision("b", Some("1"))];
+
+        assert_eq!(first_applied(&entries[..1]), None);
+        assert_eq!(made(&entries, &revisions, first_applied(&entries).unwrap()), [Some(1)]);
     }
 
     #[test]
@@ -207,7 +283,7 @@ mod tests {
         let range = What::Delete { key: Box::new(*b"a"), end: Box::new(*b"c") };
         let entries = [write(What::Revoke), write(range)];
         let revisions = [revision("y", Some("1")), revision("k", None), revision("b", None)];
-        assert_eq!(made(&entries, &revisions), [Some(1), Some(0)]);
-        assert_eq!(made::<Vec<Write>>(&[], &revisions), []);
+        assert_eq!(made(&entries, &revisions, 0), [Some(1), Some(0)]);
+        assert_eq!(made::<Vec<Write>>(&[], &revisions, 0), []);
     }
 }
