@@ -133,6 +133,8 @@ pub enum Hint {
     PastVersions,
     /// Diagnose the data dir, which finds the next step.
     Doctor,
+    /// Dump the keys with their values, or confirm that the values are empty.
+    EmptyValues,
 }
 
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
@@ -355,13 +357,13 @@ impl fmt::Display for Error {
         if !self.0.context.is_empty() {
             write!(f, "{}: ", self.0.context)?;
         }
-        self.0.cause.fmt(f)
+        fmt::Display::fmt(self.0.cause.without_repetition(), f)
     }
 }
 
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        self.0.cause.source()
+        self.0.cause.without_repetition().source()
     }
 }
 
@@ -381,6 +383,16 @@ impl From<ReadError> for Cause {
 }
 
 impl Cause {
+    /// Skips an error whose source has the same message.
+    fn without_repetition(&self) -> &(dyn std::error::Error + 'static) {
+        match self {
+            Cause::Open(member::Error::Open {
+                source: inner @ source::Error::Open { .. }, ..
+            }) => inner,
+            _ => self,
+        }
+    }
+
     fn kind(&self) -> ErrorKind {
         match self {
             Cause::Interrupted(Interrupted) => ErrorKind::Interrupted,

@@ -40,6 +40,7 @@ pub mod serve;
 mod undo;
 pub mod writing;
 
+pub use crate::input::wal_changes::{CoveredRange, GapCause, HistoryGap};
 pub use crate::keyspace::{mvcc::KeyName, schema::compacted};
 #[cfg(feature = "kube")]
 pub use backup::node_files;
@@ -60,6 +61,7 @@ pub use kubernetes::{
 };
 pub use reading::ask::{Answered, StateRead, ask, ask_about_few};
 pub use reading::change::{Change, ChangeType, FromWal, Record};
+pub use reading::history_coverage::HistoryCoverage;
 pub use reading::input::Input;
 pub use reading::memory::require_enough_memory;
 pub use reading::past::WalPeriod;

@@ -158,7 +158,7 @@ fn no_decision_of_a_recovery_reads_the_text_of_a_message() {
 }
 
 /// Modules whose texts may contain flags of other programs, such as etcd.
-const WITH_FLAGS: [&str; 18] = [
+const WITH_FLAGS: [&str; 19] = [
     "backup::node_files::files",
     "backup::node_files::settings",
     "datadir::foreign",
@@ -172,6 +172,7 @@ const WITH_FLAGS: [&str; 18] = [
     "diagnose::cluster::advice::roster",
     "diagnose::cluster::advice::nospace_steps",
     "diagnose::cluster::tests",
+    "diagnose::server_start",
     "recovery::doctor_launch",
     "recovery::node",
     "recovery::restore_nodes",

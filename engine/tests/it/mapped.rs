@@ -150,7 +150,7 @@ fn pages_below_a_damaged_page_are_not_free() {
         assert!(map.counts().unreachable >= free as u64, "{kind}");
         assert!(!map.is_whole());
         let said = map.problems()[0].to_string();
-        assert!(said.contains(&format!("expected to be: {id},")), "{said}");
+        assert_eq!(said, format!("page {id} of the db is damaged"));
     }
 }
 

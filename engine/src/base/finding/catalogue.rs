@@ -772,4 +772,8 @@ catalogue! {
     NewWal("new-wal", Member, [Warning],
         "In a single-member cluster, etcd 3.4 automatically creates a new WAL if the old one is lost. The member then serves the data in the db, which may be missing the last writes made before the WAL was lost. The new WAL cannot be used to rebuild or verify the db.",
         "Take a new backup. Find out who or what removed the WAL.", [Save]),
+    /// A JSON dump does not contain all selected keys.
+    PartialDump("partial-dump", Snapshot, [Warning],
+        "The dump was made with a limit, or keys were removed from it afterwards. Only the keys in the dump are written.",
+        "If you need the other keys too, make a new dump without a limit, or take them from a backup.", [Keys]),
 }

@@ -14,4 +14,8 @@ impl Finding {
             _ => None,
         }
     }
+
+    pub(crate) fn message_for_people(&self) -> String {
+        self.plain_message().unwrap_or_else(|| self.message.clone())
+    }
 }

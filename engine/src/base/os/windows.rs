@@ -49,6 +49,9 @@ pub trait MetadataExt {
     fn dev(&self) -> u64 {
         0
     }
+    fn blocks(&self) -> u64 {
+        0
+    }
     fn mode(&self) -> u32 {
         0
     }

@@ -226,7 +226,7 @@ fn judged(image: &Image<'_>, progress: &dyn Progress) -> Result<Judged, Interrup
                 Trailer::Present(digest) => image.digest() == digest,
                 Trailer::Absent | Trailer::Odd { .. } => false,
             };
-            let finding = Finding::damage(error.code(), error.place(), error.to_string());
+            let finding = Finding::damage(error.code(), error.place(), error.bbolt_message());
             Ok(Judged { findings: vec![finding], damaged: true, digest_right })
         }
     }

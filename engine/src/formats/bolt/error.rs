@@ -73,16 +73,16 @@ pub enum Error {
         /// Length of the file.
         len: u64,
     },
-    /// The header has the id of another page. The message is bbolt's.
-    #[error("assertion failed: Page expected to be: {page}, but self identifies as {found}")]
+    /// The header has the id of another page.
+    #[error("page {page} of the db is damaged")]
     PageIdDiffers {
         /// The position of the page.
         page: PageId,
         /// The id in its header.
         found: u64,
     },
-    /// The page has flags that bbolt does not know. The message is bbolt's.
-    #[error("assertion failed: page {page}: has unexpected type/flags: {:x}", flags.0)]
+    /// The page has flags that bbolt does not know.
+    #[error("page {page} of the db has the wrong page type")]
     UnknownFlags {
         /// The page.
         page: PageId,
@@ -214,6 +214,19 @@ pub enum Error {
 }
 
 impl Error {
+    /// The message as `bbolt check` prints it, because scripts parse that.
+    pub(crate) fn bbolt_message(&self) -> String {
+        match self {
+            Error::PageIdDiffers { page, found } => format!(
+                "assertion failed: Page expected to be: {page}, but self identifies as {found}"
+            ),
+            Error::UnknownFlags { page, flags } => {
+                format!("assertion failed: page {page}: has unexpected type/flags: {:x}", flags.0)
+            }
+            _ => self.to_string(),
+        }
+    }
+
     /// The place in the file.
     pub fn place(&self) -> Place {
         match self {

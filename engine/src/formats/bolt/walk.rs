@@ -301,7 +301,7 @@ mod tests {
         let bucket = db.root().bucket(b"b").unwrap().unwrap();
         let parts = bucket.subtrees(wanted);
         let walked = parts.iter().flat_map(Subtree::items).collect::<Result<Vec<_>, Error>>();
-        walked.err().map(|error| error.to_string())
+        walked.err().map(|error| error.bbolt_message())
     }
 
     #[test]

@@ -225,7 +225,7 @@ fn loss(broken: &replay::Broken) -> String {
         ),
         (true, _) => {
             format!(
-                "the lost WAL entries were already applied to the db, so no write up to entry {good_to} is missing, but some values in the db cannot be checked against the WAL"
+                "the lost WAL entries were already applied to the db, so the current keys include every write up to entry {good_to}, but some values in the db cannot be checked against the WAL"
             )
         }
         (false, Some((first, last))) if first == last => {

@@ -34,6 +34,7 @@ mod salvaged;
 mod strays;
 mod unapplied;
 mod v2;
+mod wal_indexes;
 
 #[cfg(feature = "kube")]
 pub(crate) use archived::KeyFilter;

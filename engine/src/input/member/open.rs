@@ -70,6 +70,8 @@ pub struct Options {
     pub(crate) doubts: Vec<Finding>,
     /// For a continuous archive: the changes that the job lists.
     pub(crate) changes: Option<Changes>,
+    /// Whether the job searches the WAL for changes that the db no longer has.
+    pub(crate) searches_past: bool,
     /// What the job needs of an archive.
     pub(crate) unpack: Unpack,
     /// The records of a member's db that get another value.
@@ -133,6 +135,7 @@ impl Options {
             moment: None,
             doubts: Vec::new(),
             changes: None,
+            searches_past: false,
             unpack: Unpack::Pages(None),
             values: Values::new(),
             chain: None,
@@ -186,6 +189,10 @@ impl Options {
             moment: self.moment.or((revision > 0).then_some(Moment::Revision(revision))),
             ..self.clone()
         }
+    }
+
+    pub(crate) fn searching_past_if(self, past: bool) -> Self {
+        Self { searches_past: self.searches_past || past, ..self }
     }
 
     /// The same for a job that lists changes, also those that a compaction has removed from the member.

@@ -21,6 +21,8 @@ pub(crate) struct ReadCache {
     pub complete_index: OnceLock<Arc<Versions>>,
     /// The module `clock` builds on this one, so its type cannot be named here.
     pub clock: OnceLock<Arc<dyn Any + Send + Sync>>,
+    /// The same holds for the module `wal_changes`.
+    pub wal_extent: OnceLock<Arc<dyn Any + Send + Sync>>,
 }
 
 impl ReadCache {

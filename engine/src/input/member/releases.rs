@@ -48,6 +48,12 @@ impl Opened {
         self.raft.as_ref()?.db_check.meta.as_ref()
     }
 
+    /// The number of learners in the member's db file; 0 unless that file is intact.
+    pub(crate) fn learners_on_disk(&self) -> usize {
+        let members = self.raft.as_ref().and_then(|raft| raft.db_check.members.as_ref());
+        members.map_or(0, |members| members.learners())
+    }
+
     /// The findings in the pages that bbolt visits when it opens the member's db file. It visits none if the file has a stored
     /// freelist.
     pub(crate) fn walked_page_findings(&self) -> &[Finding] {

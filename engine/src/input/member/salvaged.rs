@@ -3,6 +3,7 @@
 //! This file only holds the result. The jobs run the salvage, in `jobs/reading/salvage`.
 
 use std::{
+    collections::BTreeSet,
     path::{Path, PathBuf},
     sync::OnceLock,
 };
@@ -16,6 +17,7 @@ use super::{
 use crate::{
     base::{finding::Finding, source::Source},
     input::replay::Report,
+    keyspace::{mvcc::Record, schema::Revision},
 };
 
 /// What an answer from a damaged input lacks. The findings of that answer say the same in words.
@@ -47,6 +49,17 @@ pub struct Losses {
     /// Set if the report of the db does not show how much of it is committed.
     #[serde(skip)]
     pub(crate) committed: Option<Committed>,
+    #[serde(skip)]
+    pub(crate) guessed_versions: GuessedVersions,
+}
+
+/// The records from the WAL whose versions were counted without all earlier records of their keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct GuessedVersions {
+    pub records: BTreeSet<Revision>,
+    /// Their records after `replayed_after` continue a guess.
+    pub keys: BTreeSet<Vec<u8>>,
+    pub replayed_after: i64,
 }
 
 fn lossy<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
@@ -96,6 +109,17 @@ impl Opened {
     /// Whether the data was salvaged and may lack records. The absence of a record or a key then proves nothing.
     pub fn has_holes(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
+    }
+
+    /// Whether a salvage may have given `record` another version than the member did.
+    pub(crate) fn has_guessed_version(&self, record: &Record<'_>) -> bool {
+        let Some(losses) = self.losses().filter(|_| !record.key.tombstone) else { return false };
+        let guessed = &losses.guessed_versions;
+        let revision = record.key.revision;
+
+        guessed.records.contains(&revision)
+            || (revision.main > guessed.replayed_after && guessed.keys.contains(record.kv.key))
+            || losses.replayed_after.is_some_and(|last_read| revision.main > last_read)
     }
 
     /// See [`Losses::wal_only`].

@@ -30,6 +30,10 @@ impl DbMembers {
         Some(Self { current, removed })
     }
 
+    pub fn learners(&self) -> usize {
+        self.current.iter().filter(|member| member.is_learner).count()
+    }
+
     /// The releases that do not start with these members. `contained` is the db's last entry.
     pub fn obstacles(
         &self,

@@ -305,6 +305,12 @@ fn foreign(
 }
 
 impl Report {
+    /// Whether damage or a zeroed sector in the WAL has kept later entries from being applied.
+    pub(crate) fn ends_at_damage(&self) -> bool {
+        let is_broken = self.broken.as_ref().is_some_and(|broken| !broken.bridged);
+        self.target.to.is_none() && (is_broken || self.unsynced > 0)
+    }
+
     /// The bcrypt cost at which servers hash passwords. [`Report::password_cost`] may be lower.
     pub fn server_password_cost(&self) -> u32 {
         password::COST

@@ -1,13 +1,15 @@
 //! Reads a WAL, and combines what replay and inference prove about its requests.
 
+use std::sync::Arc;
+
 use super::{
-    DeletedKey, Effect, Outcome, Request,
+    DeletedKey, Effect, Outcome, Request, WalExtent,
     committed::{Commitment, Entries},
     generations::{self, Followed},
-    infer,
+    infer::{self, Assumption},
     parse::Parsed,
     proofs::Proofs,
-    replayed,
+    replayed::{self, Replayed},
     stored::StoredState,
 };
 use crate::{
@@ -29,6 +31,7 @@ pub(crate) struct WalChanges<'a> {
     only_keys: Vec<Option<&'a [u8]>>,
     contradicts_db: bool,
     ends_before_db: bool,
+    begins_with_empty_store: bool,
 }
 
 impl<'a> WalChanges<'a> {
@@ -37,9 +40,49 @@ impl<'a> WalChanges<'a> {
     /// # Errors
     /// If the work was interrupted. Damage only makes outcomes unknown.
     pub(crate) fn read(opened: &'a Opened, progress: &dyn Progress) -> Result<Self, Interrupted> {
+        Self::read_with(opened, Assumption::Allowed, progress)
+    }
+
+    /// Like [`WalChanges::read`], for a caller that writes the changes to a server.
+    pub(crate) fn read_without_assumption(
+        opened: &'a Opened,
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
+        Self::read_with(opened, Assumption::Forbidden, progress)
+    }
+
+    /// Like [`WalChanges::read`], and saves a later [`WalChanges::extent_of`] from reading again.
+    pub(crate) fn read_keeping_extent(
+        opened: &'a Opened,
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
+        let wal = Self::read(opened, progress)?;
+        let extent = WalExtent::of(&wal, opened);
+        opened.read_cache.wal_extent.get_or_init(|| Arc::new(extent));
+        Ok(wal)
+    }
+
+    /// Returns `None` unless `opened` has a WAL with entries.
+    pub(crate) fn extent_of(
+        opened: &'a Opened,
+        progress: &dyn Progress,
+    ) -> Result<Option<&'a WalExtent>, Interrupted> {
+        let cache = &opened.read_cache.wal_extent;
+        if cache.get().is_none() {
+            Self::read_keeping_extent(opened, progress)?;
+        }
+        Ok(cache.get().and_then(|kept| kept.downcast_ref::<Option<WalExtent>>()?.as_ref()))
+    }
+
+    fn read_with(
+        opened: &'a Opened,
+        assumption: Assumption,
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
         let opened = opened.whole.as_deref().unwrap_or(opened);
         let Some(files) = opened.raft_files() else { return Ok(Self::default()) };
-        Self::new(files.as_log(), &files.segments(), StoredState::of(opened).as_ref(), progress)
+        let stored = StoredState::of(opened);
+        Self::new(files.as_log(), &files.segments(), stored.as_ref(), assumption, progress)
     }
 
     /// Like [`WalChanges::read`], for the `log` in `segments` without a db.
@@ -48,24 +91,33 @@ impl<'a> WalChanges<'a> {
         segments: &[Segment<'a>],
         progress: &dyn Progress,
     ) -> Result<Self, Interrupted> {
-        Self::new(log, segments, None, progress)
+        Self::new(log, segments, None, Assumption::Allowed, progress)
     }
 
     pub(super) fn new(
         log: &'a Log<'a>,
         segments: &[Segment<'a>],
         stored: Option<&StoredState<'a>>,
+        assumption: Assumption,
         progress: &dyn Progress,
     ) -> Result<Self, Interrupted> {
         let entries = Entries::of(log, segments, stored);
         let mut proofs = Proofs::new(entries.all.len());
         let replayed = replayed::prove(log, &entries, stored, &mut proofs, progress)?;
-        let contradicts_db = infer::prove(&entries, stored, replayed, &mut proofs, progress)?;
+        let contradicts_db =
+            infer::prove(&entries, stored, replayed, assumption, &mut proofs, progress)?;
         let processes = Processes::of_log(log);
         let ends_before_db =
             stored.zip(entries.all.last()).is_some_and(|(db, last)| last.entry.index < db.index);
-        let mut changes =
-            Self { entries, proofs, processes, contradicts_db, ends_before_db, ..Self::default() };
+        let mut changes = Self {
+            entries,
+            proofs,
+            processes,
+            contradicts_db,
+            ends_before_db,
+            begins_with_empty_store: replayed != Replayed::Nothing,
+            ..Self::default()
+        };
         let Followed { times, deleted, only_keys } = generations::follow(&changes, progress)?;
         (changes.times, changes.deleted, changes.only_keys) = (times, deleted, only_keys);
         Ok(changes)
@@ -136,6 +188,23 @@ impl<'a> WalChanges<'a> {
     /// The server processes that proposed the entries.
     pub(crate) fn processes(&self) -> &Processes {
         &self.processes
+    }
+
+    pub(super) fn begins_with_empty_store(&self) -> bool {
+        self.begins_with_empty_store
+    }
+
+    pub(super) fn committed_revision(&self, position: usize) -> Option<i64> {
+        let is_committed = self.entries.commitment[position] == Commitment::Committed;
+        self.proofs.revision(position).filter(|_| is_committed)
+    }
+
+    pub(super) fn may_remove_unnamed_keys(&self, position: usize) -> bool {
+        let has_one_key = matches!(self.only_keys.get(position), Some(Some(_)));
+        !has_one_key
+            && self
+                .get(position)
+                .is_some_and(|it| it.writes.iter().any(|write| write.may_remove_others))
     }
 
     pub(super) fn entries(&self) -> &Entries<'a> {

@@ -9,6 +9,7 @@
 
 mod changes;
 mod committed;
+mod extent;
 mod generations;
 mod infer;
 mod parse;
@@ -19,6 +20,8 @@ mod stored;
 
 pub(crate) use changes::WalChanges;
 pub(crate) use committed::is_only_voter;
+pub use extent::{CoveredRange, GapCause, HistoryGap};
+pub(crate) use extent::{WalExtent, cause_of_gap};
 pub(crate) use generations::DeletedKey;
 #[cfg(feature = "search")]
 pub(crate) use parse::{named_keys, operations};

@@ -71,6 +71,11 @@ impl<'a> Proofs<'a> {
         self.requests.iter_mut().skip(position).for_each(|proof| *proof = None);
     }
 
+    pub fn revision(&self, position: usize) -> Option<i64> {
+        let (request, _) = self.requests.get(position)?.as_ref()?;
+        request.revision
+    }
+
     /// Describes the `entry` at `position`, without its time.
     pub fn request(
         &self,
@@ -106,10 +111,15 @@ impl<'a> Proofs<'a> {
                 may_remove_others: removes && proof.effect != Effect::Unchanged && !is_complete,
             }
         });
+
+        // The leader revokes an expired lease under root's name.
+        let may_be_expiry = parsed.user == b"root"
+            && parsed.operations.iter().any(|it| it.kind == WriteKind::RevokeLease);
         Request {
             index: entry.index,
             term: entry.term,
-            user: (!parsed.user.is_empty()).then_some(parsed.user),
+            user: (!parsed.user.is_empty() && !may_be_expiry).then_some(parsed.user),
+            is_conditional: !parsed.comparisons.is_empty(),
             written: Bounds::default(),
             outcome: proof.outcome,
             branch: proof.branch,

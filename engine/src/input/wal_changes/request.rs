@@ -84,7 +84,10 @@ pub(crate) struct Request<'a> {
     /// Raft term.
     pub term: u64,
     /// The etcd user or the common name of the client certificate, if the server recorded one.
+    /// `None` also if the request may be the expiry of a lease, which no client sends.
     pub user: Option<&'a [u8]>,
+    /// Whether it is a transaction with a comparison.
+    pub is_conditional: bool,
     /// When the entry was written. Both ends are unknown if it was overruled.
     pub written: Bounds,
     pub outcome: Outcome,

@@ -31,7 +31,10 @@ use crate::{
         writing::{manifest_facts, scratch_for},
     },
     keyspace::snapshot::{self, Check, CheckStatus, Statuses, Verification},
-    recovery::diagnose::{AGAINST_WAL, check_files, log_findings, stray_warnings, wal_detail},
+    recovery::diagnose::{
+        AGAINST_WAL, check_files, log_findings, stray_warnings, unopenable_db_beside_wal, unopened,
+        wal_detail,
+    },
 };
 
 /// The name of the check of the tar beside a backup.
@@ -344,6 +347,7 @@ fn of_content(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<(Verification, bool), Error> {
+    let known = known.or_else(|| unopenable_db_beside_wal(input).map(|why| unopened(Some(why))));
     let of_data = match known {
         Some(known) => known,
         None => {

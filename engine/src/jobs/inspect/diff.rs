@@ -254,6 +254,7 @@ fn scan<T>(
     progress: &dyn Progress,
     job: impl Fn(One<'_, '_>) -> Result<T, Error>,
 ) -> Result<T, Error> {
+    input.require_db_records()?;
     let result = input.scan(Passes::Several, progress, |db| {
         let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
         job(One { space: &space, path, committed: input.committed() })

@@ -16,7 +16,7 @@ use crate::{
         at::Since,
         not_negative,
         reading::{
-            change::{min_as_null, zero_as_null},
+            change::{ChangeDescriber, min_as_null, zero_as_null},
             index::IndexScope,
             past::{Merge, Past, Searched, Until, db_revision, is_before_end},
             versions::Versions,
@@ -95,7 +95,8 @@ pub fn history(
     let revision = not_negative(options.revision)?;
     let key = options.key.clone();
     let wanted = Changes { since: options.since, ..Changes::of(move |one| one == key) };
-    let reading = options.reading.at_revision(revision).with_changes(wanted);
+    let reading =
+        options.reading.at_revision(revision).with_changes(wanted).searching_past_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let in_db = db_revision(input, &space, revision, options.past)?;
@@ -108,8 +109,15 @@ pub fn history(
 
         let mut past = Past::read_if(options.past, input, &space, &|one| one == key, progress)?;
         past.retain_ranges(|start, end| start <= key && is_before_end(key, end));
-        let (shown, committed) = ((false, !options.no_values), input.committed());
         let clock = Clock::shared(input, progress)?;
+        let describer = ChangeDescriber {
+            input,
+            committed: input.committed(),
+            clock: &clock,
+            past: &past,
+            shows_keys: false,
+            shows_values: !options.no_values,
+        };
         let since = Since::with_past(options.since, input, &space, &clock, &past);
         let listed = since.listed(options.since, revision, Until::of(input, &reading, &clock));
         let mut merge = Merge::new(&past);
@@ -118,10 +126,7 @@ pub fn history(
         for merged in merge.with(found).iter().chain(&merge.rest()) {
             let missing_versions = versions.missing_before(merged);
             if listed.has(merged) {
-                all.push(Change {
-                    missing_versions,
-                    ..Change::of_merged(merged, shown, committed, &clock)
-                });
+                all.push(Change { missing_versions, ..describer.describe(merged) });
             }
         }
         let order = all.iter().map(Change::has_revision).collect();

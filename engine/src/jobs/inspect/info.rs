@@ -1,23 +1,26 @@
 //! Describes a file or data dir.
 
-use std::path::{Path, PathBuf};
+mod gather;
 
-use serde::Serialize;
+use std::{
+    ops::RangeInclusive,
+    path::{Path, PathBuf},
+};
 
+use serde::{Serialize, Serializer, ser::Error as _};
+
+use self::gather::gather;
 use crate::{
     base::finding::{Code, Finding, Severity},
     base::ids::{ClusterId, MemberId},
-    base::{limits::Limits, progress::Progress},
+    base::progress::Progress,
     error::Error,
-    input::clock::{Bounds, Clock, Start},
+    input::clock::{Bounds, Start},
     input::container::Manifest,
-    input::datadir::{Kind, RaftIdentity},
-    input::member::{DbOnDisk, DbState, Options, Unpack},
+    input::datadir::Kind,
+    input::member::{Options, Unpack},
     jobs::{Answered, Input, ask_about_few, reading::json},
-    keyspace::mvcc::{KeyIndex, KeySpace, Scan},
-    keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
-    keyspace::snapshot::{self, Trailer},
-    recovery::diagnose::{self, ServerStart, StartOutcome},
+    recovery::diagnose::StartOutcome,
 };
 
 /// A description of an input. Optional fields are `None` if the input does not contain the information. This is
@@ -64,6 +67,9 @@ pub struct Info {
     pub wal_first_index: Option<u64>,
     /// Raft index of the last entry in the WAL.
     pub wal_last_index: Option<u64>,
+    /// The raft indexes that the WAL lacks between these two.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub wal_gaps: Vec<RangeInclusive<u64>>,
     /// Commit index of the last hard state in the WAL.
     pub wal_commit: Option<u64>,
     /// Number of WAL entries that were applied to the db.
@@ -127,120 +133,67 @@ impl Info {
     }
 }
 
-/// Describes an input. Damage is reported as findings, next to everything that can still be read.
+/// What can be read of an input that may be damaged.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ReadableInfo {
+    /// The description. Its `unknown` fields have no meaningful value, and are `null` in JSON.
+    pub info: Info,
+    /// The JSON names of the fields that damage has made unreadable, such as `totalKey`.
+    pub unknown: Vec<&'static str>,
+}
+
+impl ReadableInfo {
+    /// Returns whether everything could be read, and is undamaged.
+    pub fn is_sound(&self) -> bool {
+        self.unknown.is_empty() && self.info.is_sound()
+    }
+}
+
+impl Serialize for ReadableInfo {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if self.unknown.is_empty() {
+            return self.info.serialize(serializer);
+        }
+
+        let mut json = serde_json::to_value(&self.info).map_err(S::Error::custom)?;
+        for name in &self.unknown {
+            json[*name] = serde_json::Value::Null;
+        }
+        json["unknown"] = self.unknown.clone().into();
+        json.serialize(serializer)
+    }
+}
+
+/// Describes an input. Damage that leaves every field readable is reported as findings.
 ///
 /// # Errors
-/// If the input cannot be read, is not a database, or if a page or record that is needed is damaged.
+/// If the input cannot be read, is not a database, or if a page or record that is needed is
+/// damaged. [`readable_info`] answers despite such damage.
 pub fn info(
     path: &Path,
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Info>, Error> {
-    let question = |input: &Input| gather(input, reading, progress);
+    let question = |input: &Input| {
+        let gathered = gather(input, reading, progress)?;
+        gathered.first_damage.map_or(Ok(gathered.readable.info), Err)
+    };
     let reading = super::at::exactly(path, reading, progress)?;
     ask_about_few(path, &reading.needing(Unpack::Records), progress, question, |_| false)
 }
 
-fn gather(input: &Input, reading: &Options, progress: &dyn Progress) -> Result<Info, Error> {
-    // A member can be described even if its WAL cannot be used.
-    let db = input.file_db()?;
-    let store = Store::new(db);
-    let space = KeySpace::open(&store)?;
-    let mut findings = diagnose::shown_findings(input, &db)?;
-    let (meta, _) = MetaRecords::read(&store)?;
-    // Scan in parallel only if the tree is sound: in a damaged one, many branches may share a page, which would be read
-    // many times.
-    let pages = input.page_findings(&db, progress)?;
-    let sound = pages.iter().all(|finding| finding.severity != Severity::Damage);
-    let scan = if sound { Scan::Parallel } else { Scan::InOrder };
-    let total_key = match input.report().and_then(|report| report.keys) {
-        Some(keys) => keys,
-        None => {
-            KeyIndex::build_scanned(space.bucket(), i64::MAX, scan, progress)?.readable_keys()?
-        }
-    };
-    let clock = if sound { Clock::read(input, progress)? } else { Clock::default() };
-    findings.extend_from_slice(clock.findings());
-    let raft = input.raft_identity(reading);
-    let buckets = db
-        .root()
-        .items()
-        .map(|item| item.map(|item| String::from_utf8_lossy(item.key).into_owned()))
-        .collect::<Result<_, _>>()?;
-    let committed = input.committed();
-    let v2 = input.v2();
-    let file = input.outline().map_or(db.meta(), |outline| &outline.meta);
-    let has_checksum_on_disk =
-        matches!(input.db_on_disk(), DbOnDisk::Continued(file) if file.sha256.is_some());
-    Ok(Info {
-        kind: input.kind(),
-        path: input.located().path.clone(),
-        manifest: input.manifest().cloned(),
-        page_size: file.page_size,
-        txid: file.txid.0,
-        revision: space.last_record(),
-        last_write: clock.written(space.last_record()),
-        compact_revision: space.compact_revision(),
-        consistent_index: meta.consistent_index,
-        term: meta.term,
-        cluster_id: raft.map(|RaftIdentity { cluster, .. }| cluster),
-        member_id: raft.map(|RaftIdentity { member, .. }| member),
-        servers: servers(input, &meta, reading, progress)?,
-        downgrade: meta.downgrade.as_ref().and_then(Downgrade::target).map(str::to_owned),
-        storage_version: meta.storage_version,
-        cluster_version: meta.cluster_version,
-        wal_first_index: input.wal().and_then(|wal| wal.first_index),
-        wal_last_index: input.wal().and_then(|wal| wal.last_index),
-        wal_commit: input.wal().and_then(|wal| wal.commit),
-        entries_replayed: input.report().map_or(0, |report| report.applied),
-        entries_uncommitted: committed.entries_uncommitted,
-        revision_committed: committed.revision_committed,
-        starts: clock.starts().to_vec(),
-        written_by: input.report().map(|report| report.line.to_string()),
-        total_key,
-        total_size: file.size_bytes(),
-        file_size: if input.db_state() == Some(DbState::Missing) { 0 } else { input.file_size() },
-        trailer: match input.image().trailer() {
-            Trailer::Present(_) => "present",
-            // An outline has no digest of its own.
-            Trailer::Absent if input.is_snapshot() => "present",
-            Trailer::Absent if has_checksum_on_disk => "present",
-            Trailer::Absent => "absent",
-            Trailer::Odd { .. } => "odd",
-        },
-        members: members::members(&store)?.records.len(),
-        leases: small::leases(&store)?.records.len(),
-        alarms: small::alarms(&store)?.records.len(),
-        auth_enabled: auth::enabled(&store)?,
-        users: auth::users(&store)?.records.len(),
-        v2_keys: v2.keys,
-        buckets,
-        findings,
-    })
-}
-
-/// Predicts what each tested release does. That takes all checks of `verify`, because a server that starts on damaged files can
-/// serve wrong data.
-fn servers(
-    input: &Input,
-    meta: &MetaRecords,
+/// Describes as much of an input as its damage allows.
+///
+/// # Errors
+/// If the input cannot be read, or has neither a database nor a WAL.
+pub fn readable_info(
+    path: &Path,
     reading: &Options,
     progress: &dyn Progress,
-) -> Result<Vec<Server>, Error> {
-    let of_data = snapshot::verify(&input.image(), Limits::default(), progress)
-        .map_err(|error| input.explain(error))?;
-    let mut findings = diagnose::check_files(input, of_data, reading, progress)?.findings;
-    if let Some(unpacked) = input.unpacked() {
-        findings.extend_from_slice(&unpacked.checked.findings);
-    }
-    let is_data_dir = input.located().member.is_some();
-    let each = servers::Server::ALL.map(|server| {
-        let ServerStart { outcome, why, .. } = if is_data_dir {
-            ServerStart::on_data_dir(input, &findings, server)
-        } else {
-            ServerStart::after_restore(meta, &findings, server)
-        };
-        Server { version: server.version(), starts: outcome == StartOutcome::Starts, outcome, why }
-    });
-    Ok(each.into())
+) -> Result<Answered<ReadableInfo>, Error> {
+    let question = |input: &Input| Ok(gather(input, reading, progress)?.readable);
+    let has_met_damage = |readable: &ReadableInfo| !readable.unknown.is_empty();
+    let reading = super::at::exactly(path, reading, progress)?;
+    ask_about_few(path, &reading.needing(Unpack::Records), progress, question, has_met_damage)
 }

@@ -110,7 +110,7 @@ pub fn keys<T, S: Sink<T>>(
 ) -> Result<Answered<Long<Head, S>>, Error> {
     not_negative(options.revision)?;
     // A `Reader` would have to open and decrypt the file again for this shortcut.
-    let indexed = match options.reading.has_open_outline(path) {
+    let indexed = match options.reading.has_open_outline(path) || options.past {
         true => None,
         false => ask_container(path, &options.reading, progress, |container, facts, _| {
             by_index(container, facts, options)
@@ -139,7 +139,12 @@ pub fn keys<T, S: Sink<T>>(
             let is_absent = |answer: &Long<Head, S>| answer.head.count == 0;
             ask_about_few(path, &reading, progress, question, is_absent)
         }
-        _ => ask(path, &reading, progress, question),
+        _ => ask(
+            path,
+            &reading.searching_past_if(options.past && options.revision != 0),
+            progress,
+            question,
+        ),
     }
 }
 

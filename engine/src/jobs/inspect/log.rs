@@ -14,6 +14,7 @@ use crate::{
         Answered, Change, Input, Long, Sink, StateRead, WalPeriod, ask,
         at::Since,
         reading::{
+            change::ChangeDescriber,
             past::{Listed, Merge, Merged, Past, Until, db_revision, is_before_end},
             sink::full,
             versions::Versions,
@@ -86,7 +87,11 @@ pub fn log<T: Send, S: Sink<T>>(
         since: options.since,
         ..Changes::of(move |key| has_prefix(key, &prefix))
     };
-    let reading = options.reading.at_revision(to.unwrap_or_default()).with_changes(wanted);
+    let reading = options
+        .reading
+        .at_revision(to.unwrap_or_default())
+        .with_changes(wanted)
+        .searching_past_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let has_key = |key: &[u8]| has_prefix(key, &options.prefix);
@@ -114,12 +119,20 @@ pub fn log<T: Send, S: Sink<T>>(
             tail: options.tail,
             waiting: VecDeque::new(),
         };
+        let describer = ChangeDescriber {
+            input,
+            committed,
+            clock: &clock,
+            past: &past,
+            shows_keys: true,
+            shows_values: !options.no_values,
+        };
         let convert = |(merged, missing_versions): &Row<'_, '_>| {
             render(Change {
                 missing_versions: *missing_versions,
                 committed: Some(committed),
                 input_findings: findings.clone(),
-                ..Change::of_merged(merged, (true, !options.no_values), committed, &clock)
+                ..describer.describe(merged)
             })
         };
         let mut push =

@@ -1,9 +1,12 @@
 //! Shows which keys use the most space, and how much compaction and defragmentation would free.
 
+mod disk_usage;
+
 use std::{cmp::Reverse, path::Path};
 
 use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
+pub use self::disk_usage::{DiskUsage, OtherFile};
 use crate::{
     base::collections::SharedSort,
     base::progress::Progress,
@@ -76,6 +79,9 @@ pub struct Top {
     pub rewritten: Vec<Key>,
     /// Size of the database after a compaction and a defragmentation.
     pub prediction: Prediction,
+    /// The disk space of all files, if the input is a data dir or a member dir.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub disk: Option<DiskUsage>,
 }
 
 /// Number of records in bucket `key`, by state of their key.
@@ -245,7 +251,8 @@ pub fn top(
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
-        Ok(Top { bytes, pages, ..top })
+        let disk = DiskUsage::measure(input, &options.reading, options.limit);
+        Ok(Top { bytes, pages, disk, ..top })
     })
 }
 
@@ -260,6 +267,7 @@ pub(crate) fn measure<T>(
     progress: &dyn Progress,
     summarize: impl Fn(&stats::Usage<'_>) -> T,
 ) -> Result<(T, Account, Pages), Error> {
+    input.require_db_records()?;
     let job = |db: &Db<'_>| {
         usage(&Store::new(*db), wanted, progress).map(|usage| (summarize(&usage), usage.total))
     };
@@ -302,6 +310,7 @@ impl Top {
             largest: usage.largest.iter().map(Key::from).collect(),
             rewritten: usage.rewritten.iter().map(Key::from).collect(),
             prediction: (&usage.prediction).into(),
+            disk: None,
         }
     }
 }

@@ -39,7 +39,9 @@ use crate::{
     },
     kubernetes::kube::{
         Object, ObjectKey,
-        changes::{Author, authors, creator, is_delete_request, may_have_created, writer},
+        changes::{
+            Author, authors, creator, is_delete_request, may_have_created, writer, writers_since,
+        },
         encryption::Configuration,
     },
 };
@@ -449,7 +451,7 @@ fn earlier(
         event.annotations.insert("etcdsnap/source", "metadata of a later version".to_owned());
         Some(event)
     };
-    let mut others = authors(None, object.json());
+    let mut others = writers_since(None, object.json());
     // An entry from the second of the creation may describe the creation or an update.
     others.retain(|author| Some(author) != last && !may_have_created(author, object.json()));
     let creator = creator(object.json(), change.record.kv.version);

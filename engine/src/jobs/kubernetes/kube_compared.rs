@@ -36,7 +36,7 @@ pub(super) fn changed_values(
     progress: &dyn Progress,
 ) -> Result<(Compared, Vec<Finding>), Error> {
     if input.is_wal_only() {
-        return Ok((Compared::All, Vec::new()));
+        return Ok((Compared::Nothing, Vec::new()));
     }
     let against = against_log(input, reading, progress)?;
     let compared = match &against {

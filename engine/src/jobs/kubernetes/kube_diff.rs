@@ -22,7 +22,7 @@ use crate::{
     keyspace::mvcc,
     kubernetes::kube::{
         self, Held, Object, ObjectKey, Prefixes,
-        changes::{Author, Changes, FieldChange, Shown, authors, compare},
+        changes::{Author, Changes, FieldChange, Shown, compare, writers_since},
         encryption::Configuration,
     },
 };
@@ -300,7 +300,7 @@ impl<'a> Comparer<'_, 'a> {
         match (object(of.before), object(of.after)) {
             (Ok(before), Ok(Some(after))) => {
                 let before = before.map(Object::into_json);
-                found.authors = authors(before.as_ref(), after.json());
+                found.authors = writers_since(before.as_ref(), after.json());
                 let is_secret = key.is_secret() || after.kind() == "Secret";
                 if before.is_some() {
                     let shown = self.options.shown;

@@ -19,7 +19,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::clock::{Bounds, Clock},
-    input::member::Committed,
+    input::member::{Committed, Opened},
     jobs::{
         Answered, FromWal, Long, Sink, WalPeriod,
         at::Since,
@@ -31,7 +31,7 @@ use crate::{
     },
     kubernetes::kube::{
         self, Object, ObjectKey,
-        changes::{Author, Changes, FieldChange, Owned, Shown, compare, owned, writer},
+        changes::{Author, Changes, FieldChange, Owned, Shown, compare, is_copied, owned, writer},
         encryption::Configuration,
         view::{Asked, Resource, Resources},
     },
@@ -99,7 +99,14 @@ pub struct Version {
     pub author: Option<Author>,
     /// The fields that changed; `None` if the previous version is compacted, missing or cannot be read.
     pub fields: Option<Vec<FieldChange>>,
-    /// Number of changed fields that `fields` leaves out.
+    /// The fields that the request contained, if it comes from the WAL and neither `fields` nor
+    /// `owned` can show them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub requested: Vec<FieldChange>,
+    /// Whether a damaged db leaves it open if this version has created the object.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub version_guessed: bool,
+    /// Number of fields that `fields` or `requested` leaves out.
     #[serde(skip_serializing_if = "is_zero")]
     pub more_fields: u64,
     /// Minimum number of versions that are missing directly before this one, although no compaction removed them.
@@ -225,6 +232,7 @@ pub fn history<T: Send, S: Sink<T>>(
             wal: past.period,
         };
         let reader = Reader {
+            input,
             clock,
             verbs: Verbs::new(store),
             committed: input.committed(),
@@ -274,6 +282,7 @@ pub fn history<T: Send, S: Sink<T>>(
 }
 
 struct Reader<'a> {
+    input: &'a Opened,
     clock: Clock,
     verbs: Verbs<'a>,
     committed: Committed,
@@ -291,6 +300,8 @@ impl Reader<'_> {
             written: change.written(&self.clock),
             author: None,
             fields: None,
+            requested: Vec::new(),
+            version_guessed: change.is_stored && self.input.has_guessed_version(&change.record),
             more_fields: 0,
             missing_versions: change.missing,
             owned: Vec::new(),
@@ -333,6 +344,12 @@ impl Reader<'_> {
         if before.is_none() && version.verb != Verb::Create {
             if change.took_effect() {
                 version.owned = owned(object.json(), self.shown, is_secret);
+                version.owned.retain(|owned| !is_copied(&owned.author, object.json()));
+            }
+            if version.owned.is_empty() && !change.is_stored {
+                let content = compare(None, Some(object.into_json()), self.shown, is_secret);
+                version.requested = content.fields;
+                version.more_fields = content.more;
             }
             return;
         }

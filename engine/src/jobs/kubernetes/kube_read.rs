@@ -13,6 +13,7 @@ use crate::{
     base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
+    jobs::reading::input::no_db_records,
     jobs::{Answered, Long, Sink, reading::sink::full, reading::text::small_text},
     keyspace::mvcc::View,
     kubernetes::kube::{self, Encrypted, ObjectKey, encryption::Configuration},
@@ -146,7 +147,8 @@ pub(crate) fn finish<S, A>(
 ) -> Result<Answered<A>, Error> {
     let Answered { answer: Long { head, sink }, committed, state } = answered;
     if head.prefixes.is_empty() {
-        return Err(none(None, &[]).at(&state.path));
+        let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
+        return Err(if lacks_db { no_db_records() } else { none(None, &[]) }.at(&state.path));
     }
     Ok(Answered { answer: make(sink), committed, state })
 }

@@ -230,12 +230,8 @@ impl Store<'_> {
     /// # Errors
     /// If there are none.
     pub(crate) fn require_objects(&self) -> Result<(), Error> {
-        let path = &self.input.located().path;
-        if self.input.is_wal_only() {
-            let message = "no record in the db can be read, so Kubernetes objects can only be recovered from the WAL";
-            return Err(Error::new(Cause::Option(message.into())).at(path).hint(Hint::Past));
-        }
-        self.layout.require_objects(path)
+        self.input.require_db_records()?;
+        self.layout.require_objects(&self.input.located().path)
     }
 
     /// Rejects a namespace without objects, so that no check passes because of a misspelt name.
@@ -275,7 +271,8 @@ pub(super) fn ask_past_store<T>(
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     not_negative(options.revision)?;
-    let answered = ask(path, &reading.at_revision(options.revision), progress, |input: &Input| {
+    let reading = reading.at_revision(options.revision).searching_past_if(past);
+    let answered = ask(path, &reading, progress, |input: &Input| {
         let mut options = options.clone();
         if options.revision != 0 && input.wal().is_some() {
             options.revision =

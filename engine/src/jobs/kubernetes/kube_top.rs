@@ -15,6 +15,7 @@ use crate::{
     base::collections::{CollectTree, SharedSort},
     base::progress::Progress,
     error::Error,
+    input::clock::Clock,
     jobs::{
         Answered, KeyName, ask,
         inspect::top::{Prediction, Records, Sums, measure},
@@ -211,6 +212,7 @@ fn writers(
     keys: Option<&Configuration>,
     progress: &dyn Progress,
 ) -> Result<Vec<Writer>, Error> {
+    let clock = Clock::shared(store.input, progress)?;
     let mut all = BTreeMap::<String, (Writer, BTreeMap<_, u64>)>::new();
     walk(
         (store.space, store.view),
@@ -218,7 +220,10 @@ fn writers(
         store.space.compact_revision().saturating_add(1),
         progress,
         |key| options.objects.is_within(key),
-        |change| Some((writer(change, None, keys)?, change.key, change.record.kv.value.len())),
+        |change| {
+            let not_before = change.written(&clock).not_before.map(|bound| bound.time);
+            Some((writer(change, not_before, keys)?, change.key, change.record.kv.value.len()))
+        },
         |(manager, key, bytes)| {
             let (sums, resources) = counter(&mut all, manager);
             sums.writes += 1;

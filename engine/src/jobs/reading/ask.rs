@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::{
+    history_coverage::HistoryCoverage,
     input::{of_archive, refused},
     memory::{fail_after_shortage, require_enough_memory},
     salvage,
@@ -58,6 +59,9 @@ pub struct StateRead {
     pub rebuilt: Option<Rebuilt>,
     /// Set if the input is damaged, and [`Options::salvage`] has let the job read what is left of it.
     pub losses: Option<Losses>,
+    /// Which entries and revisions the answer covers. Set if the job was asked for past changes or
+    /// for a salvage, unless the input is a continuous archive.
+    pub coverage: Option<HistoryCoverage>,
     /// Entries that the state lacks because the WAL is damaged before its end.
     pub lacking: Option<Lacking>,
     /// Whether the sizes of the WAL's files show that its end may be missing, as in an incomplete copy.
@@ -94,6 +98,7 @@ impl StateRead {
             report: input.report().cloned(),
             rebuilt: input.rebuilt(),
             losses: input.losses().cloned(),
+            coverage: None,
             lacking: input.lacking(),
             may_be_cut: cut_wal_warning(input).is_some(),
             without_restored: without_restored(input),
@@ -148,6 +153,9 @@ impl StateRead {
         if let Some(losses) = &self.losses {
             // A list, because a comparison has two inputs.
             json.serialize_entry("losses", std::slice::from_ref(losses))?;
+        }
+        if let Some(coverage) = &self.coverage {
+            json.serialize_entry("coverage", std::slice::from_ref(coverage))?;
         }
         json.end()
     }
@@ -216,16 +224,25 @@ fn ask_without_answer(
     progress: &dyn Progress,
     question: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
-    // Some questions write files.
-    let question = &mut |input: &Input| fail_after_shortage().and_then(|()| question(input));
-    require_enough_memory(|| {
+    let mut coverage = None;
+    let question = &mut |input: &Input| {
+        // Some questions write files.
+        fail_after_shortage()?;
+        question(input)?;
+        coverage = HistoryCoverage::read(input, options, progress)?;
+        Ok(())
+    };
+
+    let mut answered = require_enough_memory(|| {
         if options.salvage {
             return ask_salvaged(path, options, progress, question);
         }
         let answered = still(|| open_shared(path, options, progress).map(Input), question);
         let (input, answer) = answered.map_err(|error| refused(path, error))?;
         finish(&input, options, answer)
-    })
+    })?;
+    answered.state.coverage = coverage;
+    Ok(answered)
 }
 
 /// Like [`ask_without_answer`], but reads what is left of a damaged input.

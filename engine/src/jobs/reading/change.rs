@@ -5,13 +5,13 @@ use serde::{Serialize, Serializer};
 
 use super::{
     json::base64_or_null,
-    past::{Logged, Merged},
+    past::{Logged, Merged, Past},
 };
 use crate::{
     base::{finding::Finding, ids::MemberId},
     formats::pb::wire::KeyValueRef,
     input::clock::{Bounds, Clock},
-    input::member::Committed,
+    input::member::{Committed, Opened},
     input::wal_changes::{Branch, Outcome},
     jobs::KeyName,
     keyspace::mvcc,
@@ -51,6 +51,17 @@ pub struct Change {
     /// Minimum number of versions of the key that are missing directly before this one, although no compaction removed them.
     #[serde(skip_serializing_if = "is_zero")]
     pub missing_versions: u64,
+    /// Whether the version and the create revision may be wrong, because they were computed from
+    /// a damaged db.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub version_guessed: bool,
+    /// Whether the WAL shows that the key was deleted because its lease expired or was revoked.
+    /// Only the jobs that are asked for past changes set this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lease_ended: bool,
+    /// See [`Change::user`].
+    #[serde(rename = "user", skip_serializing_if = "Option::is_none")]
+    pub(crate) user_of_stored: Option<String>,
     /// Set if the db lacks the change, and it comes from the WAL.
     #[serde(flatten)]
     pub from_wal: Option<FromWal>,
@@ -184,39 +195,76 @@ impl Change {
             proposer: made_by.and_then(|entry| entry.proposer),
             uncommitted: committed.lacks(revision),
             missing_versions: 0,
+            version_guessed: false,
+            lease_ended: false,
+            user_of_stored: None,
             from_wal: None,
             committed: None,
             input_findings: Vec::new(),
         }
     }
 
-    /// Like [`Change::of`], for a change that may come from the WAL.
-    pub(crate) fn of_merged(
-        merged: &Merged<'_, '_>,
-        shown: (bool, bool),
-        committed: Committed,
-        clock: &Clock,
-    ) -> Self {
-        let mut change = Self::of(&merged.record, shown, committed, clock);
-        change.written = merged.written(|_| change.written);
-        change.raft_index = merged.logged.map(|logged| logged.index).or(change.raft_index);
-        if let Some(logged) = merged.only_logged() {
-            change.from_wal = Some(FromWal::of(logged));
-            change.uncommitted = logged.outcome == Outcome::PossiblyUncommitted;
-            change.proposer = None;
-            if logged.is_value_unknown {
-                change.record = None;
-            }
-            if !logged.range_end.is_empty() {
-                change.key = Some(merged.record.kv.key.into());
-            }
-        }
-        change
+    /// The etcd user or the common name of the client certificate, if the job was asked for past
+    /// changes and the WAL shows a client.
+    pub fn user(&self) -> Option<&str> {
+        self.from_wal.as_ref().map_or(&self.user_of_stored, |wal| &wal.user).as_deref()
     }
 
     /// Whether the revision is proven. Only a change from the WAL can lack that.
     pub fn has_revision(&self) -> bool {
         self.from_wal.is_none() || self.revision != 0
+    }
+}
+
+/// Describes the changes of one input, which may come from its db or its WAL.
+pub(crate) struct ChangeDescriber<'d> {
+    pub input: &'d Opened,
+    pub committed: Committed,
+    pub clock: &'d Clock,
+    pub past: &'d Past<'d>,
+    pub shows_keys: bool,
+    pub shows_values: bool,
+}
+
+impl ChangeDescriber<'_> {
+    pub(crate) fn describe(&self, merged: &Merged<'_, '_>) -> Change {
+        let shown = (self.shows_keys, self.shows_values);
+        let mut change = Change::of(&merged.record, shown, self.committed, self.clock);
+        change.written = merged.written(|_| change.written);
+        change.raft_index = merged.logged.map(|logged| logged.index).or(change.raft_index);
+
+        match merged.only_logged() {
+            Some(logged) => add_facts_of_logged(&mut change, logged, merged.record.kv.key),
+            None => self.add_facts_of_stored(&mut change, merged),
+        }
+        change
+    }
+
+    fn add_facts_of_stored(&self, change: &mut Change, merged: &Merged<'_, '_>) {
+        change.version_guessed = self.input.has_guessed_version(&merged.record);
+
+        // In a salvaged db, a record may have the revision of another request.
+        let is_revision_reliable = merged.logged.is_some() || !self.input.has_holes();
+        if let Some(request) =
+            self.past.request_of(change.revision).filter(|_| is_revision_reliable)
+        {
+            change.raft_index = Some(request.index);
+            change.lease_ended = request.revokes_lease;
+            change.user_of_stored = request.user.map(|it| String::from_utf8_lossy(it).into_owned());
+        }
+    }
+}
+
+fn add_facts_of_logged(change: &mut Change, logged: &Logged<'_>, key: &[u8]) {
+    change.from_wal = Some(FromWal::of(logged));
+    change.uncommitted = logged.outcome == Outcome::PossiblyUncommitted;
+    change.lease_ended = logged.revokes;
+    change.proposer = None;
+    if logged.is_value_unknown {
+        change.record = None;
+    }
+    if !logged.range_end.is_empty() {
+        change.key = Some(key.into());
     }
 }
 

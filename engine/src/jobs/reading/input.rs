@@ -185,6 +185,11 @@ impl Input {
         self.database().map_err(|error| self.explain(error))
     }
 
+    /// Refuses a salvage that found no record. Its empty db says nothing about the member's keys.
+    pub(crate) fn require_db_records(&self) -> Result<(), Error> {
+        if self.is_wal_only() { Err(no_db_records().at(&self.located().path)) } else { Ok(()) }
+    }
+
     /// Returns the database, after checking its page tree. Accepts damage that leaves all data readable, such as to the
     /// freelist or the header of a meta page.
     ///
@@ -465,6 +470,11 @@ impl Input {
         };
         hint.into_iter().fold(error, Error::hint)
     }
+}
+
+pub(crate) fn no_db_records() -> Error {
+    let message = "without a db, the member's keys and its revision are unknown";
+    Error::new(Cause::Incomplete(message.into())).hint(Hint::Past)
 }
 
 /// Chooses the hint for a WAL that does not match the db.

@@ -36,6 +36,12 @@ impl Change {
         if self.from_wal.as_ref().is_some_and(|wal| !wal.took_effect()) {
             message += " (outcome unknown)";
         }
+        if self.version_guessed {
+            message += " (version guessed)";
+        }
+        if self.lease_ended {
+            message += " (lease ended)";
+        }
         let value = self.record.as_ref().and_then(|put| put.value.as_deref());
         let value = value.filter(|_| !is_secret(key)).map(String::from_utf8_lossy);
         let mut event = json!({

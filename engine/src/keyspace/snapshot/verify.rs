@@ -325,7 +325,7 @@ fn part(
         Err(error) => {
             let finding = match &error {
                 mvcc::Error::Bolt(bolt) => {
-                    Finding::damage(bolt.code(), bolt.place(), bolt.to_string())
+                    Finding::damage(bolt.code(), bolt.place(), bolt.bbolt_message())
                 }
                 mvcc::Error::Record { place, error } => {
                     Finding::damage(Code::Undecodable, place.clone(), error.to_string())

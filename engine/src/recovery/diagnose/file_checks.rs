@@ -6,10 +6,10 @@ use super::{
     member::{cut_wal_warning, db_finding, wal_findings},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, counted},
+    base::finding::{Code, Finding, Place, Severity, counted, listed},
     base::limits::Limits,
     base::progress::Progress,
-    formats::bolt::ReadError,
+    formats::bolt::{self, ReadError},
     formats::wal::LogEnd,
     input::member::{DbOnDisk, DbState, Opened, Options},
     input::replay::Base,
@@ -57,6 +57,9 @@ pub(crate) fn check_files(
     }
     if is_db_unused {
         // These only follow from the lack of a usable db.
+        if unopenable_db_beside_wal(opened).is_some() {
+            found.mismatch.iter_mut().for_each(|finding| finding.follows = Some(Place::File));
+        }
         checks.add_findings(std::mem::take(&mut found.mismatch));
     }
     // Damaged records cannot be compared.
@@ -159,6 +162,14 @@ fn check_replaced_db(
     Ok(checks)
 }
 
+/// Says why a member's db cannot be opened, if the member still has a WAL to examine.
+pub(crate) fn unopenable_db_beside_wal(opened: &Opened) -> Option<Finding> {
+    let has_wal = opened.located().member.is_some() && opened.wal()?.segments > 0;
+    // Such a db is intact.
+    let is_big_endian = matches!(opened.db_error(), Some(bolt::Error::BigEndian { .. }));
+    db_finding(opened).filter(|_| has_wal && !is_big_endian && opened.database().is_err())
+}
+
 /// The checks of a db file that cannot be opened, for the reason `why`.
 pub(crate) fn unopened(why: Option<Finding>) -> Verification {
     let why = why.unwrap_or_else(|| Finding::unreadable("the db cannot be opened"));
@@ -224,14 +235,24 @@ pub(super) fn lacking_raft_snapshot(opened: &Opened) -> Option<u64> {
 /// Describes a WAL that has these `findings`, or returns `None` if no WAL was read.
 pub(crate) fn wal_detail(opened: &Opened, findings: &[Finding]) -> Option<String> {
     let facts = opened.wal()?;
+    let behind = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
+    let behind_damage =
+        behind.and_then(|it| it.facts().indexes).filter(|(_, last)| Some(*last) > facts.last_index);
+
     let mut detail = counted(facts.segments as u64, "segment", "segments");
     detail += &match (facts.first_index, facts.last_index) {
-        (Some(first), Some(last)) => format!(", entries {first} to {last}"),
+        (Some(first), Some(last)) => {
+            format!(", entries {first} to {last}{}", except_skipped(opened))
+        }
+        _ if behind_damage.is_some() => String::new(),
         _ => ", no entries".to_owned(),
     };
     let has = |code| findings.iter().any(|it| it.code == code && it.severity != Severity::Note);
     if matches!(facts.end, Some(LogEnd::Damaged(..))) || has(Code::WalDamaged) {
         detail += ", damaged";
+        detail.extend(
+            behind_damage.map(|(first, last)| format!(" before entries {first} to {last}")),
+        );
     } else if has(Code::WalBehind) || has(Code::NextSegmentMissing) {
         detail += ", but the end of the WAL is missing";
     } else if has(Code::WalPurged) {
@@ -254,6 +275,12 @@ pub(crate) fn wal_detail(opened: &Opened, findings: &[Finding]) -> Option<String
         detail += &format!(" ({count} possibly uncommitted)");
     }
     Some(detail)
+}
+
+fn except_skipped(opened: &Opened) -> String {
+    let skipped = opened.skipped_indexes();
+    let ranges = skipped.iter().map(|range| format!("{} to {}", range.start(), range.end()));
+    if skipped.is_empty() { String::new() } else { format!(" except {}", listed(ranges, 3)) }
 }
 
 fn check_raft_snapshots(opened: &Opened, findings: Vec<Finding>, checks: &mut Verification) {
@@ -288,6 +315,8 @@ fn against_detail(opened: &Opened, against: &Against) -> &'static str {
         "the db differs from the data rebuilt from the WAL"
     } else if against.findings.iter().any(|it| it.severity == Severity::Damage) {
         "the db does not match the writes that are still recorded in the WAL"
+    } else if opened.wal().is_some_and(|wal| wal.first_index == Some(1)) {
+        "the WAL does not contain the whole history, so only the newest records were compared"
     } else {
         "the WAL does not begin at the first entry, so only the newest records were compared"
     }

@@ -527,12 +527,25 @@ fn ended(opened: &Opened, at: &At, found: &mut Found) {
 
 /// Adds a finding about a last write that only partly reached the disk.
 fn torn(opened: &Opened, at: &At, found: &mut Found) {
-    let unsynced = opened.report().map_or(0, |report| report.unsynced);
+    if let Some(committed) = opened.committed_index_after_wal() {
+        let message = format!(
+            "the WAL ends with an incomplete record at {at}, although the files show that the entries up to {committed} were committed"
+        );
+        return found.warn(Verdict::Healthy, Code::TornWal, message);
+    }
+
+    let behind = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
+    let entries_behind = behind.map_or(0, |behind| behind.entries.len() as u64);
+    let unsynced = opened.report().map_or(entries_behind, |report| report.unsynced);
     if unsynced == 0 {
         let Some(bytes) = cut_to(opened, at) else {
-            let message = format!(
-                "the last WAL record (at {at}) was only partially written before the crash and was never acknowledged"
-            );
+            // Without a db, nothing shows whether the record was complete before.
+            let message = match opened.meta_on_disk() {
+                Some(_) => format!(
+                    "the last WAL record (at {at}) was only partially written before the crash and was never acknowledged"
+                ),
+                None => format!("the last WAL record (at {at}) is incomplete, as after a crash"),
+            };
             return found.note(Code::TornWal, message);
         };
         let message = format!(

@@ -32,7 +32,9 @@ pub use against::{Against, AgainstError, against_log};
 pub use compare::{Difference, compare};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Outcome;
-pub(crate) use file_checks::{AGAINST_WAL, check_files, unopened, wal_detail};
+pub(crate) use file_checks::{
+    AGAINST_WAL, check_files, unopenable_db_beside_wal, unopened, wal_detail,
+};
 pub(crate) use leftovers::stray_warnings;
 pub(crate) use logical_damage::logical_damage;
 pub(crate) use member::cut_wal_warning;

@@ -11,7 +11,10 @@ use crate::{
     formats::wal::LogEnd,
     input::member::{DbState, Opened},
     input::replay::{Base, BootError},
-    keyspace::schema::{MetaRecords, servers::Server},
+    keyspace::schema::{
+        MetaRecords,
+        servers::{Obstacle, Server},
+    },
 };
 
 /// What happens when etcd is started.
@@ -41,6 +44,11 @@ pub struct ServerStart {
     pub outcome: StartOutcome,
     /// The cause of any outcome other than [`StartOutcome::Starts`].
     pub why: Option<String>,
+    /// Set if the files are intact, but etcd only starts if it allows at least this many learners.
+    #[serde(rename = "maxLearners", skip_serializing_if = "Option::is_none")]
+    pub max_learners: Option<usize>,
+    #[serde(skip)]
+    pub(crate) has_wrong_member_list: bool,
 }
 
 /// A cause that keeps a server from starting with the right data.
@@ -67,7 +75,21 @@ impl ServerStart {
             .or_else(|| raft_files(opened, server))
             .or_else(|| damage(findings))
             .or_else(|| unknown(missing_permission(opened)?.describe_for_owner()));
-        Self::new(server, hindrance)
+
+        // Only the node's settings show whether the limit was raised from its default of 1.
+        let learners = opened.learners_on_disk();
+        if hindrance.is_none() && server >= Server::V3_6 && learners > 1 {
+            let why = format!(
+                "the db lists {learners} learners, so etcd only starts with --max-learners={learners} or higher"
+            );
+            return Self { max_learners: Some(learners), ..Self::new(server, unknown(why)) };
+        }
+
+        let has_wrong_member_list = matches!(
+            opened.obstacle(server),
+            Some(Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters)
+        );
+        Self { has_wrong_member_list, ..Self::new(server, hindrance) }
     }
 
     /// Predicts the start of `server` on a data dir that is restored from a file with these settings and `findings`.
@@ -85,21 +107,34 @@ impl ServerStart {
     /// The answer for a release that is newer than the tested ones.
     pub(crate) fn untested(version: String) -> Self {
         let why = format!("etcdsnap has not been tested with etcd {version}");
-        Self { version, outcome: StartOutcome::Unknown, why: Some(why) }
+        Self::of_version(version, unknown(why))
     }
 
     /// Corrects a start that the comparison with other members has shown to be unsafe.
     pub(crate) fn unless(&mut self, outcome: StartOutcome, why: &str) {
-        if self.outcome == StartOutcome::Starts {
-            (self.outcome, self.why) = (outcome, Some(why.to_owned()));
+        if self.is_safe() {
+            self.outcome = outcome;
+            self.why = Some(why.to_owned());
+            self.max_learners = None;
         }
     }
 
+    /// Whether etcd starts with the right data, given the settings that it needs.
+    pub(crate) fn is_safe(&self) -> bool {
+        self.outcome == StartOutcome::Starts || self.max_learners.is_some()
+    }
+
     fn new(server: Server, hindrance: Option<Hindrance>) -> Self {
-        let version = server.version().to_owned();
-        match hindrance {
-            Some(Hindrance { outcome, why }) => Self { version, outcome, why: Some(why) },
-            None => Self { version, outcome: StartOutcome::Starts, why: None },
+        Self::of_version(server.version().to_owned(), hindrance)
+    }
+
+    fn of_version(version: String, hindrance: Option<Hindrance>) -> Self {
+        Self {
+            version,
+            outcome: hindrance.as_ref().map_or(StartOutcome::Starts, |it| it.outcome),
+            why: hindrance.map(|it| it.why),
+            max_learners: None,
+            has_wrong_member_list: false,
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::{
     formats::pb::wire::EntryRef,
     input::member::Error,
     keyspace::mvcc::KeyName,
+    keyspace::schema::Revision,
     keyspace::snapshot::{Image, Verification, verify},
 };
 
@@ -52,6 +53,8 @@ pub(crate) struct Mending {
     pub unsettled: Vec<Finding>,
     /// The keys that both name, in order.
     pub doubtful_keys: Vec<KeyName>,
+    /// The records from the logs whose version is not proven.
+    pub guessed_records: BTreeSet<Revision>,
 }
 
 pub(crate) struct Joined<'a> {
@@ -201,7 +204,11 @@ impl Mending {
             }
         }));
         for number in &plan.cut.kept {
-            let giver = self.taken.get_mut(stock.slots[*number].copies.trailing_zeros() as usize);
+            let slot = &stock.slots[*number];
+            if slot.copies == 0 && slot.doubt.is_some() {
+                self.guessed_records.insert(slot.at);
+            }
+            let giver = self.taken.get_mut(slot.copies.trailing_zeros() as usize);
             *giver.map_or(&mut self.from_logs, |taken| &mut taken.records) += 1;
         }
         let applied = stock.chain.count_to(plan.start.index)..stock.chain.count_to(plan.end);

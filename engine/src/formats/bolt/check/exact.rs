@@ -168,7 +168,7 @@ impl<'a> Exact<'a, '_> {
         if let (Error::BeyondEnd { .. }, Some(tail)) = (error, self.db.missing_tail()) {
             self.cause.get_or_insert(Place::Offset(tail.found));
         }
-        self.report(error.code(), error.place(), error.to_string());
+        self.report(error.code(), error.place(), error.bbolt_message());
     }
 
     /// Examines page `id`. Findings on this page or above it explain what `look` finds.

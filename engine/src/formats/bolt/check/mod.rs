@@ -82,7 +82,7 @@ pub(crate) fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
                 unusual(page, header).map(|why| Finding::warning(Code::MetaHeader, place, why))
             }
             (Ok(_), Err(error)) => {
-                Some(Finding::damage(Code::MetaHeader, place, error.to_string()))
+                Some(Finding::damage(Code::MetaHeader, place, error.bbolt_message()))
             }
             (Err(meta), header) => {
                 let mut message = format!(
@@ -93,7 +93,8 @@ pub(crate) fn meta_findings(db: &Db<'_>) -> Vec<Finding> {
                     header
                 {
                     message += &format!(
-                        "; bbolt and etcd open the file and rewrite the page, but `bbolt check` and `etcdutl snapshot status` refuse it: {error}"
+                        "; bbolt and etcd open the file and rewrite the page, but `bbolt check` and `etcdutl snapshot status` refuse it: {}",
+                        error.bbolt_message()
                     );
                 }
                 Some(Finding::warning(Code::TornMeta, place, message))

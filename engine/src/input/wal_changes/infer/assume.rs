@@ -2,7 +2,8 @@
 //!
 //! No file says which revision the store had at the first entry. So in theory, all early requests may have failed and only
 //! repeat what was written before them. A put gets a probable revision from the next request that compares with its key, or
-//! from a record with its content. If these numbers rise by exactly one for each of many requests in a row, we assume that at
+//! from a record with its content, provided that
+//! the put has no condition. If these numbers rise by exactly one for each of many requests in a row, we assume that at
 //! least one of them is true. This limits the revision after the last of these requests. It makes no single number count, and
 //! without a db it proves no outcome.
 
@@ -16,6 +17,13 @@ use super::{
 const FIRST_ROW: usize = 8;
 /// The length of the rows that are trusted wherever the revision is still open after that.
 const LATER_ROWS: usize = 32;
+
+/// Whether outcomes may rest on the assumption.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(in crate::input::wal_changes) enum Assumption {
+    Allowed,
+    Forbidden,
+}
 
 impl Solver<'_, '_> {
     /// Limits the revision after the first row of matching numbers.
@@ -73,8 +81,13 @@ impl Solver<'_, '_> {
                 next_compared[key] = revision;
             }
         }
-        for anchor in anchors {
-            if let [only] = anchor.equal {
+
+        // A client that creates its defaults at each start repeats old records in failed
+        // transactions. If a put without a condition repeats a record, it has written the newest.
+        for anchor in anchors.iter().rev() {
+            if let [only] = anchor.equal
+                && model.steps[only.step].tests.range().is_empty()
+            {
                 probable[only.step] = Some(anchor.revision);
             }
         }

@@ -22,4 +22,5 @@ mod solve;
 mod tests;
 mod transition;
 
+pub(super) use assume::Assumption;
 pub(super) use runs::prove;

@@ -3,6 +3,7 @@
 use super::{
     admission::{Admission, follow_replay},
     anchors::Puts,
+    assume::Assumption,
     conclude::conclude,
     history::History,
     key_state::Span,
@@ -55,6 +56,7 @@ struct Task<'t, 'a> {
     stored: Option<&'t StoredState<'a>>,
     /// Whether the store was empty before the run.
     begins_empty: bool,
+    assumption: Assumption,
     /// From the run after this one.
     later: Option<LowerBound>,
     progress: &'t dyn Progress,
@@ -65,6 +67,7 @@ pub(in crate::input::wal_changes) fn prove<'a>(
     entries: &Entries<'a>,
     stored: Option<&StoredState<'a>>,
     replayed: Replayed,
+    assumption: Assumption,
     proofs: &mut Proofs<'a>,
     progress: &dyn Progress,
 ) -> Result<bool, Interrupted> {
@@ -84,7 +87,8 @@ pub(in crate::input::wal_changes) fn prove<'a>(
             positions = &positions[..positions.partition_point(is_committed)];
         }
         let begins_empty = number == 0 && replayed == Replayed::Partly;
-        let mut task = Task { entries, positions, stored, begins_empty, later, progress };
+        let mut task =
+            Task { entries, positions, stored, begins_empty, assumption, later, progress };
         let trust;
         (trust, later) = task.run(proofs)?;
         contradicts_db |=
@@ -104,6 +108,7 @@ impl<'a> Task<'_, 'a> {
         let puts = Puts::of(&model, &history);
         for (trust, may_assume) in ATTEMPTS {
             match trust {
+                _ if may_assume && self.assumption == Assumption::Forbidden => continue,
                 Trust::Everything if history.complete.is_none() => continue,
                 Trust::Everything => {}
                 Trust::MatchingRecords => {

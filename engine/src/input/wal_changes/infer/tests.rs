@@ -69,8 +69,14 @@ impl Member {
         encoder.state(&HardState { term: Some(2), vote: Some(0), commit });
         let name = SegmentName { sequence: 0, index: 0 };
         let segments = [Segment { name, bytes: encoder.finish().0.leak() }];
-        WalChanges::new(Box::leak(Box::new(Log::read(&segments))), &segments, stored, &Silent)
-            .unwrap()
+        WalChanges::new(
+            Box::leak(Box::new(Log::read(&segments))),
+            &segments,
+            stored,
+            super::Assumption::Allowed,
+            &Silent,
+        )
+        .unwrap()
     }
 
     /// Its db after a compaction. If it `loses` any record, it counts as damaged.

@@ -141,12 +141,12 @@ fn content(db: &Db<'_>, map: &PageMap, id: PageId) -> Result<PageContent, Error>
         Some(PageUse::Meta) => content.read_meta(db),
         Some(PageUse::Freelist) => match Freelist::read(db) {
             Ok(freelist) => content.freelist = freelist.map(|freelist| freelist.ids),
-            Err(error) => content.problems.push(error.to_string()),
+            Err(error) => content.problems.push(error.bbolt_message()),
         },
         // An overflow page has data instead of a header.
         Some(PageUse::Overflow(_)) => {}
         Some(PageUse::Branch(_) | PageUse::Leaf(_) | PageUse::Damaged(_)) => {
-            let wrong = db.page(id).err().map(|error| error.to_string());
+            let wrong = db.page(id).err().map(|error| error.bbolt_message());
             let (elements, problems) = elements(db, &page.node(), may_hold_records);
             (content.elements, content.problems) =
                 (elements, wrong.into_iter().chain(problems).collect());

@@ -69,7 +69,7 @@ impl FilePages {
         let problems = map.problems().iter().map(|problem| Problem {
             code: problem.code(),
             place: problem.place(),
-            message: problem.to_string(),
+            message: problem.bbolt_message(),
         });
         Self {
             page_size: db.page_size(),

@@ -142,9 +142,10 @@ pub fn get<S: Sink<Vec<u8>>>(
         Ok(Got { text, shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
     };
     let state = (&options.objects, &reading);
+    let searches_past = options.past && options.objects.revision != 0;
     match options.clean {
-        true => ask_checked_past_store(path, state, true, options.past, progress, answer),
-        false => ask_past_store(path, state, options.past, progress, answer),
+        true => ask_checked_past_store(path, state, true, searches_past, progress, answer),
+        false => ask_past_store(path, state, searches_past, progress, answer),
     }
 }
 

@@ -56,6 +56,8 @@ pub struct Options {
     /// Include only the deletions that may have been written at this time or later. A continuous archive is then read from the
     /// nearest base.
     pub since: Option<Time>,
+    /// Whether the answer says which entries and revisions it covers. The WAL is always searched.
+    pub past: bool,
 }
 
 /// An object that was deleted.
@@ -175,7 +177,9 @@ pub fn deleted<T: Send, S: Sink<T>>(
         namespace: options.namespace.clone(),
         by_default: |_| true,
     };
-    let reading = wanted.reading(&options.objects, options.since);
+    let reports_coverage = options.past || options.objects.reading.salvage;
+    let reading =
+        wanted.reading(&options.objects, options.since).searching_past_if(reports_coverage);
     let list = |store: &Store<'_>, sources: Sources<'_>, since: Option<(&Clock, i64)>| {
         let Store { input, space, view, layout } = *store;
         let (mut prefixes, mut in_use) = (sources.layout.prefixes.clone(), sources.layout.in_use());
@@ -209,7 +213,7 @@ pub fn deleted<T: Send, S: Sink<T>>(
     };
     let answered =
         ask_checked_store(path, (&options.objects, &reading), options.clean, progress, |store| {
-            let wal = WalChanges::read(store.input, progress)?;
+            let wal = WalChanges::read_keeping_extent(store.input, progress)?;
             if store.input.is_wal_only() {
                 let found = wal_only::with_sources(&wal, options, |it| list(store, it, None))?;
                 return Ok((found, Since::default()));

@@ -13,7 +13,7 @@ use crate::{
     formats::pb::wire::KeyValueRef,
     input::{
         clock::Bounds,
-        member::WalFacts,
+        member::{Opened, WalFacts},
         wal_changes::{BATCH, Branch, Effect, Outcome, Request, WalChanges, Write, WriteKind},
     },
     jobs::Input,
@@ -82,6 +82,15 @@ pub(super) struct Run {
     pub removes_unnamed_keys: bool,
 }
 
+/// The request that created a revision.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RevisionRequest<'a> {
+    revision: i64,
+    pub index: u64,
+    pub user: Option<&'a [u8]>,
+    pub revokes_lease: bool,
+}
+
 /// The changes of some keys in a WAL.
 #[derive(Debug, Default)]
 pub(crate) struct Past<'a> {
@@ -89,6 +98,11 @@ pub(crate) struct Past<'a> {
     pub(super) runs: Vec<Run>,
     /// The proven revisions of all keys in ascending order, with their times.
     pub(super) times: Vec<(i64, Bounds)>,
+    /// The requests behind the proven revisions of these keys in ascending order, also where
+    /// the db has the changes.
+    requests: Vec<RevisionRequest<'a>>,
+    /// Whether the first run begins with an empty store.
+    pub(super) begins_empty: bool,
     /// Where the WAL begins; `None` without a WAL.
     pub period: Option<WalPeriod>,
 }
@@ -104,9 +118,9 @@ impl<'a> Past<'a> {
         wanted: &(dyn Fn(&'a [u8]) -> bool + Sync),
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let wal = WalChanges::read(input, progress)?;
+        let wal = WalChanges::read_keeping_extent(input, progress)?;
         let is_db_intact = !input.has_holes();
-        let last_index = input.report().filter(|_| is_db_intact).map(|report| report.applied_to());
+        let last_index = last_listed_index(input);
         let mut collector = Collector::default();
         let mut first = None;
         for start in (0..wal.len()).step_by(BATCH) {
@@ -126,7 +140,10 @@ impl<'a> Past<'a> {
         let mut past = collector.past;
         if is_db_intact {
             // The db has every change after its compaction, with a revision.
-            past.changes.retain(|change| change.logged.after < space.compact_revision());
+            let applied_to = input.report().map_or(u64::MAX, |report| report.applied_to());
+            past.changes.retain(|PastChange { logged, .. }| {
+                logged.after < space.compact_revision() || logged.index > applied_to
+            });
         }
         if wal.ends_before_db() {
             past.list_before_db_end(space.current_revision());
@@ -136,11 +153,14 @@ impl<'a> Past<'a> {
         };
         let may_repeat_db =
             !is_db_intact && !input.is_wal_only() && past.changes.iter().any(may_be_stored);
+        past.begins_empty = input.wal().is_some_and(WalFacts::is_complete);
+        let has_gap = past.runs.len() > 1
+            || wal.ends_before_db()
+            || input.report().is_some_and(|report| report.ends_at_damage());
         past.period = first.map(|(first_index, written)| WalPeriod {
             first_index,
             written,
-            is_complete: input.wal().is_some_and(WalFacts::is_complete)
-                && input.wal().is_some_and(|wal| wal.restored.is_none()),
+            is_complete: past.begins_empty && !has_gap,
             contradicts_db: wal.contradicts_db(),
             may_repeat_db,
         });
@@ -171,6 +191,10 @@ impl<'a> Past<'a> {
         if is_wanted { Self::read(input, space, wanted, progress) } else { Ok(Self::default()) }
     }
 
+    pub(crate) fn request_of(&self, revision: i64) -> Option<&RevisionRequest<'a>> {
+        self.requests.get(self.requests.binary_search_by_key(&revision, |it| it.revision).ok()?)
+    }
+
     /// The keys of the changes, each as often as it changed.
     #[cfg(feature = "kube")]
     pub(crate) fn keys(&self) -> impl Iterator<Item = &'a [u8]> + '_ {
@@ -184,6 +208,13 @@ impl<'a> Past<'a> {
             logged.range_end.is_empty() || is_wanted(record.kv.key, logged.range_end)
         });
     }
+}
+
+/// The last entry that belongs to the requested state. Returns `None` if damage has ended that
+/// state, because the readable entries after damage are evidence too.
+pub(crate) fn last_listed_index(opened: &Opened) -> Option<u64> {
+    let report = opened.report().filter(|report| !opened.has_holes() && !report.ends_at_damage());
+    report.map(|report| report.applied_to())
 }
 
 /// Returns whether `key` is before the end of a range, as etcd's API writes it.
@@ -230,6 +261,11 @@ impl<'a> Collector<'a> {
             let unbounded = self.past.changes.iter_mut().skip(self.unbounded_from);
             unbounded.for_each(|change| change.logged.before = revision);
             self.past.times.push((revision, request.written));
+            if let Some(write) = request.writes.first() {
+                let revokes_lease = write.kind == WriteKind::RevokeLease;
+                let Request { index, user, .. } = *request;
+                self.past.requests.push(RevisionRequest { revision, index, user, revokes_lease });
+            }
             if let Some(run) = self.past.runs.last_mut() {
                 run.first_revision.get_or_insert(revision);
                 run.last_revision = Some(revision);

@@ -8,7 +8,7 @@ mod merge;
 mod period;
 mod value;
 
-pub(crate) use changes::{Logged, Past, is_before_end};
+pub(crate) use changes::{Logged, Past, is_before_end, last_listed_index};
 pub(crate) use merge::{Merge, Merged};
 pub use period::WalPeriod;
 pub(crate) use period::{Listed, Searched, Until, db_revision};

@@ -54,6 +54,9 @@ impl<'a> Past<'a> {
             if self.is_absent_before(revision, next) {
                 return Ok(None);
             }
+            if self.runs.len() > 1 {
+                return Err("some WAL entries are missing, and the others contain no writes to the key up to that revision".to_owned());
+            }
             return Err("the WAL contains no writes to the key up to that revision".to_owned());
         };
         if !self.reaches(logged.run, revision) {
@@ -70,7 +73,7 @@ impl<'a> Past<'a> {
 
     /// Returns whether the WAL has every change from the empty store up to `revision`.
     pub(crate) fn has_all_up_to(&self, revision: i64) -> bool {
-        self.period.is_some_and(|period| period.is_complete) && self.reaches(0, revision)
+        self.begins_empty && self.reaches(0, revision)
     }
 
     /// Returns whether no entry is missing from the start of a run up to `revision`.

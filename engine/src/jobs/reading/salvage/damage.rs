@@ -86,8 +86,10 @@ impl Damage {
         let Some(first) = findings.iter().min_by_key(|finding| rank(finding.code)) else {
             return Ok(None);
         };
-        let mut damage =
-            Self { is_cut: first.code == Code::MissingTail, ..Self::of(&first.message) };
+        let mut damage = Self {
+            is_cut: first.code == Code::MissingTail,
+            ..Self::of(first.message_for_people())
+        };
         if findings.iter().any(|finding| finding.code == Code::Digest) {
             let why = "the SHA-256 checksum does not match, so any key or value may be wrong";
             damage.distrust = Some(why.to_owned());

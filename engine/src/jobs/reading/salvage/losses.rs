@@ -46,7 +46,7 @@ impl Account {
     pub fn nothing_read(&mut self) {
         self.losses.wal_only = true;
         self.losses.committed = Some(Committed::default());
-        self.warn("no record in the db can be read, so only changes from the WAL are shown");
+        self.warn("no record in the db can be read, so the current keys are unknown");
     }
 
     /// Notes which pages the salvage could not read.
@@ -121,6 +121,10 @@ impl Account {
             _ => format!("the readable part of the db and from {records} in the WAL"),
         });
         (self.losses.records_from_wal, self.losses.complete) = (mending.from_logs, true);
+        let guessed = &mut self.losses.guessed_versions;
+        guessed.records.clone_from(&mending.guessed_records);
+        guessed.keys = set_of(mending.doubtful_keys.iter().map(|key| key.0.clone()));
+        guessed.replayed_after = mending.replayed_after;
         let open = mending.holes.iter().chain(&mending.unsettled);
         self.warnings.extend(open.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
         if !left_out.is_empty() {

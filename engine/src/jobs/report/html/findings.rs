@@ -49,7 +49,7 @@ pub fn findings(
                                 }
                                 @if let Some(page) = page.filter(|_| !place.starts_with("page")) { " (page " (page) ")" }
                             }
-                            td.msg { (strange(finding.message.as_bytes())) }
+                            td.msg { (strange(finding.message_for_people().as_bytes())) }
                             td.mono title=(finding.code.entry().summary) { (finding.code.as_str()) }
                         }
                     }
@@ -97,7 +97,7 @@ pub fn evidence(scope: &Scope, input: &Input, facts: &Facts<'_>, now: SystemTime
                             tr {
                                 td.msg { (strange(file.path.display().to_string().as_bytes())) }
                                 td.num { (grouped(file.bytes)) }
-                                td { (file.modified.map(time).unwrap_or_default()) }
+                                td.time { (file.modified.map(time).unwrap_or_default()) }
                                 td { code.key { (file.sha256.to_string()) } }
                             }
                         }

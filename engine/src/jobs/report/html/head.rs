@@ -185,7 +185,7 @@ pub fn figures(db: &DbFacts<'_>) -> Markup {
             } @else {
                 (figure("Records that can be read", grouped(db.readable.records.records), format!("{} cannot be read", several(db.readable.unreadable, "place", "places"))))
             }
-            (figure("Database", size(total), format!("{} of {page_size}", several(db.map.len(), "page", "pages"))))
+            (figure("Database", size(total), format!("{} of {}", several(db.map.len(), "page", "pages"), super::text::page_size(page_size))))
             (figure("Free", size(free), format!("{} of the database", percent(free, total))))
             @if let Ok(usage) = &db.usage {
                 @let prediction = &usage.prediction;

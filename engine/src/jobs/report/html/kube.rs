@@ -191,7 +191,7 @@ pub fn deleted(scope: &Scope, history: &History) -> Markup {
                         @for one in deleted {
                             tr {
                                 td.msg { span.key { (strange(one.name.as_bytes())) } }
-                                td { (interval(&one.written)) }
+                                td.time { (interval(&one.written)) }
                                 td.num { (revision(one.revision)) }
                             }
                         }

@@ -8,15 +8,12 @@ use super::{
     scope::Scope,
     text::{grouped, percent, several, short},
 };
-use crate::{
-    base::{finding::Severity, text::size},
-    jobs::report::FilePages,
-};
+use crate::{base::finding::Severity, jobs::report::FilePages};
 
 /// Renders the section with the page map.
 pub fn section(scope: &Scope, file: &FilePages, picture: &Picture, marks: &[Mark<'_>]) -> Markup {
     let names = serde_json::to_string(&map::names()).unwrap_or_default();
-    let page_size = size(file.meta.page_size.into());
+    let page_size = super::text::page_size(file.meta.page_size.into());
     // Limits squares to a width of 20 pixels.
     let widest = picture.columns.saturating_mul(20);
     let max = if picture.shares { String::new() } else { format!("max-width:{widest}px") };
@@ -70,7 +67,7 @@ fn drawn(scope: &Scope, mark: &Mark<'_>, picture: &Picture) -> Markup {
     };
     html! {
         a href={ "#" (scope.id("finding-")) (mark.number) } id={ (scope.id("map-")) (mark.number) } {
-            title { (short(mark.finding.message.as_bytes())) }
+            title { (short(mark.finding.message_for_people().as_bytes())) }
             rect class=(class) x=(format!("{x:.2}")) y=(format!("{y:.2}")) width=(format!("{width:.2}")) height=(format!("{height:.2}"))
                 rx=[(!picture.shares).then_some("0.4")] pointer-events="all" {}
         }

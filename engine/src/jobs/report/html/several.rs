@@ -101,7 +101,7 @@ fn together(answer: &Answer) -> Markup {
                             @for finding in findings.iter().take(LISTED) {
                                 tr {
                                     td class={ "sev " (finding.severity.to_string()) } { (finding.severity.to_string()) }
-                                    td.msg { (strange(finding.message.as_bytes())) }
+                                    td.msg { (strange(finding.message_for_people().as_bytes())) }
                                     td.mono title=(finding.code.entry().summary) { (finding.code.as_str()) }
                                 }
                             }

@@ -53,6 +53,15 @@ pub fn percent(part: u64, total: u64) -> String {
     }
 }
 
+/// Formats the size of a page, such as "4 KiB".
+pub fn page_size(bytes: u64) -> String {
+    if bytes.is_multiple_of(1024) {
+        format!("{} KiB", bytes / 1024)
+    } else {
+        format!("{bytes} bytes")
+    }
+}
+
 /// Formats a time. A file's time can be outside the range of the calendar; this shows such times in seconds before or
 /// after 1970.
 pub fn time(at: SystemTime) -> String {

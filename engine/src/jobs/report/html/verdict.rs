@@ -76,7 +76,7 @@ impl Judgement {
         let class = if lacks_majority && class == "good" { "warn" } else { class };
         let damage = answer.findings.iter().find(|found| found.severity == Severity::Damage);
         if let Some(damage) = damage {
-            sentence += &format!(" But {}.", damage.message);
+            sentence += &format!(" But {}.", damage.message_for_people());
         }
         let sentence = cut(sentence.as_bytes(), PATH);
         Self { class, word: titled(answer.verdict), sentence }
@@ -111,7 +111,7 @@ fn first(facts: &Facts<'_>) -> String {
         if let Some((first, _)) = findings().find(|found| found.0.code != Code::Digest).or(any) {
             let found = several(facts.count(severity), one, more);
             let lead = if facts.count(severity) == 1 { ":" } else { ". The first:" };
-            return format!("{found}{lead} {}", short(first.message.as_bytes()));
+            return format!("{found}{lead} {}", short(first.message_for_people().as_bytes()));
         }
     }
     String::new()

@@ -215,7 +215,8 @@ pub fn find<T, S: Sink<T>>(
         }
         Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, damage))
     };
-    ask(path, &finder.reading(&options.reading), progress, |input| match search(input, true) {
+    let reading = finder.reading(&options.reading).searching_past_if(options.past);
+    ask(path, &reading, progress, |input| match search(input, true) {
         Err(error) if options.past && options.revision == 0 => {
             let consequence =
                 "the raw files were searched instead, so matches are not necessarily current";

@@ -94,7 +94,8 @@ pub(super) fn search(
             _ => report.skip(entry),
         }
     }
-    let (mut seen, changes) = (BTreeSet::new(), WalChanges::read(input, finder.progress)?);
+    let (mut seen, changes) =
+        (BTreeSet::new(), WalChanges::read_keeping_extent(input, finder.progress)?);
     let segments = files.into_iter().flat_map(|files| &files.segments);
     let numbers: BTreeMap<&PathBuf, u32> = segments.map(|(_, path)| path).zip(0..).collect_map();
     for path in paths.iter().filter(|path| seen.insert(*path)) {

@@ -25,7 +25,7 @@ use crate::{
     },
     kubernetes::kube::{
         self, Held, Object, ObjectKey, Prefixes,
-        changes::{Author, Changes, FieldChange, authors, compare},
+        changes::{Author, Changes, FieldChange, compare, writers_since},
         encryption::Configuration,
         view::{Asked, Resources},
     },
@@ -183,7 +183,7 @@ impl Objects<'_> {
                     return Some(ObjectChange { unreadable: Some(reason.to_string()), ..change });
                 }
             };
-        change.authors = authors(before.as_ref(), now.json());
+        change.authors = writers_since(before.as_ref(), now.json());
         if before.is_some() {
             let is_secret = now.kind() == "Secret"
                 || self.prefixes.borrow().parse(key).is_none_or(|it| it.is_secret());

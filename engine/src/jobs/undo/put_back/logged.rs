@@ -1,17 +1,28 @@
-//! Takes keys from a WAL whose beginning is purged. Without the state before it, only plain puts are certain.
+//! Takes keys from a WAL whose beginning is purged. A conditional write counts only if the files
+//! prove its outcome.
 
 use std::collections::BTreeMap;
 
 use super::{Options, Taken};
 use crate::{
+    base::progress::Progress,
     error::{Cause, Error, Hint},
-    formats::pb::{kvpb::PutRequest, requestpb::KeyWrite, txnpb::TxnRequest},
+    formats::pb::kvpb::PutRequest,
+    input::member,
     input::replay::{BootError, Commit, kv::Interval},
+    input::wal_changes::{Branch, Effect, Request, WalChanges, Write, WriteKind},
     jobs::Input,
 };
 
+/// The last put of each key, or `None` if the key's state is uncertain.
+type LastPuts<'a> = BTreeMap<&'a [u8], Option<PutRequest>>;
+
 /// Returns `None` unless the caller asked for such a log alone.
-pub(super) fn taken(input: &Input, options: &Options) -> Result<Option<Taken>, Error> {
+pub(super) fn taken(
+    input: &Input,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<Taken>, Error> {
     let is_purged = matches!(
         input.not_replayed().and_then(|why| why.boot()),
         Some(BootError::NoBase { .. } | BootError::Gap(_))
@@ -31,38 +42,61 @@ pub(super) fn taken(input: &Input, options: &Options) -> Result<Option<Taken>, E
             .at(&input.located().path)
             .hint(Hint::OtherEnd));
     }
-    let mut keys: BTreeMap<Vec<u8>, Option<PutRequest>> = BTreeMap::new();
-    for request in entries.iter().filter_map(|logged| logged.request()) {
-        let is_certain = request
-            .txn
-            .iter()
-            .flat_map(TxnRequest::iter)
-            .all(|(_, _, txn)| txn.compare.is_empty() && txn.failure.is_empty());
-        for write in request.writes() {
-            match write {
-                KeyWrite::Put(put) if options.which.has(&put.key) => {
-                    let is_whole = is_certain && !put.ignore_value && !put.ignore_lease;
-                    keys.insert(
-                        put.key.clone(),
-                        is_whole.then(|| PutRequest { prev_kv: false, ..put.clone() }),
-                    );
-                }
-                KeyWrite::Put(_) => {}
-                KeyWrite::Delete(range) => {
-                    let interval = Interval::new(&range.key, &range.range_end);
-                    let hit = keys
-                        .range(range.key.clone()..)
-                        .map(|(key, _)| key)
-                        .take_while(|key| interval.contains(key));
-                    for key in Vec::from_iter(hit.cloned()) {
-                        keys.remove(&key);
-                        keys.extend((!is_certain).then_some((key, None)));
-                    }
-                }
+
+    // The db gives no key, but its records prove the outcomes of requests.
+    let whole = member::Options { from_wal: false, to: None, ..options.reading.unsalvaged() };
+    let with_db = Input::open(&input.located().path, &whole, progress)?;
+    let wal = WalChanges::read_without_assumption(&with_db, progress)?;
+
+    let mut keys = LastPuts::new();
+    for request in entries.iter().filter_map(|logged| wal.at(logged.segment, logged.offset)) {
+        for write in &request.writes {
+            if write.kind != WriteKind::Put || options.which.has(write.key) {
+                apply(&mut keys, write, effect_of(&request, write));
             }
         }
     }
+
     let uncertain =
-        keys.iter().filter(|(_, put)| put.is_none()).map(|(key, _)| key.clone()).collect();
-    Ok(Some(Taken { revision: None, puts: keys.into_values().flatten().collect(), uncertain }))
+        keys.iter().filter(|(_, put)| put.is_none()).map(|(key, _)| key.to_vec()).collect();
+    let puts = keys.into_values().flatten().collect();
+    with_db.settle()?;
+    Ok(Some(Taken { puts, uncertain, ..Taken::default() }))
+}
+
+/// A request without a condition counts as applied, unless the files show that etcd refused it.
+fn effect_of(request: &Request<'_>, write: &Write<'_>) -> Effect {
+    let is_on_failure = write.branch == Some(Branch::Failure)
+        || write.nested.is_some_and(|nested| nested.branch == Branch::Failure);
+    match write.effect {
+        Effect::Unknown if !request.is_conditional && !is_on_failure => Effect::Changed,
+        effect => effect,
+    }
+}
+
+fn apply<'a>(keys: &mut LastPuts<'a>, write: &Write<'a>, effect: Effect) {
+    match (write.kind, effect) {
+        // The server is asked later whether a lease still exists.
+        (_, Effect::Unchanged) | (WriteKind::RevokeLease, _) => {}
+        (WriteKind::Put, _) => {
+            let content = write.value.zip(write.lease).filter(|_| effect == Effect::Changed);
+            let put = content.map(|(value, lease)| PutRequest {
+                key: write.key.to_vec(),
+                value: value.to_vec(),
+                lease,
+                ..PutRequest::default()
+            });
+            keys.insert(write.key, put);
+        }
+        (WriteKind::Delete | WriteKind::DeleteRange, _) => {
+            let interval = Interval::new(write.key, write.range_end);
+            let from_start = keys.range(write.key..).map(|(key, _)| *key);
+            for key in Vec::from_iter(from_start.take_while(|key| interval.contains(key))) {
+                match effect {
+                    Effect::Changed => keys.remove(key),
+                    _ => keys.insert(key, None),
+                };
+            }
+        }
+    }
 }

@@ -3,6 +3,7 @@
 //! [`take`] reads and verifies the input. [`Taken::put_back`] then writes each key under a compare, and never deletes one, so it
 //! can be repeated at any point.
 
+mod dump;
 mod logged;
 mod quota;
 mod write;
@@ -11,6 +12,7 @@ use std::{io, path::Path};
 
 use serde::Serialize;
 
+pub use dump::is_dump;
 pub use quota::QuotaDoubt;
 
 use crate::{
@@ -56,6 +58,8 @@ pub struct Options {
     pub overwrite: bool,
     /// Whether a key whose lease has ended goes back without one.
     pub detach_leases: bool,
+    /// Whether to accept a JSON dump in which no key has a value.
+    pub allow_empty_values: bool,
     /// Whether to only read from the server.
     pub dry_run: bool,
     /// The quota of a server that does not tell it. If it does, the smaller one counts.
@@ -81,6 +85,8 @@ pub enum Outcome {
     TooLarge,
     /// It was skipped, because the log does not show whether its last write succeeded.
     Uncertain,
+    /// It was skipped, because its lease ID in a JSON dump looks rounded.
+    LeaseRounded,
 }
 
 /// A key, and what became of it.
@@ -101,13 +107,14 @@ pub struct Done {
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Taken {
-    /// The revision that was read; `None` for a log without its beginning.
+    /// The revision that was read; `None` for a log without its beginning, or a dump without a header.
     pub revision: Option<i64>,
     puts: Vec<PutRequest>,
     uncertain: Vec<Vec<u8>>,
+    has_rounded_leases: bool,
 }
 
-/// Verifies the input at `path`, and reads the keys.
+/// Verifies the input at `path`, and reads the keys. It may also be [a JSON dump](is_dump).
 ///
 /// # Errors
 /// If the input is damaged or cannot be read, or the revision is compacted or in the future.
@@ -116,9 +123,13 @@ pub fn take(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Taken>, Error> {
+    if is_dump(path, &options.reading.unpacking, progress) {
+        return dump::taken(path, options, progress);
+    }
+
     let reading = options.reading.unsalvaged().at_revision(not_negative(options.revision)?);
     ask(path, &reading, progress, |input: &Input| {
-        if let Some(taken) = logged::taken(input, options)? {
+        if let Some(taken) = logged::taken(input, options, progress)? {
             return Ok(taken);
         }
         input.db()?;
@@ -137,7 +148,7 @@ pub fn take(
             };
             puts.extend(options.which.has(kv.key).then(put));
         }
-        Ok(Taken { revision: Some(view.revision()), puts, uncertain: Vec::new() })
+        Ok(Taken { revision: Some(view.revision()), puts, ..Taken::default() })
     })
 }
 
@@ -145,6 +156,11 @@ impl Taken {
     /// Whether the input has none of the keys.
     pub fn is_empty(&self) -> bool {
         self.puts.is_empty() && self.uncertain.is_empty()
+    }
+
+    /// A rounded ID may be that of another client's lease, so the server is never asked about it.
+    fn is_rounded(&self, lease: i64) -> bool {
+        self.has_rounded_leases && dump::is_too_large_for_float(lease)
     }
 
     /// The keys that hold objects of Kubernetes, with the object that each names. Written past the API server, they get no
@@ -216,10 +232,10 @@ impl Taken {
         warn: &mut dyn FnMut(QuotaDoubt),
         done: &mut dyn FnMut(Done),
     ) -> Result<(), Error> {
-        quota::check(&self.puts, target, options, progress)?.into_iter().for_each(warn);
+        quota::check(self, target, options, progress)?.into_iter().for_each(warn);
         for key in &self.uncertain {
             done(Done { key: KeyName(key.clone()), outcome: Outcome::Uncertain, detached: false });
         }
-        write::all(&self.puts, target, options, progress, done)
+        write::all(self, target, options, progress, done)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{collections::HashSet, fmt};
 
-use super::{Options, Outcome, Target, write};
+use super::{Options, Outcome, Taken, Target, write};
 use crate::{
     base::{progress::Progress, text::size},
     error::{Cause, Error, Hint},
@@ -44,11 +44,12 @@ impl fmt::Display for QuotaDoubt {
 
 /// Refuses `puts` if those that would be written may not fit.
 pub(super) fn check(
-    puts: &[PutRequest],
+    taken: &Taken,
     target: &dyn Target,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<QuotaDoubt>, Error> {
+    let puts = &taken.puts;
     let members = target.statuses().map_err(Cause::Server)?;
     if members.is_empty() {
         return Ok(Some(QuotaDoubt::SizeUnknown));
@@ -58,7 +59,7 @@ pub(super) fn check(
     }
     // Only the keys that the server lacks count, and it takes a pass to learn which those are.
     let (trial, mut written) = (Options { dry_run: true, ..options.clone() }, HashSet::new());
-    write::all(puts, target, &trial, progress, &mut |done| {
+    write::all(taken, target, &trial, progress, &mut |done| {
         written.extend(
             matches!(done.outcome, Outcome::Created | Outcome::Replaced).then_some(done.key.0),
         );

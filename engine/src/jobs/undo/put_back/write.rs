@@ -4,7 +4,7 @@
 
 use std::{collections::HashMap, io};
 
-use super::{Done, Options, Outcome, Target};
+use super::{Done, Options, Outcome, Taken, Target};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error},
@@ -25,15 +25,16 @@ const MOST_BYTES: usize = 1 << 20;
 const TOO_MUCH: [&str; 3] = ["too many operations", "request is too large", "larger than max"];
 
 pub(super) fn all(
-    mut rest: &[PutRequest],
+    taken: &Taken,
     target: &dyn Target,
     options: &Options,
     progress: &dyn Progress,
     done: &mut dyn FnMut(Done),
 ) -> Result<(), Error> {
+    let mut rest = taken.puts.as_slice();
     let size = |put: &PutRequest| 2 * put.key.len() + put.value.len();
     progress.begin("write", rest.iter().map(size).sum::<usize>() as u64);
-    let (mut writer, mut most) = (Writer { target, options, leases: HashMap::new() }, MOST);
+    let (mut writer, mut most) = (Writer { taken, target, options, leases: HashMap::new() }, MOST);
     while let Some(first) = rest.first() {
         progress.go_on()?;
         let mut bytes = 0;
@@ -76,6 +77,7 @@ pub(super) fn all(
 }
 
 struct Writer<'w> {
+    taken: &'w Taken,
     target: &'w dyn Target,
     options: &'w Options,
     /// Whether each lease still exists.
@@ -108,9 +110,13 @@ impl Writer<'_> {
                 .transpose()
                 .map_err(io::Error::other)?;
             let lease = if self.lives(put.lease)? { put.lease } else { 0 };
+            let is_rounded = self.taken.is_rounded(put.lease);
+            let is_same_lease =
+                |own: i64| own == lease || (is_rounded && own as f64 == put.lease as f64);
             let outcome = match now {
-                Some(now) if now.value == put.value && now.lease == lease => Outcome::Equal,
+                Some(now) if now.value == put.value && is_same_lease(now.lease) => Outcome::Equal,
                 Some(_) if !self.options.overwrite => Outcome::Kept,
+                _ if is_rounded && !self.options.detach_leases => Outcome::LeaseRounded,
                 _ if lease != put.lease && !self.options.detach_leases => Outcome::LeaseEnded,
                 Some(_) => Outcome::Replaced,
                 None => Outcome::Created,
@@ -133,7 +139,8 @@ impl Writer<'_> {
 
     fn lives(&mut self, lease: i64) -> io::Result<bool> {
         if lease != 0 && !self.leases.contains_key(&lease) {
-            self.leases.insert(lease, self.target.has_lease(lease)?);
+            self.leases
+                .insert(lease, !self.taken.is_rounded(lease) && self.target.has_lease(lease)?);
         }
         Ok(self.leases.get(&lease) != Some(&false))
     }

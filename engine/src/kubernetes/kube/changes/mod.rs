@@ -13,6 +13,8 @@ mod writer;
 pub use author::{Author, Owned, author, authors, owned};
 pub use compare::{Changes, FieldChange, compare};
 pub use shown::{LEFT_OUT, Shown};
-pub(crate) use writer::{Earlier, creator, is_delete_request, may_have_created, writer};
+pub(crate) use writer::{
+    Earlier, creator, is_copied, is_delete_request, may_have_created, writer, writers_since,
+};
 #[cfg(feature = "search")]
 pub(crate) use {path::push_field, shown::is_hidden};

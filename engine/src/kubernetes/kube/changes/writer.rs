@@ -38,12 +38,8 @@ pub(crate) fn writer(
     object: &Value,
     not_before: Option<Time>,
 ) -> Option<Author> {
-    match earlier {
-        Earlier::Nothing => {
-            let author = author(None, object)?;
-            let is_copied = is_older(&author, created(object));
-            (author.subresource.is_empty() && !is_copied).then_some(author)
-        }
+    let found = match earlier {
+        Earlier::Nothing => author(None, object).filter(|author| author.subresource.is_empty()),
         Earlier::Version(before) => {
             if is_delete_request(before, object) {
                 return None;
@@ -62,7 +58,20 @@ pub(crate) fn writer(
             let is_last = all.iter().all(|other| !other.time.is_empty() && other.time < last.time);
             is_last.then_some(last)
         }
-    }
+    };
+    found.filter(|author| !is_copied(author, object))
+}
+
+/// Returns the clients that wrote `object` since `before`, the latest one last.
+pub(crate) fn writers_since(before: Option<&Value>, object: &Value) -> Vec<Author> {
+    let mut found = authors(before, object);
+    found.retain(|author| !is_copied(author, object));
+    found
+}
+
+/// An entry that is older than its object came from a client, as when Velero restores a backup.
+pub(crate) fn is_copied(author: &Author, object: &Value) -> bool {
+    is_older(author, created(object))
 }
 
 /// Returns the client that created `object` and did not write it in a later second. The object has had `writes` writes.
@@ -74,7 +83,7 @@ pub(crate) fn creator(object: &Value, writes: i64) -> Option<Author> {
             unchanged_fields(object).filter_map(|place| only_owner(object, place)).collect();
         candidates.dedup();
     }
-    candidates.retain(|author| may_have_created(author, object));
+    candidates.retain(|author| may_have_created(author, object) && !is_copied(author, object));
     let creator = candidates.pop()?;
     candidates.is_empty().then_some(creator)
 }
@@ -97,7 +106,9 @@ pub(crate) fn is_delete_request(before: &Value, after: &Value) -> bool {
 fn one_entry_per_write(object: &Value, writes: i64) -> Option<Vec<Author>> {
     let all = authors(None, object);
     // A request to `/scale` can add a second entry, which has neither a time nor a subresource.
-    let has_copy = all.iter().any(|author| author.time.is_empty() && author.subresource.is_empty());
+    let has_copy = all.iter().any(|author| {
+        (author.time.is_empty() && author.subresource.is_empty()) || is_copied(author, object)
+    });
     (usize::try_from(writes) == Ok(all.len()) && !has_copy).then_some(all)
 }
 
@@ -173,6 +184,22 @@ mod tests {
         assert_eq!(creator(&object(&[("bob", "", 1), ("ann", "", 1)], 1), 2), None);
         // The creator of an empty object has no entry.
         assert_eq!(creator(&object(&[("bob", "", 1)], 1), 2), None);
+    }
+
+    #[test]
+    fn entries_that_a_restore_has_copied_name_no_client() {
+        let recreated = |clients| {
+            let mut object = object(clients, 1);
+            object["metadata"]["creationTimestamp"] = time(30).into();
+            object
+        };
+        let created = recreated(&[("velero", "", 30)]);
+        let patched = recreated(&[("helm", "", 1), ("kubectl-edit", "", 9)]);
+
+        assert_eq!(writer(Earlier::Version(&created), &patched, None), None);
+        assert_eq!(writer(Earlier::Writes(2), &patched, None), None);
+        assert_eq!(creator(&recreated(&[("helm", "", 1)]), 1), None);
+        assert_eq!(writers_since(None, &patched), []);
     }
 
     #[test]

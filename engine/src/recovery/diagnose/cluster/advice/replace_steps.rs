@@ -162,7 +162,11 @@ pub(super) fn start(
         ),
     };
     let possible_loss = possible_loss(gathered, checked);
-    let lost = possible_loss.as_deref().unwrap_or("No data is lost");
+    // A young cluster may have replaced a wiped one.
+    let is_young = gathered.facts.iter().any(|input| input.has(Code::NewlyFounded));
+    let no_loss =
+        if is_young { "No data written since the bootstrap is lost" } else { "No data is lost" };
+    let lost = possible_loss.as_deref().unwrap_or(no_loss);
     // A standing says how many entries an input is `behind`, and gives any reason to distrust its WAL (`discount`).
     let standings = gathered.facts.iter().zip(&gathered.survey.standings);
     let far_behind: Vec<String> = standings

@@ -140,9 +140,16 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
     };
     let quorum_sentence =
         quorum_sentence.filter(|_| running_count == 0 || lacks_majority(gathered));
+    let starts = || checked.starts.iter().flatten();
+    let refusal = match starts().any(|start| start.has_wrong_member_list) {
+        true => "the member list in the db is wrong",
+        false => "the files are not compatible with this etcd release",
+    };
+    let learner_limit =
+        starts().filter(|it| it.max_learners.is_some()).find_map(|it| it.why.clone());
     let hindrances = [
         (Code::DbLocked, "another process has locked the db"),
-        (Code::RefusingRelease, "the files are not compatible with this etcd release"),
+        (Code::RefusingRelease, refusal),
         (Code::Removed, "a member was removed"),
         (Code::Corrupt, "the CORRUPT alarm is active"),
         (Code::Nospace, "the NOSPACE alarm is active"),
@@ -157,11 +164,17 @@ pub(super) fn summary(gathered: &Gathered<'_>, checked: &Checked) -> String {
             "voting members have lost their data",
         )),
     };
-    [wiped_sentence, data_sentence, hindrance.map(|(_, words)| words.to_owned()), quorum_sentence]
-        .into_iter()
-        .flatten()
-        .reduce(|text, sentence| followed_by(&text, &sentence))
-        .unwrap_or_default()
+    [
+        wiped_sentence,
+        data_sentence,
+        hindrance.map(|(_, words)| words.to_owned()),
+        quorum_sentence,
+        learner_limit,
+    ]
+    .into_iter()
+    .flatten()
+    .reduce(|text, sentence| followed_by(&text, &sentence))
+    .unwrap_or_default()
 }
 
 /// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its data back once its
@@ -208,6 +221,9 @@ fn start_of_only_voter(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quor
             "using that etcd release would be an unsupported downgrade".to_owned()
         }
         (Some(StartOutcome::Starts), _) if quorum.majority => format!("{member} can start"),
+        (_, Some(start)) if start.is_safe() && quorum.majority => {
+            format!("{member} has all its data")
+        }
         (_, Some(start)) if is_untested && quorum.majority => format!(
             "no damage was found, but etcdsnap has not been tested with etcd {}",
             start.version

@@ -73,8 +73,7 @@ impl Checked {
     /// alone.
     pub fn is_unsafe_to_start(&self, place: usize, facts: &Facts) -> bool {
         let start = self.starts.get(place).and_then(Option::as_ref);
-        start.is_some_and(|it| it.outcome != StartOutcome::Starts)
-            && !facts.has(Code::UntestedRelease)
+        start.is_some_and(|it| !it.is_safe()) && !facts.has(Code::UntestedRelease)
     }
 
     /// Whether the planned recovery has every write of every input, and no suspected damage. Also `true` if no recovery is

@@ -223,7 +223,7 @@ fn examine(
         (None, None) => {
             let why = opened.database().err();
             let finding = |error: bolt::Error| {
-                Finding::damage(error.code(), error.place(), error.to_string())
+                Finding::damage(error.code(), error.place(), error.bbolt_message())
             };
             let findings = why.map(finding).into_iter().collect();
             Diagnosis { verdict: Verdict::SalvageOnly, findings, ways: Vec::new() }

@@ -1,0 +1,201 @@
+//! Takes keys from the JSON that `etcdctl get` or etcdsnap's own `get` has printed.
+
+use std::{collections::BTreeMap, path::Path};
+
+use base64::{Engine as _, engine::general_purpose::STANDARD};
+use serde::Deserialize;
+use serde_json::Value;
+
+use super::{Options, Taken};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity, counted},
+    base::{edited, progress::Progress, text::visible},
+    error::{Cause, Error, Hint},
+    formats::pb::kvpb::PutRequest,
+    input::archive::{self, Unpacking},
+    jobs::{Answered, reading::input::of_archive},
+};
+
+/// Enough to reach the db in a snapshot that begins with etcdctl's log lines.
+const HEAD_BYTES: u64 = 64 << 10;
+
+/// Both programs omit the fields that are zero or empty.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Dump {
+    header: Value,
+    kvs: Option<Vec<DumpedKey>>,
+    more: bool,
+    count: Value,
+    entries_uncommitted: u64,
+    input_findings: Vec<Value>,
+}
+
+#[derive(Deserialize)]
+struct DumpedKey {
+    key: String,
+    value: Option<String>,
+    #[serde(default)]
+    lease: Value,
+}
+
+/// Whether the file at `path` is text that begins like a JSON object.
+pub fn is_dump(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> bool {
+    let head = archive::is_file(path).then(|| unpacking.head(path, HEAD_BYTES, progress)).flatten();
+    let text = edited::lossy_text(&head.unwrap_or_default());
+    text.trim_start().starts_with('{') && !text.trim_end_matches('\0').contains('\0')
+}
+
+/// Reads and checks the whole dump.
+pub(super) fn taken(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Answered<Taken>, Error> {
+    let refusal = |why: String| {
+        Error::new(Cause::Option(why.into())).at(path).while_doing("nothing was written")
+    };
+    if options.revision != 0 || options.reading.moment.is_some() || options.reading.asks_for_log() {
+        return Err(refusal("a JSON dump has only one revision and no WAL, so no other point in time can be selected".to_owned()));
+    }
+
+    let file = options.reading.unpacking.bytes(path, progress).map_err(of_archive(path))?;
+    let dump =
+        Dump::parse(&file.read(0..file.size()).map_err(of_archive(path))?).map_err(refusal)?;
+    let mut puts = dump.puts().map_err(refusal)?;
+
+    let has_no_value = !puts.is_empty() && puts.iter().all(|put| put.value.is_empty());
+    if has_no_value && !options.allow_empty_values {
+        return Err(refusal("no key in the dump has a value".to_owned()).hint(Hint::EmptyValues));
+    }
+
+    let has_rounded_leases = has_rounded_leases(&puts);
+    puts.retain(|put| options.which.has(&put.key));
+    let taken = Taken {
+        revision: integer(&dump.header["revision"]),
+        puts,
+        has_rounded_leases,
+        ..Taken::default()
+    };
+
+    let mut answered = Answered::unread(path, taken);
+    answered.state.remarks = dump.findings();
+    Ok(answered)
+}
+
+impl Dump {
+    fn parse(bytes: &[u8]) -> Result<Self, String> {
+        const EXPECTED: &str = "Pass the unchanged output of `etcdctl get -w json`";
+
+        let text = edited::text(bytes)
+            .ok_or_else(|| format!("the dump is neither UTF-8 nor UTF-16. {EXPECTED}"))?;
+        match serde_json::from_str::<Self>(&text) {
+            Ok(dump) if dump.kvs.is_some() || dump.header.is_object() => Ok(dump),
+            Ok(_) => Err(format!("this JSON has no list `kvs`. {EXPECTED}")),
+            Err(error) if error.is_eof() => {
+                Err("the dump is truncated. Copy it again, or make a new one".to_owned())
+            }
+            // The parser's own message can quote a value.
+            Err(error) => Err(format!(
+                "the dump is malformed at line {}, column {}. {EXPECTED}",
+                error.line(),
+                error.column()
+            )),
+        }
+    }
+
+    /// Returns one put for each key, in key order.
+    fn puts(&self) -> Result<Vec<PutRequest>, String> {
+        let mut puts = BTreeMap::new();
+        for (dumped, number) in self.kvs.iter().flatten().zip(1_u64..) {
+            let put = dumped
+                .put()
+                .map_err(|fault| format!("item {number} of `kvs` is malformed: {fault}"))?;
+            if puts.get(&put.key).is_some_and(|earlier| *earlier != put) {
+                return Err(format!(
+                    "the dump has two versions of the key {}. Remove one of them",
+                    visible(&put.key)
+                ));
+            }
+            puts.insert(put.key.clone(), put);
+        }
+        Ok(puts.into_values().collect())
+    }
+
+    /// Says what the dump lacks, and repeats what was said about its own input.
+    fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::from_iter(self.input_findings.iter().map(repeated_finding));
+
+        let dumped = self.kvs.as_ref().map_or(0, Vec::len) as i64;
+        let selected = integer(&self.count).filter(|count| *count > dumped);
+        if self.more || selected.is_some() {
+            let cause = if self.more { "was cut by a limit" } else { "is incomplete" };
+            let all = selected.map(|count| format!("{count} ")).unwrap_or_default();
+            let message =
+                format!("the dump {cause}: it contains only {dumped} of the {all}selected keys");
+            findings.push(Finding::warning(Code::PartialDump, Place::File, message));
+        }
+
+        if self.entries_uncommitted > 0 {
+            let entries = counted(
+                self.entries_uncommitted,
+                "possibly uncommitted WAL entry",
+                "possibly uncommitted WAL entries",
+            );
+            findings.push(Finding::note(
+                Code::Uncommitted,
+                Place::File,
+                format!("the dump includes {entries}"),
+            ));
+        }
+        findings
+    }
+}
+
+impl DumpedKey {
+    fn put(&self) -> Result<PutRequest, &'static str> {
+        let key = STANDARD.decode(&self.key).ok().filter(|key| !key.is_empty());
+        let value = STANDARD.decode(self.value.as_deref().unwrap_or_default()).ok();
+        let lease = if self.lease.is_null() { Some(0) } else { integer(&self.lease) };
+        Ok(PutRequest {
+            key: key.ok_or("the key must be base64 and not empty")?,
+            value: value.ok_or("the value must be base64")?,
+            lease: lease.ok_or("the lease must be a decimal number")?,
+            ..PutRequest::default()
+        })
+    }
+}
+
+fn repeated_finding(json: &Value) -> Finding {
+    let text = |field: &str| json[field].as_str().unwrap_or_default();
+    let severity = if text("severity") == "damage" { Severity::Damage } else { Severity::Warning };
+    // A later release may have written the dump.
+    let code = text("code").parse().unwrap_or(Code::PartialDump);
+    Finding::new(
+        severity,
+        code,
+        Place::File,
+        format!("when the dump was made: {}", text("message")),
+    )
+}
+
+/// etcd's JSON gateway quotes its numbers, and jq may give them an exponent.
+fn integer(json: &Value) -> Option<i64> {
+    let digits = match json {
+        Value::String(text) => text.clone(),
+        Value::Number(number) if number.is_f64() => number.as_f64()?.to_string(),
+        other => return other.as_i64(),
+    };
+    digits.parse().ok()
+}
+
+/// A 64-bit float cannot hold every ID from this size on.
+pub(super) fn is_too_large_for_float(lease: i64) -> bool {
+    lease.unsigned_abs() >= 1 << f64::MANTISSA_DIGITS
+}
+
+/// jq 1.6 prints each number as a 64-bit float. Only about one in 1,000 of etcd's IDs survives that.
+fn has_rounded_leases(puts: &[PutRequest]) -> bool {
+    let mut large = puts.iter().map(|put| put.lease).filter(|id| is_too_large_for_float(*id));
+    large.all(|id| (id as f64).to_string() == id.to_string())
+}
