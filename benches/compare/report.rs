@@ -51,11 +51,19 @@ impl Report {
 
     /// Describes the results and their conditions.
     pub fn blocks(&self) -> Vec<Block> {
+        self.with_conditions(self.answer.blocks())
+    }
+
+    /// Like [`Report::blocks`], without the list of the tools' versions.
+    pub fn brief_blocks(&self) -> Vec<Block> {
+        self.with_conditions(self.answer.blocks_with_versions(&[]))
+    }
+
+    fn with_conditions(&self, mut blocks: Vec<Block>) -> Vec<Block> {
         let Instructions { stream, spans, .. } = self.sha256_instructions;
         let other_work = self
             .other_work
             .map_or("unknown".to_owned(), |share| format!("{:.0}% of the cores", 100.0 * share));
-        let mut blocks = self.answer.blocks();
         blocks.insert(1, Block::Line(format!("instructions for SHA-256: {stream}, in compressed snapshots {spans}; other work: {other_work}")));
         blocks
     }

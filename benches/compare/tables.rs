@@ -34,8 +34,12 @@ impl Block {
 impl Answer {
     /// Describes the machine and the results for each file.
     pub fn blocks(&self) -> Vec<Block> {
+        self.blocks_with_versions(&self.machine.peers)
+    }
+
+    pub(super) fn blocks_with_versions(&self, peers: &[String]) -> Vec<Block> {
         let files = self.files.iter().flat_map(|one| file(one, self.rounds));
-        machine(&self.machine).into_iter().chain(files).chain(growth(&self.files)).collect()
+        machine(&self.machine, peers).into_iter().chain(files).chain(growth(&self.files)).collect()
     }
 }
 
@@ -51,14 +55,14 @@ pub fn label(name: &str, etcd: Option<&str>, cache: Cache) -> String {
     format!("{name}{etcd}{}", if cache == Cache::Cold { ", cold" } else { "" })
 }
 
-fn machine(machine: &Machine) -> [Block; 2] {
+fn machine(machine: &Machine, peers: &[String]) -> [Block; 2] {
     let Machine { cpu, arch, cores, kernel, filesystem, program, .. } = machine;
     let load: Vec<String> = machine.load_average.iter().map(|load| format!("{load:.2}")).collect();
     let (memory, load) = (size(machine.memory_bytes), load.join(" "));
     let disk = machine.disk.as_ref().map(|disk| format!(" on {disk}")).unwrap_or_default();
     let system = format!("Linux {kernel}, {filesystem}{disk}, load {load}");
     let build = if machine.debug_build { " (a debug build, which is much slower)" } else { "" };
-    let programs = [&[format!("{program}{build}")], machine.peers.as_slice()].concat();
+    let programs = [&[format!("{program}{build}")], peers].concat();
     [format!("{cpu}, {arch}, {cores} cores, {memory} memory, {system}"), programs.join("; ")]
         .map(Block::Line)
 }
@@ -73,7 +77,15 @@ fn file(file: &FileAnswer, rounds: usize) -> Vec<Block> {
         counted(rounds as u64, "round", "rounds"),
     );
     let headers = [
-        "JOB", "SECONDS", "SPREAD", "BYTES/S", "RSSANON", "PEER", "SECONDS", "SPREAD", "RSSANON",
+        "JOB",
+        "OUR SECONDS",
+        "SPREAD",
+        "BYTES/S",
+        "MEMORY",
+        "PEER",
+        "PEER SECONDS",
+        "PEER SPREAD",
+        "PEER MEMORY",
         "RATIO",
     ];
     let table = Block::table(&headers, file.jobs.iter().flat_map(rows));

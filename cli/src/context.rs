@@ -4,7 +4,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use etcdsnap_engine::{
     archive::Unpacking,
-    diagnose,
     finding::{Code, Finding, Severity},
     jobs::{Answered, StateRead},
 };
@@ -30,6 +29,10 @@ pub struct Context {
     damaged: AtomicBool,
     /// Whether an answer may lack records, because WAL entries are lost or it comes from a salvage.
     has_holes: AtomicBool,
+    /// Whether an answer has named gaps in the history that it covers.
+    has_gaps: AtomicBool,
+    /// Whether a salvage has found no record at all.
+    lacks_db: AtomicBool,
     /// Whether an answer was made without a db, because that is damaged.
     skipped_db: AtomicBool,
     /// Whether the command itself decides which entries of a WAL it uses, and what their damage has cost.
@@ -46,6 +49,8 @@ impl Context {
             salvage: false,
             damaged: AtomicBool::new(false),
             has_holes: AtomicBool::new(false),
+            has_gaps: AtomicBool::new(false),
+            lacks_db: AtomicBool::new(false),
             skipped_db: AtomicBool::new(false),
             judges_logs: AtomicBool::new(false),
         }
@@ -68,7 +73,7 @@ impl Context {
     /// Reports one state. With the name of an `input`, each line has that name after its label.
     fn say_state_as(&self, state: &StateRead, input: Option<&str>) {
         if state.running {
-            self.warn(&format!("warning: {}: {}", state.path.display(), diagnose::RUNNING));
+            self.warn(&format!("warning: {}: {}", state.path.display(), output::running_server()));
         }
         output::replayed(state).iter().for_each(|message| self.warn(&message.line(input)));
         let judges_logs = self.judges_logs.load(Ordering::Relaxed);
@@ -100,11 +105,31 @@ impl Context {
         if is_damaged || (state.lacking.is_some() && !judges_logs) {
             self.damaged.store(true, Ordering::Relaxed);
         }
+
+        let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
+        self.lacks_db.fetch_or(lacks_db, Ordering::Relaxed);
+        if let Some(coverage) = &state.coverage {
+            output::covered_range(coverage).iter().for_each(|note| self.warn(&note.line(input)));
+            output::unexpected_gaps(coverage).iter().for_each(|gap| say(&gap.line(input)));
+            self.has_gaps.fetch_or(!coverage.gaps.is_empty(), Ordering::Relaxed);
+        }
+    }
+
+    /// Like [`Context::in_readable_part`], for a statement that a change is absent.
+    pub fn in_covered_history(&self) -> &'static str {
+        match self.in_readable_part() {
+            "" if self.has_gaps.load(Ordering::Relaxed) => " in the covered history",
+            words => words,
+        }
     }
 
     /// The words that limit a statement that something is absent. They are empty unless a reported state may lack records.
     pub fn in_readable_part(&self) -> &'static str {
         if self.has_holes.load(Ordering::Relaxed) { " in the readable data" } else { "" }
+    }
+
+    pub fn lacks_db(&self) -> bool {
+        self.lacks_db.load(Ordering::Relaxed)
     }
 
     /// Whether a reported state has left out a damaged db.

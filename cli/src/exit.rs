@@ -89,15 +89,25 @@ pub fn finish(answer: Answer) -> ExitCode {
     }
 }
 
-/// Prints why a command failed. If the input is damaged, prints the findings first, unless `quiet` is set.
-pub fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
+/// Prints why a command failed, and the `next` command. If the input is damaged, prints the findings first, unless `quiet` is set.
+pub fn fail(error: &anyhow::Error, quiet: bool, next: Option<&str>) -> ExitCode {
     if !quiet
         && let Some(Cause::Snapshot(snapshot::Error::Damaged { findings })) =
             of_engine(error).map(Error::cause)
     {
         output::findings(findings).iter().for_each(|line| say(line));
     }
-    say_error(error);
+
+    // A second piece of advice would compete with the command.
+    let mut hint = of_engine(error).and_then(Error::next);
+    hint.take_if(|hint| {
+        next.is_some() && (hint::is_about_damaged_db(*hint) || *hint == Hint::Verify)
+    });
+    let text = with_hint(format!("error: {error:#}"), SystemFault::of(error.as_ref()), hint);
+    say(&for_terminal(text.as_bytes()));
+
+    offer_explanation(quiet);
+    next.into_iter().for_each(|command| say_command("next: ", command));
     fail_code(error).into()
 }
 

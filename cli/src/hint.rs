@@ -7,6 +7,8 @@ use etcdsnap_engine::{
 
 const SALVAGE: &str = "`etcdsnap salvage` saves the data that is still readable";
 
+const SAVE_FROM_SERVER: &str = "etcdsnap save --endpoints URL OUT";
+
 const ORPHANS: &str = "pass --orphan-leases with keep (etcd logs an error for each of these keys and never expires them), \
                        drop-keys (omits the keys) or detach (keeps the keys without their lease). To list all of the keys, pass \
                        --orphan-leases keep --dry-run -w json";
@@ -14,9 +16,7 @@ const ORPHANS: &str = "pass --orphan-leases with keep (etcd logs an error for ea
 /// Formats `hint` as a sentence.
 pub fn said(hint: Hint) -> String {
     match hint {
-        Hint::Salvage => SALVAGE.to_owned(),
-        Hint::CheckAndSalvage => format!("see `etcdsnap check`; {SALVAGE}"),
-        Hint::VerifyAndSalvage => format!("see `etcdsnap verify`; {SALVAGE}"),
+        Hint::Salvage | Hint::CheckAndSalvage | Hint::VerifyAndSalvage => SALVAGE.to_owned(),
         Hint::WrongDigest => "use another backup, or add --skip-hash-check and review the objects before you apply them".to_owned(),
         Hint::DiskImage => "if this is a disk image, `etcdsnap salvage IMAGE --output NEW.db` extracts the keys from the image".to_owned(),
         Hint::Doctor => "run `etcdsnap doctor` on the data dir to see the next step".to_owned(),
@@ -46,7 +46,8 @@ pub fn said(hint: Hint) -> String {
         Hint::MemberWithLog => "pass a member's data dir, without --no-wal".to_owned(),
         Hint::Log => "`etcdsnap wal` lists its entries".to_owned(),
         Hint::Info => "use `etcdsnap info`".to_owned(),
-        Hint::StopServer => diagnose::RUNNING.to_owned(),
+        Hint::StopServer => format!("{} ({SAVE_FROM_SERVER})", diagnose::RUNNING),
+        Hint::EmptyValues => "dump the keys again without --keys-only. If the values really are empty, pass --allow-empty-values".to_owned(),
         Hint::SaveIntoStream => "to write to a stream, use `etcdsnap save --compact`".to_owned(),
         Hint::BumpAndMark => "pass both --bump-revision and --mark-compacted, or neither".to_owned(),
         Hint::OtherDataDir => "choose another directory with --data-dir (or with --output for `salvage`)".to_owned(),
@@ -61,6 +62,11 @@ pub fn said(hint: Hint) -> String {
         Hint::Stores => "`cargo install --locked --path cli --features stores` builds etcdsnap with support for object stores".to_owned(),
         _ => "see `etcdsnap help`".to_owned(),
     }
+}
+
+/// Whether `hint` only says in general what to do with a damaged db.
+pub fn is_about_damaged_db(hint: Hint) -> bool {
+    matches!(hint, Hint::Salvage | Hint::CheckAndSalvage | Hint::VerifyAndSalvage | Hint::Doctor)
 }
 
 /// What to do about a lack of memory.
@@ -148,7 +154,7 @@ pub fn command(action: Action) -> &'static str {
         Action::ShowMembers => "etcdsnap members PATH",
         Action::ShowSpace => "etcdsnap top PATH",
         Action::ShowUsers => "etcdsnap auth PATH",
-        Action::SnapshotFromServer => "etcdctl snapshot save OUT",
+        Action::SnapshotFromServer => SAVE_FROM_SERVER,
         Action::Verify => "etcdsnap verify PATH",
         _ => "etcdsnap help",
     }

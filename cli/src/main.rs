@@ -52,7 +52,7 @@ fn main() -> ExitCode {
         let (threads, quiet) = (arguments.global.threads, arguments.global.quiet);
         let pool = match pool(threads) {
             Ok(pool) => pool,
-            Err(error) => return exit::fail(&error, quiet),
+            Err(error) => return exit::fail(&error, quiet, None),
         };
         // `verify` prints the error of an input itself, and continues with the next input.
         let prints_errors = matches!(arguments.command, args::Command::Verify(_));
@@ -85,7 +85,7 @@ fn refuse(error: &clap::Error) -> ExitCode {
 
 /// Prints why the command has failed, and what to run instead.
 fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
-    let next = suggest::command(error);
+    let next = suggest::after_damage(error).or_else(|| suggest::command(error));
     // The parser cannot tell a path from a key, so some mistakes only show when the command fails.
     let may_be_mistake = next.is_none()
         && exit::fail_code(error) == Exit::CouldNot
@@ -94,11 +94,7 @@ fn fail(error: &anyhow::Error, quiet: bool) -> ExitCode {
     if let Some(mistake) = mistake.as_ref().filter(|mistake| !mistake.is_guess) {
         return say_mistake(mistake, "error");
     }
-    let code = exit::fail(error, quiet);
-    exit::offer_explanation(quiet);
-    if let Some(next) = next {
-        exit::say_command("next: ", &next);
-    }
+    let code = exit::fail(error, quiet, next.as_deref());
     mistake.map_or(code, |guess| say_mistake(&guess, "note"))
 }
 

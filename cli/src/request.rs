@@ -113,6 +113,10 @@ impl Request {
         self.flags.iter().any(|it| it.name == flag)
     }
 
+    pub fn value(&self, flag: &str) -> Option<&OsString> {
+        self.flags.iter().rfind(|it| it.name == flag)?.value.as_ref()
+    }
+
     pub fn without(mut self, flags: &[&str]) -> Self {
         self.flags.retain(|it| !flags.contains(&it.name.as_str()));
         self

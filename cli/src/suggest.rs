@@ -1,10 +1,11 @@
 //! Suggests a corrected command line: the same one with another path or an additional flag.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use clap::Arg;
 use etcdsnap_engine::{Cause, Error, ErrorKind, Hint, datadir, member, shell};
 
+use crate::hint;
 use crate::request::Request;
 
 /// An error that brings its own command.
@@ -25,11 +26,8 @@ impl std::fmt::Display for Next {
 impl std::error::Error for Next {}
 
 /// Returns the command to try after `error`, if there is one. It corrects a path that is one level off, stops at the intact
-/// part of a WAL, salvages or recovers the input, or comes from a [`Next`].
+/// part of a WAL, recovers the input, or comes from a [`Next`].
 pub fn command(error: &anyhow::Error) -> Option<String> {
-    if let Some(command) = salvaging(error) {
-        return Some(command);
-    }
     let engine = error.chain().find_map(|cause| cause.downcast_ref::<Error>());
     let Some(
         hint @ (Hint::GoOnTo(_)
@@ -54,28 +52,49 @@ pub fn command(error: &anyhow::Error) -> Option<String> {
     Some(next.unconfirmed().to_string())
 }
 
-/// This command line with `--salvage`, if `error` refuses a damaged input that the command can read with that flag.
-pub fn salvaging(error: &anyhow::Error) -> Option<String> {
+/// The one next step after `error` has refused a damaged input: this command line with `--salvage`
+/// if the command has that flag, and otherwise `doctor`.
+pub fn after_damage(error: &anyhow::Error) -> Option<String> {
     let error = error.chain().find_map(|cause| cause.downcast_ref::<Error>())?;
-    let is_salvageable = match error.next() {
-        Some(Hint::Salvage | Hint::CheckAndSalvage | Hint::VerifyAndSalvage) => true,
-        Some(Hint::StopServer) => false,
-        _ => {
-            error.kind() == ErrorKind::Damage
-                && matches!(
-                    error.cause(),
-                    Cause::NotReplayed(_) | Cause::Open(member::Error::Digest { .. })
-                )
+    let is_damage = error.kind() == ErrorKind::Damage;
+    match (error.next(), error.cause()) {
+        (Some(Hint::StopServer), _) => None,
+        // `doctor` cannot open these files either.
+        (Some(Hint::Salvage), cause) if !is_damage || matches!(cause, Cause::Archive(_)) => {
+            with_salvage()
         }
-    };
-    is_salvageable.then(with_salvage).flatten()
+        (Some(hint), _) if hint::is_about_damaged_db(hint) => {
+            with_salvage().or_else(doctor_of_input)
+        }
+        (_, Cause::NotReplayed(_) | Cause::Open(member::Error::Digest { .. })) if is_damage => {
+            with_salvage()
+        }
+        (None | Some(Hint::Verify), Cause::Snapshot(_)) if is_damage => doctor_of_input(),
+        _ => None,
+    }
+}
+
+/// `doctor` on this command's input, if that is one local path.
+pub fn doctor_of_input() -> Option<String> {
+    let request = Request::of_process();
+    let has_own_advice = ["doctor", "recover", "salvage"].contains(&request.verb());
+    let has_other_input =
+        request.verb().ends_with("diff") || request.has("--apply") || request.has("--endpoints");
+    // For `restore`, this flag names the output.
+    let data_dir = request.value("--data-dir").filter(|_| request.verb() != "restore");
+    let path = data_dir.map(PathBuf::from).or_else(|| request.operands.first().cloned())?;
+    let can_be_read_again = path.is_file() || path.is_dir();
+
+    (can_be_read_again && !has_own_advice && !has_other_input)
+        .then(|| Request::new("doctor", [&path]).keeping(&request, &["--wal-dir"]).to_string())
 }
 
 /// This command line with `--salvage`, if the command can take that flag and lacks it.
 pub fn with_salvage() -> Option<String> {
     let request = Request::of_process();
-    // The flag of `recover` accepts a loss, which only the user may decide.
-    let has_flag = request.argument("--salvage").is_some() && request.verb() != "recover";
+    // The flag of `recover` accepts a loss, which only the user may decide. The others ignore it.
+    let has_flag = request.argument("--salvage").is_some()
+        && !["recover", "info", "wal", "report"].contains(&request.verb());
     // A salvage does not stop at a raft index, and cannot help a WAL alone.
     let ends_at_index =
         request.has("--to") && !["log", "diff", "kube diff"].contains(&request.verb());

@@ -107,7 +107,7 @@ recover, kube-get and kube-export only run if you list them in --job.
 Each job runs alone, as a separate command, with the input in the page cache. etcdsnap and the other tools on PATH run in turn. Timings for etcd's tools include `age -d` and \
 `zstd -d` where required. If the input is a data dir, those tools receive only the db.
 
-SPREAD is the slowest round minus the fastest, relative to the median. RSSANON is the peak memory usage, excluding mapped files. Ctrl-C prints the results of completed rounds.
+SPREAD is the slowest round minus the fastest, relative to the median. MEMORY is the peak memory usage, excluding mapped files. Ctrl-C prints the results of completed rounds.
 
 Example:
   etcdsnap bench backup.db --rounds 7
@@ -192,7 +192,7 @@ pub enum Command {
     Check(File),
     /// Show the revision, size, raft position and versions of a file or data dir.
     #[command(after_help = "Example:\n  etcdsnap info /var/lib/etcd")]
-    Info(InputAt),
+    Info(super::reading::Info),
     /// List keys in order.
     #[command(
         after_help = "With -w json, the command also prints the values, and the output is identical to that of etcdctl.\n\nExample:\n  etcdsnap keys /var/lib/etcd /registry/secrets/"

@@ -115,6 +115,8 @@ pub struct Report {
     /// Read everything and show what would be written, without writing it.
     #[arg(long)]
     pub dry_run: bool,
+    #[command(flatten)]
+    salvaging: super::reading::AlwaysSalvaging,
 }
 
 /// Arguments of `explain`.

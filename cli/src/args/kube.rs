@@ -250,6 +250,9 @@ pub struct Deleted {
     /// With --clean, accept a snapshot whose SHA-256 checksum does not match. The exit code is still 1.
     #[arg(long)]
     pub skip_hash_check: bool,
+    /// Say which WAL entries and revisions were searched. The WAL is searched in any case.
+    #[arg(long)]
+    pub past: bool,
     /// Selects changes by their time.
     #[command(flatten)]
     pub period: Period,

@@ -77,6 +77,24 @@ pub struct Salvaging {
     pub salvage: bool,
 }
 
+/// The same flag for the commands that always read a damaged input.
+#[derive(Clone, Copy, Debug, Default, Args)]
+pub struct AlwaysSalvaging {
+    /// Has no effect, because this command always shows what is left of a damaged input.
+    #[arg(long, hide_short_help = true)]
+    salvage: bool,
+}
+
+/// Arguments of `info`.
+#[derive(Debug, Args)]
+pub struct Info {
+    /// The input, and the point in time to read.
+    #[command(flatten)]
+    pub input: InputAt,
+    #[command(flatten)]
+    salvaging: AlwaysSalvaging,
+}
+
 /// Selects the WAL entries to apply, and the db to which they are applied.
 #[derive(Clone, Copy, Debug, Default, Args)]
 pub struct Until {

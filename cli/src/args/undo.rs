@@ -83,7 +83,7 @@ pub struct Archive {
 /// Arguments of `put-back`.
 #[derive(Debug, Default, Args)]
 pub struct PutBack {
-    /// A continuous archive, data dir, db file or snapshot.
+    /// A continuous archive, data dir, db file or snapshot, or the output of `get -w json`.
     pub path: PathBuf,
     /// Put back the keys with this prefix. '' means all keys.
     #[arg(long, allow_hyphen_values = true)]
@@ -103,6 +103,9 @@ pub struct PutBack {
     /// If a key's lease no longer exists, write the key without a lease. The key then never expires.
     #[arg(long)]
     pub detach_leases: bool,
+    /// Accept a JSON dump in which no key has a value.
+    #[arg(long)]
+    pub allow_empty_values: bool,
     /// Also write Kubernetes objects. This skips admission control and IP allocation.
     #[arg(long)]
     pub bypass_api_server: bool,

@@ -21,7 +21,7 @@ pub struct Wal {
     /// List only the last N of the selected records.
     #[arg(long, value_name = "N")]
     pub tail: Option<usize>,
-    /// List only these record or entry types, separated by commas.
+    /// List only these record or entry types, separated by commas. A terminal shows hard states only with `--type state` or --verbose.
     #[arg(long = "type", value_name = "TYPE", value_delimiter = ',')]
     pub types: Vec<String>,
     /// List only entries that touch a key with this prefix.
@@ -33,4 +33,6 @@ pub struct Wal {
     /// Show the length of each value instead of the value.
     #[arg(long)]
     pub no_values: bool,
+    #[command(flatten)]
+    salvaging: super::reading::AlwaysSalvaging,
 }

@@ -50,7 +50,9 @@ fn simple(auth: &Auth) -> String {
 }
 
 fn table(auth: &Auth) -> String {
-    let mut table = Table::new(&["KIND", "NAME", "ROLES OR PERMISSIONS"]).left();
+    let mut table = Table::new(&["KIND", "NAME", "ROLES OR PERMISSIONS"])
+        .left()
+        .keeping(&["NAME", "ROLES OR PERMISSIONS"]);
     for user in &auth.users {
         table.row(vec!["user".to_owned(), escape(&user.name), roles(user)]);
     }

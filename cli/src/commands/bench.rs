@@ -21,6 +21,9 @@ use crate::{
 /// Default size of the synthetic snapshot.
 const DEFAULT_SIZE: u64 = 2 << 30;
 
+const ESSENTIAL_COLUMNS: [&str; 6] =
+    ["OUR SECONDS", "PEER", "PEER SECONDS", "RATIO", "CHANGE", "VERDICT"];
+
 /// Runs the benchmark, compares two results, or only writes the synthetic snapshot.
 pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     if let [before, after] = args.compare.as_slice() {
@@ -71,7 +74,8 @@ pub fn run(context: &Context, args: &Bench) -> Result<exit::Answer> {
     report.warnings.iter().for_each(|warning| context.warn(&format!("warning: {warning}")));
     report.answer.ended.iter().for_each(say_error);
     let exit = report.answer.ended.as_ref().map_or(Exit::Sound, fail_code);
-    Ok(exit::Answer::new(render(context, &report, report.blocks())?, exit))
+    let blocks = if output::is_verbose() { report.blocks() } else { report.brief_blocks() };
+    Ok(exit::Answer::new(render(context, &report, blocks)?, exit))
 }
 
 /// Writes a synthetic snapshot to `target`. A dry run only checks the target and its space.
@@ -104,7 +108,8 @@ fn render(context: &Context, json: &impl serde::Serialize, blocks: Vec<Block>) -
     let render = |block| match block {
         Block::Line(line) => output::for_terminal(line.as_bytes()) + "\n",
         Block::Table { headers, rows } => {
-            let mut table = Table::new(&Vec::from_iter(headers.iter().map(String::as_str)));
+            let mut table = Table::new(&Vec::from_iter(headers.iter().map(String::as_str)))
+                .keeping(&ESSENTIAL_COLUMNS);
             rows.into_iter().for_each(|row| table.row(row));
             table.render()
         }

@@ -8,7 +8,7 @@ use crate::{
     args::{self, Format, Reading},
     exit::{Answer, Exit},
     input,
-    output::{LongText, Piece, for_terminal},
+    output::{self, Listing, LongText, Piece, for_terminal},
 };
 
 /// Prints one record per line, in file order.
@@ -18,11 +18,15 @@ pub fn run(context: &Context, args: &args::Carve) -> Result<Answer> {
     options.prefix = args.prefix.bytes()?;
     options.limit = args.limit;
     options.no_values = args.no_values || context.global.format != Format::Json;
-    let render = |record: Carved| match context.global.format {
-        Format::Json => Piece::json(&record),
-        Format::Simple | Format::Table | Format::Fields => Piece::text(line(&record)),
+    let listing = Listing::on_terminal().filter(|_| context.global.format != Format::Json);
+    let render = |record: Carved| match (context.global.format, listing) {
+        (Format::Json, _) => Piece::json(&record),
+        (_, Some(listing)) => Piece::text(terminal_row(listing, &record)),
+        (_, None) => Piece::text(line(&record)),
     };
-    let answered = carve(&args.path, &options, &context.ui, render, LongText::lines)?;
+    let header = padded(["REVISION", "VALUE", "STATE", "CONFIDENCE", "PAGE"]);
+    let begin = || LongText::after(listing.map(|it| it.row(&header, "KEY")).unwrap_or_default());
+    let answered = carve(&args.path, &options, &context.ui, render, begin)?;
     let answer = context.told(answered).answer;
     if answer.head == 0 {
         context.warn(match options.prefix.is_empty() {
@@ -33,15 +37,40 @@ false => "note: no records with this prefix were found in unused space. Omit the
     Ok(Answer::long(answer.sink.finish("", false)?, Exit::Sound))
 }
 
+fn content(record: &Carved) -> String {
+    if record.deletion { "tombstone".to_owned() } else { format!("{} bytes", record.value_bytes) }
+}
+
 fn line(record: &Carved) -> String {
     let Carved { revision, sub, page, offset, source, confidence, state, tier, .. } = record;
-    let what = match record.deletion {
-        true => "deleted".to_owned(),
-        false => format!("{} bytes", record.value_bytes),
-    };
+    let content = content(record);
     let whole = if record.complete { "complete" } else { "truncated" };
     let key = for_terminal(&record.key.0);
     format!(
-        "{revision}/{sub}  {key}  {what}  page {page} offset {offset:#x}  {source}, {whole}, confidence {confidence}  state {state} ({tier})\n"
+        "{revision}/{sub}  {key}  {content}  page {page} offset {offset:#x}  {source}, {whole}, confidence {confidence}  state {state} ({tier})\n"
     )
+}
+
+fn padded([revision, content, state, confidence, page]: [&str; 5]) -> String {
+    format!("{revision:<10}  {content:>12}  {state:<10}  {confidence:<10}  {page:>6}")
+}
+
+fn terminal_row(listing: Listing, record: &Carved) -> String {
+    let Carved { revision, sub, page, offset, source, confidence, state, tier, .. } = record;
+    let state = if record.deletion { String::new() } else { state.to_string() };
+    let cells = padded([
+        &format!("{revision}/{sub}"),
+        &content(record),
+        &state,
+        confidence,
+        &page.to_string(),
+    ]);
+
+    let truncated = if record.complete { "" } else { " (truncated)" };
+    let mut text =
+        listing.row(&cells, &format!("{}{truncated} ({tier})", for_terminal(&record.key.0)));
+    if output::is_verbose() {
+        text += &listing.continued(&format!("{source}, offset {offset:#x}"));
+    }
+    text
 }

@@ -11,7 +11,7 @@ use etcdsnap_engine::{
     clock::Bound,
     finding::counted,
     jobs::{
-        Change, ChangeType, KeyName, Record, StateRead, history as of_key,
+        Change, ChangeType, KeyName, Record, Sink as _, StateRead, history as of_key,
         keys::Which,
         log::{self as of_all},
         trace::{self, Shelf},
@@ -22,7 +22,7 @@ use super::{
     Context,
     deletion::Lost,
     no_match::NoMatch,
-    past::{self, Beginning, Row, Rows, number},
+    past::{self, Row, Rows, number},
     traced,
 };
 use crate::{
@@ -60,13 +60,15 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
     let changes = Vec::from_iter(answered.answer.in_order());
     if changes.is_empty() {
         let when = since.map(|since| format!(" since {since}")).unwrap_or_default();
-        let part = context.in_readable_part();
+        let part = match (&answered.state.coverage, context.in_covered_history()) {
+            (None, "") if answered.answer.compact_revision > 0 => " in the remaining history",
+            (_, part) => part,
+        };
         context.warn(&format!("note: there is no record of this key{when}{part}"));
     }
     past::say_conflicts(context, answered.answer.wal);
     if since.is_none() {
-        let of_key::History { compact_revision, wal, .. } = answered.answer;
-        Beginning { state: &answered.state, compact_revision, past: args.past, wal }.say(context);
+        past::say_compaction(context, &answered.state, answered.answer.compact_revision, args.past);
     }
     let (revision, state) = (options.revision, &answered.state);
     let is_deleted = lost.after_history(state, &answered.answer);
@@ -79,13 +81,14 @@ pub fn history(context: &Context, args: &args::History) -> Result<Answer> {
         Format::Json => output::json(&answered)?,
         Format::Simple => match Listing::on_terminal().filter(|_| !changes.is_empty()) {
             Some(listing) => {
-                let rows = changes.iter().map(|one| terminal_row(listing, one, values));
-                terminal_header(listing, "") + &rows.collect::<String>()
+                let mut text = LongText::after(terminal_header(listing, ""));
+                changes.iter().try_for_each(|one| text.push(terminal_row(listing, one, values)))?;
+                return Ok(Answer::long(text.finish("", false)?, Exit::Sound));
             }
             None => changes.iter().map(|one| line(one, values)).collect(),
         },
         Format::Table => {
-            let mut table = Table::new(&headers(values));
+            let mut table = empty_table(values);
             changes.iter().for_each(|one| table.row(cells(one, key, values)));
             table.render()
         }
@@ -181,10 +184,10 @@ fn list(
         let key = change.key.as_ref().unwrap_or(&unknown);
         Row::Listed(match format {
             Format::Json => return Row::json(&change, change.has_revision()),
-            Format::Simple => Piece::text(match listing {
+            Format::Simple => match listing {
                 Some(listing) => terminal_row(listing, &change, values),
-                None => line(&change, values),
-            }),
+                None => Piece::text(line(&change, values)),
+            },
             Format::Fields => Piece::text(fields(&change, key, values)),
             Format::Table => Piece::Row(cells(&change, key, values)),
         })
@@ -193,7 +196,7 @@ fn list(
         timeless.store(0, Ordering::Relaxed);
         is_empty.store(true, Ordering::Relaxed);
         Rows::new(match (format, listing) {
-            (Format::Table, _) => LongText::table(&headers(values), false),
+            (Format::Table, _) => LongText::table(empty_table(values)),
             (_, Some(listing)) => LongText::after(terminal_header(listing, "KEY")),
             _ => LongText::lines(),
         })
@@ -203,9 +206,7 @@ fn list(
     let answer = answered.answer;
     past::say_conflicts(context, answer.head.wal);
     if options.past || options.span.from.is_none() && options.since.is_none() {
-        let of_all::Head { compact_revision, wal, .. } = answer.head;
-        Beginning { state: &answered.state, compact_revision, past: options.past, wal }
-            .say(context);
+        past::say_compaction(context, &answered.state, answer.head.compact_revision, options.past);
     }
     if is_empty.into_inner() && options.tail != Some(0) {
         say_no_changes(context, path, &options, &answered.state);
@@ -214,8 +215,13 @@ fn list(
         context
             .warn(&format!("left out: {} with unknown times", counted(count, "change", "changes")));
     }
-    let unproven = answer.sink.with_unproven("{}").unwrap_or_default();
-    Ok(Answer::long(answer.sink.text.finish(&unproven, false)?, Exit::Sound))
+    let text = match format {
+        Format::Json => {
+            answer.sink.finish_json_lines(answered.state.coverage.as_ref(), options.past)?
+        }
+        _ => answer.sink.finish(String::new())?,
+    };
+    Ok(Answer::long(text, Exit::Sound))
 }
 
 /// Explains an empty list of changes.
@@ -229,8 +235,10 @@ fn say_no_changes(context: &Context, path: &Path, options: &of_all::Options, sta
         (None, Some(_)) => " in the requested revisions",
         (None, None) => "",
     };
-    context
-        .warn(&format!("note: no changes{keys} were found{}{period}", context.in_readable_part()));
+    context.warn(&format!(
+        "note: no changes{keys} were found{}{period}",
+        context.in_covered_history()
+    ));
     let revision = options.span.to.unwrap_or_default();
     NoMatch { context, path, reading: &options.reading, revision, state }
         .suggest_keys(&Which::Prefix(options.prefix.clone()));
@@ -251,8 +259,19 @@ pub fn missing_versions(count: u64) -> Option<String> {
 fn mark(change: &Change) -> String {
     let uncommitted = change.uncommitted.then(|| "possibly uncommitted".to_owned());
     let marks = uncommitted.into_iter().chain(missing_versions(change.missing_versions));
-    marks.map(|mark| format!(" ({mark})")).collect::<String>()
-        + &past::marks(change.from_wal.as_ref())
+    marks.map(|mark| format!(" ({mark})")).collect::<String>() + &origin_marks(change)
+}
+
+/// Says how certain a change is, and what has caused it.
+fn origin_marks(change: &Change) -> String {
+    let mut marks = past::outcome_marks(change.from_wal.as_ref());
+    if change.version_guessed {
+        marks += " (version guessed)";
+    }
+    if change.lease_ended {
+        marks += " (lease ended)";
+    }
+    marks + &past::user_mark(change.user())
 }
 
 fn at(change: &Change) -> String {
@@ -331,7 +350,7 @@ fn terminal_header(listing: Listing, last: &str) -> String {
 }
 
 /// Formats a change for a terminal. Its key is followed by whatever is unusual about it.
-fn terminal_row(listing: Listing, change: &Change, values: Values) -> String {
+fn terminal_row(listing: Listing, change: &Change, values: Values) -> Piece {
     let put = change.record.as_ref();
     let (at, time) = (at(change), Listing::time(Some(&change.written)));
     let version = put.map(|put| number(put.version)).unwrap_or_default();
@@ -354,7 +373,7 @@ fn terminal_row(listing: Listing, change: &Change, values: Values) -> String {
         listing.row(&cells, if change.key.is_some() { &last } else { last.trim_start() });
     let value = put.and_then(|put| put.value.as_ref());
     text.extend(value.map(|value| Listing::value(&shown_key(value, values.hex))));
-    text
+    Listing::dated(text, Some(&change.written))
 }
 
 fn fields(change: &Change, key: &KeyName, values: Values) -> String {
@@ -369,8 +388,12 @@ fn fields(change: &Change, key: &KeyName, values: Values) -> String {
         ("RaftIndex", change.raft_index.map(|index| index.to_string()).unwrap_or_default()),
         ("Proposer", change.proposer.map(|member| member.to_string()).unwrap_or_default()),
     ];
-    if change.uncommitted {
-        pairs.push(("Uncommitted", "true".to_owned()));
+    for (name, is_set) in [
+        ("Uncommitted", change.uncommitted),
+        ("VersionGuessed", change.version_guessed),
+        ("LeaseEnded", change.lease_ended),
+    ] {
+        pairs.extend(is_set.then(|| (name, "true".to_owned())));
     }
     pairs.extend(change.from_wal.as_ref().map(|wal| ("Outcome", wal.outcome.to_string())));
     pairs.extend(change.from_wal.as_ref().and_then(past::branch).map(|it| ("Branch", it)));
@@ -391,7 +414,7 @@ fn fields(change: &Change, key: &KeyName, values: Values) -> String {
     output::fields(&pairs) + "\n"
 }
 
-fn headers(values: Values) -> Vec<&'static str> {
+fn empty_table(values: Values) -> Table {
     let mut headers = vec![
         "REVISION",
         "WRITTEN",
@@ -403,7 +426,7 @@ fn headers(values: Values) -> Vec<&'static str> {
         "VALUE BYTES",
     ];
     headers.extend(values.values.then_some("VALUE"));
-    headers
+    Table::new(&headers).keeping(&["TYPE", "KEY", "VALUE"])
 }
 
 fn cells(change: &Change, key: &KeyName, values: Values) -> Vec<String> {
@@ -414,7 +437,7 @@ fn cells(change: &Change, key: &KeyName, values: Values) -> Vec<String> {
         output::short_interval(&change.written),
         verb(change).to_owned()
             + if change.uncommitted { " ?" } else { "" }
-            + &past::marks(change.from_wal.as_ref()),
+            + &origin_marks(change),
         match (&change.key, range_end(change, values)) {
             (Some(start), Some(end)) => format!("{} up to {end}", shown_key(&start.0, values.hex)),
             _ => shown_key(&key.0, values.hex),

@@ -18,7 +18,8 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
     let text = match context.global.format {
         Format::Json => output::json(&pages)?,
         Format::Table => {
-            let mut table = Table::new(&["SEVERITY", "WHERE", "CODE", "MESSAGE"]).left();
+            let mut table =
+                Table::new(&["SEVERITY", "WHERE", "CODE", "MESSAGE"]).left().keeping(&["MESSAGE"]);
             for finding in &pages.findings {
                 let (severity, place) = (finding.severity.to_string(), finding.place.to_string());
                 let code = finding.code.to_string();

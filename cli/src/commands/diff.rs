@@ -17,7 +17,7 @@ use crate::{
     args::{self, Format},
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, Tone, coloured, shown_key},
+    output::{self, LongText, Piece, Table, Tone, coloured, shown_key},
 };
 
 const HEADERS: [&str; 5] = ["CHANGE", "KEY", "MOD REVISION", "VERSION", "VALUE BYTES"];
@@ -58,7 +58,7 @@ pub fn run(context: &Context, args: &args::Diff) -> Result<Answer> {
     let begin = |head: &Head| match format {
         Format::Json => LongText::list(head, "differences"),
         Format::Simple => LongText::lines(),
-        Format::Table => LongText::table(&HEADERS, true),
+        Format::Table => LongText::table(Table::new(&HEADERS).left().keeping(&["KEY"])),
         Format::Fields => LongText::after(counts(head)),
     };
     let compared = diff(

@@ -17,7 +17,7 @@ use crate::{
     args::{Find, Format},
     exit::{Answer, Exit, fail_code, say, sentence},
     input,
-    output::{self, LongText, Piece, for_terminal},
+    output::{self, LongText, Piece, Table, for_terminal},
 };
 
 const HEADERS: [&str; 4] = ["KEY", "PLACE", "FIELD", "TEXT"];
@@ -25,8 +25,8 @@ const HEADERS: [&str; 4] = ["KEY", "PLACE", "FIELD", "TEXT"];
 /// Prints the matches. Exit code 1 says that the text is absent, so damage gives 2 here.
 pub fn run(context: &Context, args: &Find) -> Result<Answer> {
     search(context, args).map_err(|error| match fail_code(&error) {
-        Exit::Damage => match crate::suggest::salvaging(&error) {
-            Some(command) => crate::suggest::Next { message: sentence(&error), command }.into(),
+        Exit::Damage => match crate::suggest::after_damage(&error) {
+            Some(command) => crate::suggest::Next { message: format!("{error:#}"), command }.into(),
             None => anyhow!(sentence(&error)),
         },
         _ => error,
@@ -69,7 +69,7 @@ fn in_one(context: &Context, args: &Find, mut options: Options) -> Result<Answer
     };
     let begin = || match format {
         Format::Json => LongText::list(&serde_json::json!({ "past": args.past }), "matches"),
-        Format::Table => LongText::table(&HEADERS, true),
+        Format::Table => LongText::table(Table::new(&HEADERS).left().keeping(&["TEXT"])),
         _ => LongText::lines(),
     };
     let answered = context.told(find(&args.path, &options, &context.ui, render, begin)?);

@@ -5,7 +5,7 @@ use etcdsnap_engine::{
     clock::Start,
     diagnose::StartOutcome,
     jobs::Answered,
-    jobs::info::{Info, Server, info},
+    jobs::info::{Info, ReadableInfo, Server, readable_info},
     jobs::moments::{Moments, moments},
     member::is_continuous,
 };
@@ -31,16 +31,16 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     if !names_state && is_continuous(path, &reading.unpacking) {
         return all_moments();
     }
-    let answered = info(path, &reading, &context.ui)?;
+    let answered = readable_info(path, &reading, &context.ui)?;
     if !names_state && answered.state.is_continuous() {
         return all_moments();
     }
-    let Answered { answer: info, state, .. } = context.told(answered);
-    info.findings.iter().for_each(|finding| say(&output::finding(finding)));
-    let exit = if info.is_sound() { Exit::Sound } else { Exit::Damage };
+    let Answered { answer: readable, state, .. } = context.told(answered);
+    output::findings(&readable.info.findings).iter().for_each(|line| say(line));
+    let exit = if readable.is_sound() { Exit::Sound } else { Exit::Damage };
     let text = match context.global.format {
-        Format::Json => output::json_about(&info, [&state])?,
-        format => render(format, &info, state.rebuilt.is_some())?,
+        Format::Json => output::json_about(&readable, [&state])?,
+        format => render(format, &readable, state.rebuilt.is_some())?,
     };
     Ok(Answer::new(text, exit))
 }
@@ -69,8 +69,12 @@ fn started_by(servers: &[Server]) -> String {
 }
 
 fn wal_entries(info: &Info) -> String {
+    let gaps = info.wal_gaps.iter().map(|gap| format!(", except {} to {}", gap.start(), gap.end()));
+    let gaps = String::from_iter(gaps);
     match (info.wal_first_index, info.wal_last_index, info.wal_commit) {
-        (Some(first), Some(last), Some(commit)) => format!("{first} to {last}, commit {commit}"),
+        (Some(first), Some(last), Some(commit)) => {
+            format!("{first} to {last}{gaps}, commit {commit}")
+        }
         _ => "-".to_owned(),
     }
 }
@@ -92,7 +96,12 @@ fn started(info: &Info) -> String {
     }
 }
 
-fn render(format: Format, info: &Info, is_rebuilt: bool) -> Result<String> {
+fn render(format: Format, readable: &ReadableInfo, is_rebuilt: bool) -> Result<String> {
+    let info = &readable.info;
+    let if_known = |json_name: &str, value: String| {
+        if readable.unknown.contains(&json_name) { "unknown".to_owned() } else { value }
+    };
+
     let (db_size, file_size) = (output::bytes(info.total_size), output::bytes(info.file_size));
     let (size, txid) = if is_rebuilt {
         (format!("{db_size} of rebuilt data"), "-".to_owned())
@@ -111,19 +120,19 @@ fn render(format: Format, info: &Info, is_rebuilt: bool) -> Result<String> {
     let rows = [
         ("Kind", info.kind.as_str().to_owned()),
         ("Path", escape(&info.path.display().to_string())),
-        ("Revision", info.revision.to_string()),
+        ("Revision", if_known("revision", info.revision.to_string())),
         ("Last write", output::interval(&info.last_write)),
-        ("Compact revision", compact_revision),
-        ("Keys", info.total_key.to_string()),
-        ("Size", size),
-        ("Page size", info.page_size.to_string()),
-        ("Txid", txid),
+        ("Compact revision", if_known("compactRevision", compact_revision)),
+        ("Keys", if_known("totalKey", info.total_key.to_string())),
+        ("Size", if_known("totalSize", size)),
+        ("Page size", if_known("pageSize", info.page_size.to_string())),
+        ("Txid", if_known("txid", txid)),
         ("Trailer", info.trailer.to_owned()),
-        ("Consistent index", or_dash(info.consistent_index)),
-        ("Term", or_dash(info.term)),
-        ("Storage version", or_dash(info.storage_version.as_ref())),
-        ("Cluster version", or_dash(info.cluster_version.as_ref())),
-        ("Downgrade to", or_dash(info.downgrade.as_ref())),
+        ("Consistent index", if_known("consistentIndex", or_dash(info.consistent_index))),
+        ("Term", if_known("term", or_dash(info.term))),
+        ("Storage version", if_known("storageVersion", or_dash(info.storage_version.as_ref()))),
+        ("Cluster version", if_known("clusterVersion", or_dash(info.cluster_version.as_ref()))),
+        ("Downgrade to", if_known("downgrade", or_dash(info.downgrade.as_ref()))),
         ("Started by", started_by(&info.servers)),
         ("WAL entries", wal_entries(info)),
         ("Entries replayed", info.entries_replayed.to_string()),
@@ -131,12 +140,12 @@ fn render(format: Format, info: &Info, is_rebuilt: bool) -> Result<String> {
         ("Servers started", started(info)),
         ("Cluster id", or_dash(info.cluster_id.as_ref())),
         ("Member id", or_dash(info.member_id.as_ref())),
-        ("Members", info.members.to_string()),
-        ("Leases", info.leases.to_string()),
-        ("Alarms", info.alarms.to_string()),
-        ("Auth enabled", info.auth_enabled.to_string()),
-        ("Users", info.users.to_string()),
-        ("Buckets", escape(&info.buckets.join(" "))),
+        ("Members", if_known("members", info.members.to_string())),
+        ("Leases", if_known("leases", info.leases.to_string())),
+        ("Alarms", if_known("alarms", info.alarms.to_string())),
+        ("Auth enabled", if_known("authEnabled", info.auth_enabled.to_string())),
+        ("Users", if_known("users", info.users.to_string())),
+        ("Buckets", if_known("buckets", escape(&info.buckets.join(" ")))),
     ];
     described(format, info, rows.into())
 }

@@ -14,7 +14,7 @@ use crate::{
     args::{Choosing, Format, Get, Input, Keys, Showing},
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, shown_key},
+    output::{self, LongText, Piece, Table, shown_key},
 };
 
 const HEADERS: [&str; 6] =
@@ -103,7 +103,7 @@ fn run(
         }
         Format::Simple => LongText::lines(),
         Format::Fields => LongText::after(output::fields(&[("Revision", number(head.revision))])),
-        Format::Table => LongText::table(&HEADERS, false),
+        Format::Table => LongText::table(Table::new(&HEADERS)),
     };
     let lost =
         Lost { context, path: &input.path, which: &options.which, reading: &options.reading };

@@ -8,7 +8,7 @@ use crate::{
     args::{File, Format, Reading},
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, escape, shown_key},
+    output::{self, LongText, Piece, Table, escape, shown_key},
 };
 
 /// The header of bbolt's list.
@@ -27,7 +27,7 @@ pub fn run(context: &Context, args: &File) -> Result<Answer> {
     };
     let begin = |file: &FilePages| match format {
         Format::Json => LongText::list(file, "pages"),
-        Format::Table => LongText::table(&HEADERS, false),
+        Format::Table => LongText::table(Table::new(&HEADERS)),
         Format::Simple => LongText::after(BBOLT_HEADER),
         Format::Fields => LongText::after(fields(file)),
     };

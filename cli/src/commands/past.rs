@@ -2,43 +2,31 @@
 
 use std::io;
 
-use etcdsnap_engine::jobs::{FromWal, Sink, StateRead, WalPeriod};
+use etcdsnap_engine::jobs::{FromWal, HistoryCoverage, Sink, StateRead, WalPeriod};
 
 use super::Context;
-use crate::output::{LongText, Piece, for_terminal, interval};
+use crate::output::{LongText, Piece, Spool, for_terminal};
 
-/// Where the history of an answer begins.
-pub struct Beginning<'b> {
-    pub state: &'b StateRead,
-    pub compact_revision: i64,
-    /// Whether the user passed `--past`.
-    pub past: bool,
-    pub wal: Option<WalPeriod>,
-}
+/// Says that the history is compacted, unless the coverage of `state` has, and how to get older
+/// changes. `past` is the flag of that name.
+pub fn say_compaction(context: &Context, state: &StateRead, compact_revision: i64, past: bool) {
+    const OLDER: &str = "older changes were discarded, except for the most recent change to each key that still existed at that revision";
+    let has_searched_wal = state.coverage.as_ref().is_some_and(|it| it.entries.is_some());
+    if has_searched_wal || compact_revision <= 0 {
+        return;
+    }
 
-impl Beginning<'_> {
-    /// Says from where on the history is complete, and how to get older changes.
-    pub fn say(&self, context: &Context) {
-        const OLDER: &str = "older changes were discarded, except for the most recent change to each key that still existed at that revision";
-        if let Some(wal) = self.wal {
-            if !wal.is_complete {
-                let (index, written) = (wal.first_index, interval(&wal.written));
-                context.warn(&format!("note: the WAL begins at entry {index}, written {written}; older changes may be missing"));
-            }
-            return;
-        }
-        if self.compact_revision <= 0 {
-            return;
-        }
-        let more = match (self.past, self.state.report.is_some()) {
-            (true, _) => "; --past has no effect because no WAL was read",
-            (false, true) => "; use --past to include older changes that are still in the WAL",
-            (false, false) => "",
-        };
-        context.warn(&format!(
-            "note: the history is compacted to revision {}: {OLDER}{more}",
-            self.compact_revision
-        ));
+    let mut parts = Vec::new();
+    if state.coverage.is_none() {
+        parts.push(format!("the history is compacted to revision {compact_revision}: {OLDER}"));
+    }
+    if past {
+        parts.push("--past has no effect because no WAL was read".to_owned());
+    } else if state.report.is_some() {
+        parts.push("use --past to include older changes that are still in the WAL".to_owned());
+    }
+    if !parts.is_empty() {
+        context.warn(&format!("note: {}", parts.join("; ")));
     }
 }
 
@@ -61,6 +49,10 @@ pub fn branch(from_wal: &FromWal) -> Option<String> {
 
 /// Marks a change from the WAL that may not have happened, and names its user.
 pub fn marks(from_wal: Option<&FromWal>) -> String {
+    outcome_marks(from_wal) + &user_mark(from_wal.and_then(|wal| wal.user.as_deref()))
+}
+
+pub fn outcome_marks(from_wal: Option<&FromWal>) -> String {
     let Some(from_wal) = from_wal else { return String::new() };
     let mut marks = String::new();
     if !from_wal.took_effect() {
@@ -69,10 +61,11 @@ pub fn marks(from_wal: Option<&FromWal>) -> String {
     if let Some(branch) = branch(from_wal) {
         marks += &format!(" (only if the {branch} ran)");
     }
-    if let Some(user) = &from_wal.user {
-        marks += &format!(" (etcd user {})", for_terminal(user.as_bytes()));
-    }
     marks
+}
+
+pub fn user_mark(user: Option<&str>) -> String {
+    user.map(|user| format!(" (etcd user {})", for_terminal(user.as_bytes()))).unwrap_or_default()
 }
 
 /// Formats a revision or a version, which is 0 if it is not proven.
@@ -99,32 +92,69 @@ impl Row {
 
 /// Collects the changes of an answer. In JSON, those without a revision follow in a list of their own.
 pub struct Rows {
-    pub text: LongText,
+    text: LongText,
+    /// It is held back, because the last line of a log gets a further field.
+    last_listed: Option<Piece>,
     unproven: Vec<String>,
 }
 
 impl Rows {
     pub fn new(text: LongText) -> Self {
-        Self { text, unproven: Vec::new() }
+        Self { text, last_listed: None, unproven: Vec::new() }
     }
 
-    /// Adds the list of changes without a revision to a JSON object, if there are any.
-    pub fn with_unproven(&self, object: &str) -> Option<String> {
-        if self.unproven.is_empty() {
-            return None;
+    /// Ends the answer with `tail`, which in JSON is an object with the remaining fields.
+    pub fn finish(mut self, tail: String) -> io::Result<Spool> {
+        self.release_last_listed()?;
+        let tail = if self.unproven.is_empty() { tail } else { self.with_unproven(&tail) };
+        self.text.finish(&tail, true)
+    }
+
+    /// Ends an answer that has a line of JSON for each change. The last line gets the coverage,
+    /// because released programs expect no further kind of line.
+    pub fn finish_json_lines(
+        mut self,
+        coverage: Option<&HistoryCoverage>,
+        past: bool,
+    ) -> io::Result<Spool> {
+        let has_only_gaps =
+            self.last_listed.is_none() && coverage.is_some_and(|it| past && !it.gaps.is_empty());
+        if has_only_gaps || !self.unproven.is_empty() {
+            self.push(Row::Listed(Piece::text(self.with_unproven("{}"))))?;
         }
-        let fields = object.trim_end().strip_prefix('{')?;
-        let comma = if fields == "}" { "" } else { "," };
-        Some(format!("{{\"unproven\":[{}]{comma}{fields}\n", self.unproven.join(",")))
+
+        if let (Some(Piece::Text(line)), Some(coverage)) = (&mut self.last_listed, coverage) {
+            let coverage = serde_json::to_string(&[coverage])?;
+            *line = with_field(&String::from_utf8_lossy(line), "coverage", &coverage).into_bytes();
+        }
+        self.release_last_listed()?;
+        self.text.finish("", false)
+    }
+
+    fn with_unproven(&self, object: &str) -> String {
+        with_field(object, "unproven", &format!("[{}]", self.unproven.join(",")))
+    }
+
+    fn release_last_listed(&mut self) -> io::Result<()> {
+        self.last_listed.take().map_or(Ok(()), |piece| self.text.push(piece))
     }
 }
 
 impl Sink<Row> for Rows {
     fn push(&mut self, row: Row) -> io::Result<()> {
         match row {
-            Row::Listed(piece) => self.text.push(piece)?,
+            Row::Listed(piece) => {
+                self.release_last_listed()?;
+                self.last_listed = Some(piece);
+            }
             Row::Unproven(json) => self.unproven.push(json),
         }
         Ok(())
     }
+}
+
+fn with_field(object: &str, name: &str, json: &str) -> String {
+    let open = object.trim_end().strip_suffix('}').unwrap_or("{");
+    let comma = if open == "{" { "" } else { "," };
+    format!("{open}{comma}\"{name}\":{json}}}\n")
 }

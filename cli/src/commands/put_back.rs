@@ -2,12 +2,12 @@
 
 use std::{ffi::OsString, os::unix::ffi::OsStrExt as _};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use etcdsnap_engine::{
     jobs::{
         StateRead,
         keys::Which,
-        put_back::{Done, Options, Outcome, QuotaDoubt, Taken, Target, take},
+        put_back::{Done, Options, Outcome, QuotaDoubt, Taken, Target, is_dump, take},
     },
     shell,
 };
@@ -40,6 +40,12 @@ struct Summary<'s> {
 pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Result<Answer> {
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
+    let is_dump = is_dump(&args.path, &context.unpacking, &context.ui);
+    ensure!(
+        !is_dump || (args.rev.is_none() && args.at.at.is_none() && args.at.before.is_none()),
+        "a JSON dump has only one revision: omit --rev, --at and --before"
+    );
+    options.allow_empty_values = args.allow_empty_values;
     options.revision = input::revision(
         context,
         &args.path,
@@ -62,6 +68,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
     );
     let taken = &answered.answer;
     if taken.is_empty() {
+        ensure!(!is_dump, "{}: the dump contains no such key. Check --prefix", args.path.display());
         lost.after_nothing(&answered.state);
         bail!(
             "{}: no such key was found. Check --prefix, or choose a point in time before the deletion with --before, --rev or --to",
@@ -69,11 +76,11 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         );
     }
     if !args.bypass_api_server {
-        refuse_objects(context, args, taken)?;
+        refuse_objects(context, args, taken, is_dump)?;
     }
-    if taken.revision.is_none() {
+    if taken.revision.is_none() && !is_dump {
         say(
-            "warning: the beginning of the WAL is missing. Keys last written before the first remaining entry are omitted, and puts that the server rejected are treated as successful",
+            "warning: the beginning of the WAL is missing. Keys last written before the first remaining entry are omitted, and a put without a condition is treated as successful unless the db shows otherwise",
         );
     }
     let (mut keys, mut quota_warning) = (Vec::new(), None);
@@ -93,7 +100,7 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
         .put_back_with_warning(target, &options, &context.ui, warn, &mut |done| keys.push(done));
     let count = |word| keys.iter().filter(|done| words(done).0 == word).count();
     let [created, replaced, kept, skipped] = ["created", "replaced", "kept", "skipped"].map(count);
-    if ended.is_ok() && keys.iter().all(|done| done.outcome == Outcome::Equal) {
+    if ended.is_ok() && !is_dump && keys.iter().all(|done| done.outcome == Outcome::Equal) {
         context.warn("note: the server already contains all of these keys; choose an earlier point in time with --before, --rev or --to");
     }
     let exit = match ended {
@@ -123,7 +130,12 @@ pub fn run(context: &Context, args: &args::PutBack, target: &dyn Target) -> Resu
 }
 
 /// Names the way through the API server, if the keys hold objects.
-fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Result<()> {
+fn refuse_objects(
+    context: &Context,
+    args: &args::PutBack,
+    taken: &Taken,
+    is_dump: bool,
+) -> Result<()> {
     let Err(refusal) = taken.require_no_objects() else { return Ok(()) };
     // `kubectl apply` would keep the fields that a bad change has added.
     let (verb, other) = match args.overwrite {
@@ -134,7 +146,7 @@ fn refuse_objects(context: &Context, args: &args::PutBack, taken: &Taken) -> Res
         "nothing was written: {}. Submit the objects through the API server, which validates them and allocates their addresses. Use {other}. To write directly to etcd anyway, pass --bypass-api-server",
         refusal.cause()
     );
-    let Some(objects) = deletion::object_words(taken, args.overwrite) else {
+    let Some(objects) = deletion::object_words(taken, args.overwrite).filter(|_| !is_dump) else {
         anyhow::bail!(message)
     };
     let mut line: Vec<OsString> = vec![
@@ -171,6 +183,10 @@ fn words(done: &Done) -> (&'static str, &'static str) {
             "skipped",
             "the key's lease no longer exists; pass --detach-leases to write the key without a lease",
         ),
+        Outcome::LeaseRounded => (
+            "skipped",
+            "the lease ID looks rounded, as by jq 1.6; use the original dump, or pass --detach-leases to write the key without a lease",
+        ),
         Outcome::TooLarge => ("skipped", "too large; raise the server's --max-request-bytes"),
         _ => (
             "skipped",
@@ -202,7 +218,8 @@ fn render(format: Format, summary: &Summary<'_>, state: &StateRead) -> Result<St
                 + &output::fields(&counts.map(|(name, count)| (name, count.to_string())))
         }
         Format::Table => {
-            let mut table = Table::new(&["OUTCOME", "KEY", "NOTE"]).left();
+            let mut table =
+                Table::new(&["OUTCOME", "KEY", "NOTE"]).left().keeping(&["KEY", "NOTE"]);
             rows.for_each(|((word, why), key)| {
                 table.row(vec![word.to_owned(), key, why.to_owned()])
             });

@@ -394,7 +394,7 @@ impl Recovering<'_> {
     /// Lists each repair, loss and warning.
     fn findings(&self) -> Vec<Detail> {
         let Self { found, recovery, .. } = *self;
-        let coded = |finding: &Finding| output::coded(&finding.message, finding.code);
+        let coded = |finding: &Finding| output::coded(&output::for_people(finding), finding.code);
         let mut lines = Vec::from_iter(
             found.rebuilt().map(|it| Detail::Labelled("rebuilt", escape(&it.to_string()))),
         );

@@ -101,7 +101,7 @@ fn answer(context: &Context, command: Command, connection: &Connection) -> Resul
         Command::Defrag(args) => defrag::run(context, &args),
         Command::Hashkv(args) => hashkv::run(context, &args),
         Command::Check(args) => check::run(context, &args),
-        Command::Info(args) => info::run(context, &args),
+        Command::Info(args) => info::run(context, &args.input),
         Command::Keys(args) => keys::keys(context, &args),
         Command::Get(args) => keys::get(context, &args),
         Command::Find(args) => super::find::run(context, &args),

@@ -28,7 +28,8 @@ pub fn list(context: &Context, args: &List) -> Result<Answer> {
     let listed = list::shelf(&args.dir, &options, &context.ui)?;
     let backups = &listed.backups;
     let mut table =
-        Table::new(&["FILE", "TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "VERIFIED"]);
+        Table::new(&["FILE", "TIME", "CLUSTER", "REVISION", "KEYS", "SIZE", "VERIFIED"])
+            .keeping(&["SIZE", "VERIFIED"]);
     for one in backups {
         let verified = one.verified.map(|time| time.whole());
         let verified = if one.damaged { "DAMAGED".to_owned() } else { or_dash(verified) };
@@ -53,7 +54,7 @@ pub fn prune(context: &Context, args: &Prune) -> Result<Answer> {
     options.policy = args.keep.policy();
     let pruned = prune::prune(&args.dir, &options, &context.ui)?;
     let removed = if pruned.dry_run { "would remove" } else { "removed" };
-    let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"]).left();
+    let mut table = Table::new(&["FILE", "ACTION", "TIME", "CLUSTER"]).left().keeping(&["ACTION"]);
     for one in &pruned.backups {
         let kept = format!("kept: {}", one.reasons.join(", "));
         let [file, time, cluster] = cells(&args.dir, &one.backup);

@@ -12,9 +12,10 @@ use etcdsnap_engine::{
 use super::Context;
 use crate::{
     args::{Format, InputAt},
-    exit::{Answer, Exit, say},
+    exit::{Answer, Exit, say, say_command},
     input,
     output::{self, Table},
+    suggest,
 };
 
 /// Checks the page tree and prints the statistics. Like etcdutl, fails if the tree is damaged.
@@ -37,9 +38,8 @@ pub fn run(context: &Context, args: &InputAt) -> Result<Answer> {
     let text = match status {
         Some(answer) => render(context.global.format, &Answered { answer, committed, state })?,
         None => {
-            say(
-                "next: run `etcdsnap verify` to list all findings, or `etcdsnap check` to list only the bbolt findings",
-            );
+            let doctor = suggest::doctor_of_input();
+            say_command("next: ", doctor.as_deref().unwrap_or("etcdsnap doctor PATH"));
             String::new()
         }
     };

@@ -1,5 +1,7 @@
 //! `top`: shows which keys use the most space, and how much compaction and defragmentation would free.
 
+mod disk_usage;
+
 use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
@@ -16,7 +18,7 @@ use etcdsnap_engine::{
 use super::{Context, no_match::NoMatch};
 use crate::{
     args::{self, Format},
-    exit::Answer,
+    exit::{Answer, say},
     input,
     output::{self, Table, bytes, shown_key},
 };
@@ -48,10 +50,13 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
             args.depth, answer.depth
         ));
     }
+    for unreadable in answer.disk.iter().flat_map(|disk| &disk.unreadable) {
+        say(&output::escape(&format!("warning: the disk space does not include {unreadable}")));
+    }
     Ok(Answer::sound(match context.global.format {
         Format::Json => output::json(&answered)?,
         Format::Fields => fields(answer, hex),
-        Format::Simple => simple(answer, hex),
+        Format::Simple => simple(answer, &answered.state, hex),
         Format::Table => table(answer, hex),
     }))
 }
@@ -60,6 +65,16 @@ pub fn run(context: &Context, args: &args::Top) -> Result<Answer> {
 pub fn say_salvaged_sizes(context: &Context, state: &StateRead) {
     if state.losses.is_some() {
         context.warn("warning: the total size and the free space refer to the salvaged data, not to the damaged file");
+    }
+}
+
+/// A damaged db may have lost the record of its compaction.
+pub fn last_compaction(state: &StateRead, revision: i64) -> String {
+    let has_holes = state.losses.as_ref().is_some_and(|losses| !losses.complete);
+    if has_holes && revision < 0 {
+        "no compaction on record".to_owned()
+    } else {
+        compacted(revision)
     }
 }
 
@@ -79,7 +94,12 @@ fn shares(of: &Account, records: &Records) -> [(&'static str, u64, Option<u64>);
 }
 
 /// Formats how the bytes of the database are used, and how many of them can be freed.
-pub(super) fn usage(of: &Account, records: &Records, prediction: &Prediction) -> String {
+pub(super) fn usage(
+    of: &Account,
+    records: &Records,
+    prediction: &Prediction,
+    is_data_dir: bool,
+) -> String {
     let mut text = String::new();
     for (what, size, records) in shares(of, records) {
         if size > 0 || output::is_verbose() {
@@ -88,15 +108,16 @@ pub(super) fn usage(of: &Account, records: &Records, prediction: &Prediction) ->
             text += &format!("{:>10}  {what}{}\n", bytes(size), records.unwrap_or_default());
         }
     }
-    text.extend(predictions(prediction).iter().map(|line| output::wrapped("", line)));
+    text.extend(predictions(prediction, is_data_dir).iter().map(|line| output::wrapped("", line)));
     text
 }
 
 /// Describes how much space would be freed.
-fn predictions(prediction: &Prediction) -> [String; 2] {
+fn predictions(prediction: &Prediction, is_data_dir: bool) -> Vec<String> {
+    let command = if is_data_dir { "defrag" } else { "compact" };
     let line = |what: &str, after: &After| {
         format!(
-            "{what} would free {} and leave {} ({} with `etcdsnap compact`).",
+            "{what} would free {} and leave {} ({} with `etcdsnap {command}`).",
             bytes(prediction.bytes.saturating_sub(after.defragmented_bytes)),
             bytes(after.defragmented_bytes),
             bytes(after.compacted_bytes)
@@ -114,7 +135,11 @@ fn predictions(prediction: &Prediction) -> [String; 2] {
         ),
         None => "The history is already compacted.".to_owned(),
     };
-    [line("Defragmenting", &prediction.defragmentation), compaction]
+    let mut lines = vec![line("Defragmenting", &prediction.defragmentation), compaction];
+    if is_data_dir {
+        lines.push("These sizes include the WAL entries that were applied to the db, and exclude preallocated space.".to_owned());
+    }
+    lines
 }
 
 /// Formats the listed prefixes, and the total of all others.
@@ -128,16 +153,18 @@ fn prefixes(top: &Top, hex: bool) -> Vec<(String, &Sums)> {
     rows
 }
 
-fn simple(top: &Top, hex: bool) -> String {
+fn simple(top: &Top, state: &StateRead, hex: bool) -> String {
     let total = format!(
         "{} in {}, {} at revision {}, {}",
         bytes(top.bytes.total),
         counted(top.pages.total, "page", "pages"),
         counted(top.keys, "key", "keys"),
         top.revision,
-        compacted(top.compact_revision)
+        last_compaction(state, top.compact_revision)
     );
-    let mut text = output::wrapped("", &total) + &usage(&top.bytes, &top.records, &top.prediction);
+    let mut text = output::wrapped("", &total)
+        + &usage(&top.bytes, &top.records, &top.prediction, top.disk.is_some());
+    text.extend(top.disk.as_ref().map(disk_usage::simple));
     text += "\nSpace by prefix:\n     TOTAL       LIVE      KEYS  PREFIX\n";
     for (name, sums) in prefixes(top, hex) {
         let name = if name.is_empty() { "(no prefix)" } else { &name };
@@ -185,9 +212,17 @@ fn table(top: &Top, hex: bool) -> String {
         }
         table.render()
     };
-    let predictions = predictions(&top.prediction).map(|line| line + "\n").concat();
-    [bytes.render(), predictions, by_prefix.render(), keys(&top.largest), keys(&top.rewritten)]
-        .concat()
+    let predictions = predictions(&top.prediction, top.disk.is_some()).join("\n") + "\n";
+    let disk = top.disk.as_ref().map(disk_usage::table).unwrap_or_default();
+    [
+        bytes.render(),
+        predictions,
+        by_prefix.render(),
+        keys(&top.largest),
+        keys(&top.rewritten),
+        disk,
+    ]
+    .concat()
 }
 
 fn fields(top: &Top, hex: bool) -> String {
@@ -217,6 +252,7 @@ fn fields(top: &Top, hex: bool) -> String {
             ("CompactedAfterCompaction", of.after.compacted_bytes.to_string()),
         ]);
     }
+    pairs.extend(top.disk.iter().flat_map(disk_usage::fields));
     let mut text = output::fields(&pairs);
     for one in &top.prefixes {
         text += "\n";

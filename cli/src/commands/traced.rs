@@ -131,7 +131,9 @@ pub fn render<T: Serialize>(
         return output::json(&json);
     }
     let is_mixed = traced.backups.iter().any(|it| it.cluster > Some(1));
-    let mut table = Table::new(&["KEY", "TIME", "EVENT", "BACKUP", "DETAILS"]).left();
+    let mut table = Table::new(&["KEY", "TIME", "EVENT", "BACKUP", "DETAILS"])
+        .left()
+        .keeping(&["EVENT", "BACKUP"]);
     let mut text = String::new();
     for (trace, undo) in traced.traces.iter().zip(undos) {
         let key = if is_mixed {

@@ -5,7 +5,7 @@ use std::{os::unix::ffi::OsStrExt as _, sync::OnceLock};
 use anyhow::Result;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use etcdsnap_engine::jobs::wal::{
-    Branch, Line, Mark, MarkType, Options, Outcome, Record, wal_with,
+    Branch, Line, Mark, MarkType, Options, Outcome, Record, TYPES, wal_with,
 };
 use serde::{Serialize, Serializer as _};
 use serde_json::{Map, Value};
@@ -33,11 +33,18 @@ pub fn run(context: &Context, args: &Wal) -> Result<Answer> {
     let format = context.global.format;
     let listing =
         Listing::on_terminal().filter(|_| matches!(format, Format::Simple | Format::Table));
+    if listing.is_some() && options.types.is_empty() && !output::is_verbose() {
+        // A hard state follows nearly every entry.
+        options.types =
+            TYPES.into_iter().filter(|name| *name != "state").map(String::from).collect();
+    }
     let columns = listing.and_then(|_| output::columns());
     let piece = |of: Line| match (format, of, listing) {
         (Format::Json, of, _) => Piece::json(&of),
         (Format::Fields, Line::Record(record), _) => Piece::text(fields(&record) + "\n"),
-        (_, Line::Record(record), Some(listing)) => Piece::text(terminal_row(listing, &record)),
+        (_, Line::Record(record), Some(listing)) => {
+            Listing::dated(terminal_row(listing, &record), record.written.as_ref())
+        }
         (_, Line::Record(record), None) => Piece::text(line(&record) + "\n"),
         (_, Line::Mark(of), _) => Piece::text(output::within("", &mark(&of), columns)),
     };
@@ -178,7 +185,10 @@ fn summary(record: &Record) -> Vec<String> {
 
 fn user(record: &Record) -> Option<String> {
     let user = record.request.get("username")?.as_str()?;
-    Some(format!("user {}", for_terminal(user.as_bytes())))
+    // The leader revokes an expired lease under root's name.
+    let may_be_expiry = user == "root" && record.kind == Some("lease-revoke");
+    let expiry = if may_be_expiry { "expiry or " } else { "" };
+    Some(format!("{expiry}user {}", for_terminal(user.as_bytes())))
 }
 
 fn proposer(record: &Record) -> Option<String> {

@@ -54,11 +54,21 @@ pub fn finding(finding: &Finding) -> String {
 
 /// Describes a finding, with its severity as the label. Omits the place if the message already contains it.
 pub fn finding_message(finding: &Finding) -> Message {
-    let mut text = coded(&finding.message, finding.code);
-    if !has_place(&finding.message, &finding.place) {
+    let message = for_people(finding);
+    let mut text = coded(&message, finding.code);
+    if !has_place(&message, &finding.place) {
         text = format!("{}: {text}", escape(&finding.place.to_string()));
     }
     Message::new(finding.severity, text)
+}
+
+/// Rewords bbolt's message. `--verbose` also quotes it, because etcd's log may contain it.
+pub fn for_people(finding: &Finding) -> String {
+    match finding.plain_message().filter(|plain| *plain != finding.message) {
+        Some(plain) if is_verbose() => format!("{plain} (bbolt reports: {})", finding.message),
+        Some(plain) => plain,
+        None => finding.message.clone(),
+    }
 }
 
 /// Returns a finding as a recovery reports it: with the damage, but without the loss that other inputs may prevent.

@@ -1,9 +1,11 @@
 //! Output formats, tables, sizes, and escaping.
 
 mod argument;
+mod coverage;
 mod findings;
 mod guarded;
 mod layout;
+mod listing;
 mod message;
 mod planned;
 mod spool;
@@ -14,17 +16,21 @@ mod times;
 mod wrap;
 
 pub use argument::{NO_COMMAND, is_argument, is_operand};
+pub use coverage::{covered_range, unexpected_gaps};
 pub use etcdsnap_engine::text::{size as bytes, visible as for_terminal};
-pub use findings::{cause, coded, explanation, finding, finding_message, findings, unnamed};
+pub use findings::{
+    cause, coded, explanation, finding, finding_message, findings, for_people, unnamed,
+};
 pub use guarded::Guarded;
 pub use layout::{
     command_line, error_command_line, fact_lines, is_verbose, next_line, set_verbose, verdict_line,
 };
+pub use listing::Listing;
 pub use message::Message;
 pub use planned::{DRY_RUN, planned};
 pub use spool::{LongText, Piece, Spool, spool_with};
-pub use state::{replayed, uncertain};
-pub use table::{Listing, Table};
+pub use state::{replayed, running_server, uncertain};
+pub use table::Table;
 pub use terminal::{Tone, coloured, columns, escape};
 pub use times::{interval, short_interval};
 pub use wrap::{error_line, finding_line, within, wrapped};
@@ -32,7 +38,7 @@ pub use wrap::{error_line, finding_line, within, wrapped};
 use anyhow::Result;
 use etcdsnap_engine::{
     finding::Finding,
-    jobs::StateRead,
+    jobs::{HistoryCoverage, StateRead},
     member::{Losses, Rebuilt},
 };
 use serde::Serialize;
@@ -58,12 +64,15 @@ pub fn json_about<'s>(
         rebuilt: Option<Rebuilt>,
         #[serde(skip_serializing_if = "Vec::is_empty")]
         losses: Vec<Losses>,
+        #[serde(skip_serializing_if = "Vec::is_empty")]
+        coverage: Vec<HistoryCoverage>,
     }
     let states = Vec::from_iter(states);
     let rebuilt = states.iter().find_map(|state| state.rebuilt.clone());
     let losses = states.iter().filter_map(|state| state.losses.clone()).collect();
+    let coverage = states.iter().filter_map(|state| state.coverage.clone()).collect();
     let input_findings = states.into_iter().flat_map(StateRead::findings).collect();
-    json(&About { value, input_findings, rebuilt, losses })
+    json(&About { value, input_findings, rebuilt, losses, coverage })
 }
 
 /// Formats fields like etcdutl, one per line: `"Name" : value`.

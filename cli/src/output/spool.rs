@@ -87,18 +87,15 @@ const ROWS: usize = 10_000;
 /// A table that is written to a spool.
 #[derive(Debug)]
 struct LongTable {
-    headers: Vec<&'static str>,
-    left: bool,
+    empty: Table,
     table: Table,
     rows: usize,
     begun: bool,
 }
 
 impl LongTable {
-    /// Creates a table with these headers. If `left` is true, aligns cells to the left, as for text.
-    fn new(headers: &[&'static str], left: bool) -> Self {
-        let headers = headers.to_vec();
-        Self { table: empty(&headers, left), headers, left, rows: 0, begun: false }
+    fn new(empty: Table) -> Self {
+        Self { table: empty.clone(), empty, rows: 0, begun: false }
     }
 
     /// Adds a row with one cell for each header.
@@ -115,7 +112,7 @@ impl LongTable {
     }
 
     fn flush(&mut self, spool: &mut Spool) -> io::Result<()> {
-        let full = std::mem::replace(&mut self.table, empty(&self.headers, self.left));
+        let full = std::mem::replace(&mut self.table, self.empty.clone());
         (self.rows, self.begun) = (0, true);
         spool.push(full.render().as_bytes())
     }
@@ -129,11 +126,6 @@ impl LongTable {
     }
 }
 
-fn empty(headers: &[&'static str], left: bool) -> Table {
-    let table = Table::new(headers);
-    if left { table.left() } else { table }
-}
-
 /// A formatted piece of a long answer.
 #[derive(Debug)]
 pub enum Piece {
@@ -141,6 +133,8 @@ pub enum Piece {
     Text(Vec<u8>),
     /// A row of a table.
     Row(Vec<String>),
+    /// A row of a listing, whose date is printed only if it differs from the previous one.
+    Dated { date: String, row: String },
 }
 
 impl Piece {
@@ -160,7 +154,7 @@ impl Piece {
 #[derive(Debug)]
 enum Frame {
     Lines,
-    Table(LongTable),
+    Table(Box<LongTable>),
     /// A JSON object that has the pieces in a list with this name.
     List(&'static str),
 }
@@ -172,11 +166,12 @@ pub struct LongText {
     frame: Frame,
     /// The output before the first piece; `None` after it was written.
     head: Option<String>,
+    last_date: String,
 }
 
 impl LongText {
     fn new(frame: Frame, head: impl Into<String>) -> Self {
-        Self { spool: Spool::default(), frame, head: Some(head.into()) }
+        Self { spool: Spool::default(), frame, head: Some(head.into()), last_date: String::new() }
     }
 
     /// Creates an answer of plain lines.
@@ -189,9 +184,9 @@ impl LongText {
         Self::new(Frame::Lines, head)
     }
 
-    /// Creates a table with these headers. If `left` is true, aligns cells to the left, as for text.
-    pub fn table(headers: &[&'static str], left: bool) -> Self {
-        Self::new(Frame::Table(LongTable::new(headers, left)), "")
+    /// Creates a table with the layout of `empty`.
+    pub fn table(empty: Table) -> Self {
+        Self::new(Frame::Table(Box::new(LongTable::new(empty))), "")
     }
 
     /// Creates a JSON object with the fields of `head`, followed by the list of pieces with the name `name`.
@@ -244,6 +239,13 @@ impl Sink<Piece> for LongText {
                 let before = if is_first { format!(",\"{name}\":[") } else { ",".to_owned() };
                 self.spool.push(before.as_bytes())?;
                 self.spool.push(text.trim_ascii_end())
+            }
+            (Piece::Dated { date, row }, _) => {
+                if date != self.last_date {
+                    self.spool.push(format!("{date}:\n").as_bytes())?;
+                    self.last_date = date;
+                }
+                self.spool.push(row.as_bytes())
             }
             (Piece::Text(text), _) => self.spool.push(&text),
         }

@@ -1,12 +1,14 @@
 //! Messages about the WAL that was applied.
 
 use etcdsnap_engine::{
+    Hint,
     finding::counted,
     jobs::StateRead,
     member::{Base, Commit, Lacking, LogEnd},
 };
 
 use super::{Message, escape, is_verbose};
+use crate::hint;
 
 /// Returns messages for stderr that `--quiet` suppresses. There are none if the db already contained all entries.
 pub fn replayed(state: &StateRead) -> Vec<Message> {
@@ -62,7 +64,7 @@ pub fn replayed(state: &StateRead) -> Vec<Message> {
         let what = if state.may_be_cut {
             "is incomplete. The file is smaller than etcd's preallocated size, so later writes may be missing"
         } else {
-            "was left incomplete by the crash; it was never acknowledged"
+            "is incomplete, as after a crash, and was ignored"
         };
         lines.push(Message::note(format!("the last WAL record, at {at}, {what}")));
     }
@@ -133,4 +135,9 @@ pub fn uncertain(state: &StateRead, judges_logs: bool) -> Vec<Message> {
         lines.push(Message::new("damage", Lacking(broken.clone()).to_string()));
     }
     lines
+}
+
+/// Says what to do about files that a running server is writing to.
+pub fn running_server() -> String {
+    hint::said(Hint::StopServer)
 }

@@ -1,20 +1,26 @@
-//! Formats tables like etcdutl 3.7, and the rows of long listings on a terminal.
+//! Formats tables like etcdutl 3.7, and without a frame if the terminal is too narrow for that.
 
-use std::io::{IsTerminal as _, stdout};
-
-use etcdsnap_engine::clock::Bounds;
 use unicode_width::UnicodeWidthStr as _;
 
-use super::{for_terminal, terminal, times::column_interval, wrap::within};
+use super::{for_terminal, terminal, wrap::within};
 
-/// A table with centred headers in capitals. Cells are aligned to the right.
-#[derive(Debug)]
+/// These columns contain names, which are aligned to the left in every table.
+const NAMES: [&str; 6] = ["FILE", "PATH", "KEY", "PREFIX", "JOB", "PEER"];
+/// What separates the columns of a table without a frame.
+const GAP: &str = "  ";
+/// Cells are not wrapped to less than this width.
+const NARROWEST: usize = 12;
+
+/// A table with centred headers in capitals. Numbers are aligned to the right.
+#[derive(Clone, Debug)]
 pub struct Table {
     headers: Vec<String>,
     rows: Vec<Vec<String>>,
     left: bool,
     /// Whether to wrap the last column if the terminal is too narrow.
     breaks: bool,
+    /// The headers of the columns that answer the user's question.
+    essential: &'static [&'static str],
 }
 
 impl Table {
@@ -25,6 +31,7 @@ impl Table {
             rows: Vec::new(),
             left: false,
             breaks: false,
+            essential: &[],
         }
     }
 
@@ -42,34 +49,118 @@ impl Table {
         self
     }
 
+    /// Names the columns that a narrow terminal must show, in addition to the first one.
+    pub fn keeping(self, essential: &'static [&'static str]) -> Self {
+        Self { essential, ..self }
+    }
+
     /// Adds a row with one cell for each header. Escapes the cells, because a line break would destroy the layout.
     pub fn row(&mut self, cells: Vec<String>) {
         self.rows.push(cells.iter().map(|cell| for_terminal(cell.trim().as_bytes())).collect());
     }
 
-    /// Formats the table. If the terminal is too narrow, omits columns from the right and says so. In a table of
-    /// fields, wraps the values instead.
+    /// Formats the table. If the terminal is too narrow, omits the frame, and then the columns that are
+    /// not essential, from the right. In a table of fields, wraps the values instead.
     pub fn render(&self) -> String {
         self.within(terminal::columns())
     }
 
     fn within(&self, columns: Option<usize>) -> String {
         let widths = self.widths();
-        let shown = columns.map_or(widths.len(), |columns| fitting(&widths, columns));
-        if shown < widths.len() && self.breaks {
-            return self.broken(columns.unwrap_or_default()).framed_as_it_is();
+        // Each cell has a space on either side and a bar.
+        let framed_width = 1 + widths.iter().map(|width| width + 3).sum::<usize>();
+        match columns.filter(|columns| framed_width > *columns) {
+            None => self.framed(&widths),
+            Some(columns) if self.breaks => self.broken(columns).framed_as_it_is(),
+            Some(columns) => self.narrowed(widths, columns),
         }
-        let Some(left_out) = self.headers.get(shown..).filter(|headers| !headers.is_empty()) else {
-            return self.framed(&widths);
+    }
+
+    fn narrowed(&self, widths: Vec<usize>, room: usize) -> String {
+        let all =
+            widths.into_iter().enumerate().map(|(position, width)| ShownColumn { position, width });
+        let mut shown = Vec::from_iter(all);
+        let header = |column: &ShownColumn| self.headers[column.position].as_str();
+
+        let mut left_out = Vec::new();
+        let is_optional =
+            |it: &ShownColumn| it.position > 0 && !self.essential.contains(&header(it));
+        while total_width(&shown) > room
+            && let Some(last) = shown.iter().rposition(is_optional)
+        {
+            left_out.insert(0, header(&shown.remove(last)));
+        }
+
+        let mut text = match self.wrapped_to_fit(&shown, room) {
+            Some(shown) => self.all_rows().map(|row| self.unframed(row, &shown, "")).collect(),
+            None => self.with_first_column_above(&shown[1..], room),
         };
-        let narrow = Table {
-            headers: self.headers.iter().take(shown).cloned().collect(),
-            rows: self.rows.iter().map(|row| row.iter().take(shown).cloned().collect()).collect(),
-            left: self.left,
-            breaks: false,
-        };
-        let note = format!("The terminal is too narrow for these columns: {}", left_out.join(", "));
-        narrow.framed_as_it_is() + &within("", &note, columns)
+        if !left_out.is_empty() {
+            let note = format!(
+                "The terminal is too narrow for these columns: {}. Use a wider terminal or -w json to see them.",
+                left_out.join(", ")
+            );
+            text += &within("", &note, Some(room));
+        }
+        text
+    }
+
+    /// Narrows the widest columns until all fit. Returns `None` if that would split a word.
+    fn wrapped_to_fit(&self, shown: &[ShownColumn], room: usize) -> Option<Vec<ShownColumn>> {
+        let narrowest = Vec::from_iter(shown.iter().map(|column| {
+            let cells = self.all_rows().filter_map(|row| row.get(column.position));
+            // The spaces in a key or a value are data.
+            let is_data =
+                ["KEY", "PREFIX", "VALUE"].contains(&self.headers[column.position].as_str());
+            let words = cells.flat_map(|cell| cell.split(move |letter| letter == ' ' && !is_data));
+            words.map(|word| word.width()).fold(NARROWEST, usize::max)
+        }));
+
+        let mut shown = shown.to_vec();
+        for _ in room..total_width(&shown) {
+            let flexible =
+                shown.iter_mut().zip(&narrowest).filter(|(it, least)| it.width > **least);
+            let (widest, _) = flexible.max_by_key(|(column, _)| column.width)?;
+            widest.width -= 1;
+        }
+        Some(shown)
+    }
+
+    fn with_first_column_above(&self, others: &[ShownColumn], room: usize) -> String {
+        let wrapped = self.wrapped_to_fit(others, room.saturating_sub(GAP.len()));
+        let others = wrapped.as_deref().unwrap_or(others);
+        self.all_rows()
+            .map(|row| format!("{}\n{}", row[0], self.unframed(row, others, GAP)))
+            .collect()
+    }
+
+    /// Formats one row, which takes several lines if a cell is wider than its column.
+    fn unframed(&self, row: &[String], shown: &[ShownColumn], indent: &str) -> String {
+        let cells = Vec::from_iter(shown.iter().map(|column| match row.get(column.position) {
+            Some(cell) if cell.width() > column.width => within("", cell, Some(column.width)),
+            cell => cell.cloned().unwrap_or_default(),
+        }));
+
+        let mut text = String::new();
+        let mut lines = Vec::from_iter(cells.iter().map(|cell| cell.lines().peekable()));
+        while lines.iter_mut().any(|cell| cell.peek().is_some()) {
+            let parts = lines
+                .iter_mut()
+                .zip(shown)
+                .map(|(cell, column)| self.padded(cell.next().unwrap_or_default(), *column));
+            text += &format!("{indent}{}\n", Vec::from_iter(parts).join(GAP).trim_end());
+        }
+        text
+    }
+
+    fn padded(&self, cell: &str, column: ShownColumn) -> String {
+        let gap = " ".repeat(column.width.saturating_sub(cell.width()));
+        let is_left = self.left || NAMES.contains(&self.headers[column.position].as_str());
+        if is_left { format!("{cell}{gap}") } else { format!("{gap}{cell}") }
+    }
+
+    fn all_rows(&self) -> impl Iterator<Item = &Vec<String>> {
+        std::iter::once(&self.headers).chain(&self.rows)
     }
 
     /// Returns the table with its last column wrapped between words, so that the table has at most `columns`
@@ -90,7 +181,7 @@ impl Table {
                 lead.iter_mut().for_each(String::clear);
             }
         }
-        Self { headers: self.headers.clone(), rows, left: self.left, breaks: false }
+        Self { headers: self.headers.clone(), rows, breaks: false, ..*self }
     }
 
     fn framed_as_it_is(&self) -> String {
@@ -110,84 +201,39 @@ impl Table {
             let bars: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
             format!("{left}{}{right}\n", bars.join(middle))
         };
-        let line = |cells: &[String], place: &dyn Fn(&str, usize) -> String| {
+        let line = |cells: &[String], place: &dyn Fn(&str, ShownColumn) -> String| {
             let cells: Vec<String> = cells
                 .iter()
                 .zip(widths)
-                .map(|(cell, width)| format!(" {} ", place(cell, *width)))
+                .enumerate()
+                .map(|(position, (cell, &width))| {
+                    format!(" {} ", place(cell, ShownColumn { position, width }))
+                })
                 .collect();
             format!("│{}│\n", cells.join("│"))
         };
         let mut out = rule("┌", "┬", "┐");
-        out += &line(&self.headers, &|cell, width| centred(cell, width));
+        out += &line(&self.headers, &|cell, column| centred(cell, column.width));
         // A table without rows has no line between the headers and the bottom.
         if !self.rows.is_empty() {
             out += &rule("├", "┼", "┤");
         }
         for row in &self.rows {
-            out += &line(row, &|cell, width| {
-                let gap = " ".repeat(width.saturating_sub(cell.width()));
-                if self.left { format!("{cell}{gap}") } else { format!("{gap}{cell}") }
-            });
+            out += &line(row, &|cell, column| self.padded(cell, column));
         }
         out + &rule("└", "┴", "┘")
     }
 }
 
-/// The layout of a long listing on a terminal. Its columns have fixed widths, so that each row can be formatted on its own.
-#[derive(Clone, Copy, Debug)]
-pub struct Listing {
-    columns: Option<usize>,
+#[derive(Clone, Copy)]
+struct ShownColumn {
+    /// Its position among all columns.
+    position: usize,
+    width: usize,
 }
 
-impl Listing {
-    /// The header of the column that [`Listing::time`] fills. It is as wide as that column.
-    pub const TIME: &str = "TIME (UTC, ESTIMATED)          ";
-    /// What precedes a further line of a row.
-    const INDENT: &str = "    ";
-
-    /// Returns the layout if standard output is a terminal. `COLUMNS` does not count, because scripts inherit it.
-    pub fn on_terminal() -> Option<Self> {
-        stdout().is_terminal().then(|| Self { columns: terminal::columns() })
-    }
-
-    /// Formats the cell for a time, which is empty for a record that has none.
-    pub fn time(written: Option<&Bounds>) -> String {
-        format!("{:1$}", written.map(column_interval).unwrap_or_default(), Self::TIME.len())
-    }
-
-    /// Formats a row of padded ASCII `cells` and a `last` column of any length. If that column does not fit, it moves to the next
-    /// line, so that the edge of the terminal does not split a key.
-    pub fn row(self, cells: &str, last: &str) -> String {
-        if last.is_empty() {
-            format!("{}\n", cells.trim_end())
-        } else if self.columns.is_none_or(|columns| cells.len() + 2 + last.width() <= columns) {
-            format!("{cells}  {last}\n")
-        } else {
-            format!("{}\n{}", cells.trim_end(), self.continued(last))
-        }
-    }
-
-    /// Formats more words about the row above.
-    pub fn continued(self, text: &str) -> String {
-        within(Self::INDENT, text, self.columns)
-    }
-
-    /// Formats a value below its row. It is not wrapped, because its spaces are data.
-    pub fn value(text: &str) -> String {
-        format!("{}{text}\n", Self::INDENT)
-    }
-}
-
-/// Returns how many columns with these widths fit into `columns` characters. Always returns at least one.
-fn fitting(widths: &[usize], columns: usize) -> usize {
-    let mut used = 1;
-    let fits = widths.iter().take_while(|width| {
-        // Each cell has a space on either side and a bar.
-        used += **width + 3;
-        used <= columns
-    });
-    fits.count().max(1)
+fn total_width(shown: &[ShownColumn]) -> usize {
+    shown.iter().map(|column| column.width + GAP.len()).sum::<usize>().saturating_sub(GAP.len())
 }
 
 /// Centres `text`. If the padding is odd, the right side gets one more space.
@@ -200,12 +246,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn columns_are_left_out_from_the_right_and_the_first_stays() {
-        // These tables have a width of 10, 20 and 34 characters.
-        let widths = [6, 7, 11];
-        for (columns, shown) in [(80, 3), (34, 3), (33, 2), (20, 2), (19, 1), (10, 1), (3, 1)] {
-            assert_eq!(fitting(&widths, columns), shown, "{columns}");
-        }
+    fn the_frame_goes_first_and_essential_columns_stay() {
+        let mut table = Table::new(&["FILE", "TIME", "ACTION"]).left().keeping(&["ACTION"]);
+        table.row(["backup-1.db", "12:00", "kept: daily, weekly"].map(String::from).into());
+        let rows =
+            |columns| table.within(Some(columns)).split("The terminal").next().unwrap().to_owned();
+
+        assert!(rows(45).starts_with('┌'));
+        assert_eq!(
+            rows(44),
+            "FILE         TIME   ACTION\nbackup-1.db  12:00  kept: daily, weekly\n"
+        );
+        assert_eq!(rows(38), "FILE         ACTION\nbackup-1.db  kept: daily, weekly\n");
+        assert_eq!(
+            rows(25),
+            "FILE         ACTION\nbackup-1.db  kept: daily,\n             weekly\n"
+        );
+        assert_eq!(rows(24), "FILE\n  ACTION\nbackup-1.db\n  kept: daily, weekly\n");
+        assert!(table.within(Some(38)).contains("columns: TIME."));
     }
 
     #[test]
@@ -223,15 +281,6 @@ mod tests {
 ";
         assert_eq!(table.within(Some(24)), expected);
         assert_eq!(table.within(None).lines().count(), 6);
-    }
-
-    #[test]
-    fn the_last_column_of_a_listing_moves_down_if_it_does_not_fit() {
-        let row = |columns, last| Listing { columns }.row("7  put   ", last);
-        assert_eq!(row(Some(16), "/a/bc"), "7  put     /a/bc\n");
-        assert_eq!(row(Some(15), "/a/bc"), "7  put\n    /a/bc\n");
-        assert_eq!(row(None, "/a/bc"), "7  put     /a/bc\n");
-        assert_eq!(row(Some(15), ""), "7  put\n");
     }
 
     #[test]

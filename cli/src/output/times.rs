@@ -24,9 +24,15 @@ pub fn short_interval(written: &Bounds) -> String {
     as_word(ends(written))
 }
 
-/// Formats the time in UTC for a column on a terminal, such as `2026-11-23 21:25:02 to 21:25:05`.
+/// Formats the time in UTC for a column on a terminal, such as `21:25:02 to 21:25:05`.
 pub(super) fn column_interval(written: &Bounds) -> String {
-    as_column(ends(written))
+    let whole = as_column(ends(written));
+    whole.split_once(' ').map_or(whole.as_str(), |(_, time)| time).to_owned()
+}
+
+/// The date of the first time in [`column_interval`].
+pub(super) fn column_date(written: &Bounds) -> Option<String> {
+    as_column(ends(written)).split_once(' ').map(|(date, _)| date.to_owned())
 }
 
 /// The earliest and the latest possible time.

@@ -10,8 +10,8 @@ use etcdsnap_engine::{
 
 use crate::{
     args::Format,
-    commands::verify::for_people,
     output::{self, Table, Tone, cause, command_line, escape, is_verbose, next_line, verdict_line},
+    request::Request,
 };
 
 /// Maximum number of characters in a line of prose, also in a pipe.
@@ -149,7 +149,7 @@ fn refusals(answer: &Answer) -> String {
     let mut all = Vec::from_iter(stopped.flat_map(|member| &member.refused_by));
     all.sort_by_key(|one| &one.version);
     all.dedup_by(|one, other| one.version == other.version);
-    if all.is_empty() {
+    if all.is_empty() || !(is_verbose() || Request::of_process().has("--for-etcd")) {
         return String::new();
     }
     let all =
@@ -255,7 +255,7 @@ fn of_path(member: &MemberAnswer, answer: &Answer) -> Vec<Finding> {
 fn causes(answer: &Answer) -> String {
     let line = |path: &str, finding: &Finding| {
         let lead = format!("{}: ", output::coloured("cause", Tone::Bad));
-        let message = format!("{path}{}", for_people(finding).message);
+        let message = format!("{path}{}", output::for_people(finding));
         wrapped(&lead, &output::coded(&message, finding.code))
     };
     let is_damage = |finding: &&Finding| finding.severity == Severity::Damage;
@@ -423,5 +423,10 @@ fn found(indent: &str, finding: &Finding) -> String {
         return String::new();
     }
     let lead = output::coloured(&finding.severity.to_string(), finding.severity.into());
-    wrapped(&format!("{indent}{lead}: "), &output::coded(&finding.message, finding.code))
+    let message = match finding.code {
+        // The message has the command that repairs the files. `--owner` is only for new files.
+        Code::FileOwner => format!("{} [{}]", escape(&finding.message), finding.code),
+        code => output::coded(&output::for_people(finding), code),
+    };
+    wrapped(&format!("{indent}{lead}: "), &message)
 }

@@ -5,14 +5,14 @@ use etcdsnap_engine::{
     finding::counted,
     jobs::{
         Answered,
-        kube_audit::{Event, Head, Options, audit},
+        kube_audit::{Event, Options, audit},
     },
 };
 
 use super::{Context, objects};
 use crate::{
     args::kube::Audit,
-    commands::past::{self, Beginning},
+    commands::past,
     exit::{Answer, Exit},
     output::{LongText, Piece, for_terminal},
 };
@@ -55,8 +55,7 @@ pub fn run(context: &Context, args: &Audit) -> Result<Answer> {
     }
     past::say_conflicts(context, found.events.head.wal);
     if options.since.is_none() {
-        let Head { compact_revision, wal, .. } = found.events.head;
-        Beginning { state: &state, compact_revision, past: args.past, wal }.say(context);
+        past::say_compaction(context, &state, found.events.head.compact_revision, args.past);
     }
     let exit = if found.unreadable.is_empty() { Exit::Sound } else { Exit::Damage };
     Ok(Answer::long(found.events.sink.finish("", false)?, exit))

@@ -115,7 +115,9 @@ fn fields(certificate: &Certificate, found: &Certs) -> String {
 }
 
 fn table(found: &Certs) -> String {
-    let mut table = Table::new(&["VALID UNTIL", "STATE", "SUBJECT", "STORED IN", "USED BY"]).left();
+    let mut table = Table::new(&["VALID UNTIL", "STATE", "SUBJECT", "STORED IN", "USED BY"])
+        .left()
+        .keeping(&["STATE", "SUBJECT"]);
     for certificate in &found.certificates {
         let first = |words: &[String]| match words {
             [] => String::new(),

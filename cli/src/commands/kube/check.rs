@@ -224,7 +224,8 @@ fn rows(flaws: &Flaws) -> impl Iterator<Item = [(&'static str, String); 4]> {
 }
 
 fn table(flaws: &Flaws) -> String {
-    let mut table = Table::new(&["STATE", "OBJECT", "KEY", "REASON"]).left();
+    let mut table =
+        Table::new(&["STATE", "OBJECT", "KEY", "REASON"]).left().keeping(&["OBJECT", "REASON"]);
     for row in rows(flaws) {
         table.row(row.map(|(_, cell)| cell).to_vec());
     }

@@ -32,6 +32,7 @@ pub fn run(context: &Context, args: &kube::Deleted) -> Result<Answer> {
     options.arguments.clone_from(&args.asked);
     options.namespace.clone_from(&args.namespace);
     options.clean = args.clean;
+    options.past = args.past;
     options.objects.skip_hash_check = args.skip_hash_check;
     let form = args.output.unwrap_or(if args.clean { Form::Yaml } else { Form::Table });
     let is_json = context.global.format == Format::Json;
@@ -139,7 +140,7 @@ fn document(deleted: &Deleted) -> String {
 /// Reports what is missing from the answer, and returns the exit code.
 fn say(context: &Context, args: &kube::Deleted, summary: &Summary) -> Exit {
     let since = args.period.since.map(|it| format!(" since {}", it.time)).unwrap_or_default();
-    let since = since + context.in_readable_part();
+    let since = since + context.in_covered_history();
     for missing in &summary.missing {
         if let Some(warning) = nothing_in_namespace(args, missing, &since) {
             context.warn(&warning);

@@ -14,7 +14,7 @@ use crate::{
     commands::diff::Signs,
     exit::{Answer, Exit},
     input,
-    output::{self, LongText, Piece, for_terminal},
+    output::{self, LongText, Piece, Table, for_terminal},
 };
 
 const HEADERS: [&str; 5] = ["CHANGE", "OBJECT", "REVISION", "CLIENTS", "FIELDS"];
@@ -39,7 +39,7 @@ pub fn run(context: &Context, args: &Diff) -> Result<Answer> {
     };
     let begin = |head: &Head| match format {
         Format::Json => LongText::list(head, "objects"),
-        Format::Table => LongText::table(&HEADERS, true),
+        Format::Table => LongText::table(Table::new(&HEADERS).left().keeping(&["OBJECT"])),
         _ => LongText::lines(),
     };
     let found = diff(

@@ -81,7 +81,8 @@ fn fields(alike: &StoredAlike) -> String {
 }
 
 fn table(storage: &[StoredAlike]) -> String {
-    let mut table = Table::new(&["RESOURCE", "OBJECTS", "STORED", "STATE"]).left();
+    let mut table =
+        Table::new(&["RESOURCE", "OBJECTS", "STORED", "STATE"]).left().keeping(&["STATE"]);
     for alike in storage {
         let objects = alike.objects.to_string();
         table.row(vec![escape(&alike.resource), objects, stored(alike), state(alike)]);

@@ -17,11 +17,11 @@ use crate::{
     commands::{
         changes::missing_versions,
         diff::Signs,
-        past::{self, Beginning, Row, Rows, number},
+        past::{self, Row, Rows, number},
         traced,
     },
     exit::{Answer, Exit},
-    output::{self, LongText, Piece, for_terminal, short_interval},
+    output::{self, LongText, Piece, Table, for_terminal, short_interval},
 };
 
 const HEADERS: [&str; 6] = ["REVISION", "WRITTEN", "CHANGE", "OBJECT", "CLIENT", "FIELDS"];
@@ -54,7 +54,9 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     let begin = |head: &Head| {
         Rows::new(match format {
             Format::Json => LongText::list(head, "versions"),
-            Format::Table => LongText::table(&HEADERS, true),
+            Format::Table => {
+                LongText::table(Table::new(&HEADERS).left().keeping(&["CHANGE", "OBJECT"]))
+            }
             _ => LongText::lines(),
         })
     };
@@ -64,16 +66,14 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
         _ => String::new(),
     };
     let Answered { answer: found, state, .. } = objects::told(context, found);
-    let tail = found.versions.sink.with_unproven(&tail).unwrap_or(tail);
     past::say_conflicts(context, found.versions.head.wal);
     if options.since.is_none() {
-        let Head { compact_revision, wal, .. } = found.versions.head;
-        Beginning { state: &state, compact_revision, past: args.past, wal }.say(context);
+        past::say_compaction(context, &state, found.versions.head.compact_revision, args.past);
     }
+    let part = context.in_covered_history();
     for name in &found.missing {
         let place = if args.all_namespaces { "" } else { "; -A looks in all namespaces" };
         let name = for_terminal(name.as_bytes());
-        let part = context.in_readable_part();
         context.warn(&format!("warning: no version of {name} found{part}{place}"));
     }
     objects::offer_deleted(context, &args.input, &found.missing, options.namespace.as_deref());
@@ -86,9 +86,9 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     if found.found == 0 && found.missing.is_empty() {
         let namespace = for_terminal(args.namespace.as_bytes());
         context.warn(&match args.all_namespaces {
-            true => "note: no changes found".to_owned(),
+            true => format!("note: no changes found{part}"),
             false => {
-                format!("note: no changes found in namespace {namespace}; use -A to search all namespaces")
+                format!("note: no changes found in namespace {namespace}{part}; use -A to search all namespaces")
             }
         });
     }
@@ -108,7 +108,7 @@ pub fn run(context: &Context, args: &History) -> Result<Answer> {
     fields::say_left_out(context, args.shown);
     let is_whole = found.missing.is_empty() && found.unreadable.is_empty();
     let exit = if is_whole { Exit::Sound } else { Exit::Damage };
-    Ok(Answer::long(found.versions.sink.text.finish(&tail, true)?, exit))
+    Ok(Answer::long(found.versions.sink.finish(tail)?, exit))
 }
 
 fn on_shelf(
@@ -188,6 +188,11 @@ fn entry(version: &Version) -> Option<String> {
     version.raft_index.filter(|_| !version.has_revision()).map(|index| format!("entry {index}"))
 }
 
+fn marks(version: &Version) -> String {
+    let guessed = if version.version_guessed { " (version guessed)" } else { "" };
+    past::marks(version.from_wal.as_ref()) + guessed
+}
+
 fn simple(version: &Version, signs: &Signs) -> String {
     let by = version.author.as_ref().map(|author| format!(" by {}", fields::client(author)));
     let mut text = format!(
@@ -198,11 +203,15 @@ fn simple(version: &Version, signs: &Signs) -> String {
         verb(version),
         by.unwrap_or_default(),
         if version.uncommitted { " (possibly uncommitted)" } else { "" },
-        past::marks(version.from_wal.as_ref())
+        marks(version)
     );
     let indent = "    ";
     if let Some(missing) = missing_versions(version.missing_versions) {
         text += &format!("{indent}{missing}\n");
+    }
+    if !version.requested.is_empty() {
+        text += &format!("{indent}The previous version is not known. The request contained:\n");
+        return text + &fields::lines(&version.requested, version.more_fields, indent, signs);
     }
     // The fields of new objects are shown only if the user named the objects. Otherwise there would be too many.
     if version.is_named || version.verb != Verb::Create {
@@ -254,7 +263,7 @@ fn pairs(version: &Version) -> String {
     if version.missing_versions > 0 {
         pairs.push(("MissingVersions", version.missing_versions.to_string()));
     }
-    let changed = version.fields.as_deref().unwrap_or_default();
+    let changed = version.fields.as_deref().unwrap_or(&version.requested);
     output::fields(&pairs) + &fields::pairs(changed) + "\n"
 }
 
@@ -264,7 +273,7 @@ fn cells(version: &Version) -> Vec<String> {
     vec![
         entry(version).unwrap_or_else(|| version.revision.to_string()),
         short_interval(&version.written),
-        verb(version).to_owned() + mark + &past::marks(version.from_wal.as_ref()),
+        verb(version).to_owned() + mark + &marks(version),
         object(version),
         version.author.as_ref().map(fields::client).unwrap_or_default(),
         missing_versions(version.missing_versions).unwrap_or_else(|| match version.fields {

@@ -119,6 +119,7 @@ pub fn say_coverage(context: &Context, state: &StateRead) {
 /// Says for which values nothing confirms that the named client wrote them.
 pub fn say_compared(context: &Context, compared: Compared) {
     let which = match compared {
+        _ if context.lacks_db() => return,
         Compared::All => return,
         Compared::Newest => {
             "the beginning of the WAL is missing, so older values were not checked against the WAL"

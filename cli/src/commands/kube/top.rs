@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use etcdsnap_engine::jobs::{
-    compacted,
+    StateRead,
     kube_top::{Object, Options, Others, Top, Writer, top},
     top::Sums,
 };
@@ -10,7 +10,7 @@ use etcdsnap_engine::jobs::{
 use super::{Context, objects};
 use crate::{
     args::{Format, kube},
-    commands::top::{say_salvaged_sizes, usage},
+    commands::top::{last_compaction, say_salvaged_sizes, usage},
     exit::Answer,
     output::{self, bytes, escape, shown_key},
 };
@@ -27,14 +27,17 @@ pub fn run(context: &Context, args: &kube::Top) -> Result<Answer> {
     }
     Ok(Answer::sound(match objects::format(context, args.survey.form) {
         Format::Json => output::json(&answered)?,
-        _ => text(&answered.answer),
+        _ => text(&answered.answer, &answered.state),
     }))
 }
 
-fn text(top: &Top) -> String {
+fn text(top: &Top, state: &StateRead) -> String {
+    let is_data_dir = state.report.is_some() && state.path.is_dir();
     let (size, revision) = (bytes(top.bytes.total), top.revision);
-    let total = format!("{size} at revision {revision}, {}", compacted(top.compact_revision));
-    let mut text = output::wrapped("", &total) + &usage(&top.bytes, &top.records, &top.prediction);
+    let total =
+        format!("{size} at revision {revision}, {}", last_compaction(state, top.compact_revision));
+    let mut text = output::wrapped("", &total)
+        + &usage(&top.bytes, &top.records, &top.prediction, is_data_dir);
     let resources = top.resources.iter().map(|one| (escape(&one.resource), &one.sums));
     text += "\nSpace by resource:\n     TOTAL    HISTORY   OBJECTS  RESOURCE\n";
     text += &sums(resources, &top.other_resources, "more resources");

@@ -219,7 +219,7 @@ fn simple(restored: &Restored, summary: Summary<'_>) -> String {
     }
     text += &left_out(&restored.v2);
     for finding in untold(restored).filter(|finding| is_shown(finding)) {
-        let message = output::coded(&finding.message, finding.code);
+        let message = output::coded(&output::for_people(finding), finding.code);
         text += &finding_line("", &format!("{}: {message}", finding.severity));
     }
     text += &old_members(restored);

@@ -19,7 +19,6 @@ use etcdsnap_engine::{
 use serde::Serialize;
 
 use self::jobs::{Judge, Judged};
-pub use self::text::for_people;
 use super::{Context, measured};
 use crate::{
     args::{self, Format},
@@ -175,7 +174,8 @@ fn render(format: Format, report: &Report) -> Result<String> {
         Format::Json => output::json(report)?,
         _ if report.unread.is_some() => String::new(),
         Format::Table => {
-            let mut table = Table::new(&["CHECK", "PASSED", "DETAIL"]).left();
+            let mut table =
+                Table::new(&["CHECK", "PASSED", "DETAIL"]).left().keeping(&["PASSED", "DETAIL"]);
             for check in checks {
                 let name = text::name(verified, check).to_owned();
                 let sound = match verified.status(check) {

@@ -1,7 +1,7 @@
 //! The answer of `verify` for people: the verdict, the checks that matter, the findings, and the next command.
 
 use etcdsnap_engine::{
-    finding::{Finding, Severity, causes, counted},
+    finding::{Severity, causes, counted},
     jobs::{Answered, verify::Verified},
     member::DbState,
     snapshot::{Check, CheckStatus},
@@ -29,28 +29,26 @@ pub fn simple(answered: &Answered<Verified>) -> String {
             _ => "skip".to_owned(),
         };
         let first = format!("  {:<width$} {mark} ", name(verified, check));
-        text += &output::wrapped(&first, &escape(&check.detail));
+        text += &output::wrapped(&first, &detail(verified, check));
     }
     text + &findings(verified, "  ")
 }
 
-/// Formats the findings, each after `indent`.
-pub fn findings(verified: &Verified, indent: &str) -> String {
-    let lines = output::findings(&Vec::from_iter(verified.findings.iter().map(for_people)));
-    lines.iter().map(|line| output::finding_line(indent, line)).collect()
+/// `save` prints the SHA-256 of the whole file, which differs from the one in the file.
+fn detail(verified: &Verified, check: &Check) -> String {
+    match (check.name, verified.status(check)) {
+        ("trailer", CheckStatus::Passed) if output::is_verbose() => {
+            format!("etcd's embedded {}", check.detail)
+        }
+        ("trailer", CheckStatus::Passed) => "etcd's embedded SHA-256 checksum matches".to_owned(),
+        _ => escape(&check.detail),
+    }
 }
 
-/// Rewords a finding that has bbolt's message. `--verbose` also quotes that message, because etcd's log may contain it.
-pub fn for_people(finding: &Finding) -> Finding {
-    let mut reworded = finding.clone();
-    if let Some(plain) = finding.plain_message() {
-        reworded.message = if output::is_verbose() {
-            format!("{plain} (bbolt reports: {})", finding.message)
-        } else {
-            plain
-        };
-    }
-    reworded
+/// Formats the findings, each after `indent`.
+pub fn findings(verified: &Verified, indent: &str) -> String {
+    let lines = output::findings(&verified.findings);
+    lines.iter().map(|line| output::finding_line(indent, line)).collect()
 }
 
 /// The name of a check for people. JSON and `-w fields` have the released names.

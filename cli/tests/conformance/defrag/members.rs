@@ -178,7 +178,7 @@ fn damaged_db(dir: &Path) -> Result<()> {
         member.desk.ok(&format!("cd out/data/member/snap; {damage}"))?;
         let content = || member.desk.ok("find out/data/member/snap -type f -exec cksum {} +");
         let before = content()?;
-        let next = ["run `etcdsnap doctor`"];
+        let next = ["etcdsnap doctor"];
         member.desk.expect(&format!("etcdsnap {DEFRAG}"), code, &next).context(damage)?;
         ensure!(content()? == before, "{damage}: the files have changed");
     }

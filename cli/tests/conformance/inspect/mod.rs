@@ -9,6 +9,7 @@ pub mod kv;
 pub mod locked;
 pub mod numbers;
 pub mod promoted;
+mod server_flags;
 pub mod threads;
 pub mod torn;
 pub mod unchanged;
@@ -25,6 +26,7 @@ pub fn trials(suite: &mut Suite) {
     unchanged::trials(suite);
     kv::trials(suite);
     locked::trials(suite);
+    server_flags::trials(suite);
     threads::trials(suite);
     inside::trials(suite);
     after_restart::trials(suite);

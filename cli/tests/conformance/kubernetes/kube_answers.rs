@@ -34,7 +34,7 @@ fn writers(dir: &Path) -> Result<()> {
         0,
         &["kubectl-set 1 "],
     )?;
-    desk.expect("etcdsnap report from-a.db -o -", 0, &["<td>2026-12-28T04:18:10Z or later"])?;
+    desk.expect("etcdsnap report from-a.db -o -", 0, &[">2026-12-28T04:18:10Z or later</td>"])?;
     let history = desk.run("etcdsnap kube history last.db all -A --all-fields -o json")?;
     let history: Value = serde_json::from_slice(&history.stdout)?;
     let mut expected = BTreeMap::<String, u64>::new();

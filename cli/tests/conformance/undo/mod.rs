@@ -4,6 +4,7 @@ mod changes;
 mod chapter;
 mod deletion_runs;
 mod drill;
+mod dumps;
 mod failures;
 mod lives;
 mod mounts;
@@ -46,6 +47,7 @@ pub fn trials(suite: &mut Suite) {
     mounts::trials(suite);
     failures::trials(suite);
     put_back::trials(suite);
+    dumps::trials(suite);
     namespace::trials(suite);
     periods::trials(suite);
 }

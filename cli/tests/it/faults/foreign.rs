@@ -510,9 +510,9 @@ fn a_database_without_its_metas_is_sent_to_salvage() {
     for (overwritten, has_pages) in [(8192, true), (bytes.len(), false)] {
         bytes[..overwritten].fill(0xa5);
         fs::write(&file, &bytes).unwrap();
-        for command in ["doctor", "keys"] {
+        for (command, step) in [("doctor", "etcdsnap salvage"), ("keys", " --salvage")] {
             let (code, error) = said(&etcdsnap(&[command, text(&file)]));
-            assert_eq!((code, error.contains("etcdsnap salvage")), (Some(2), has_pages), "{error}");
+            assert_eq!((code, error.contains(step)), (Some(2), has_pages), "{error}");
         }
     }
 }

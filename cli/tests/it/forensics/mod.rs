@@ -1,5 +1,8 @@
 //! Damaged files, the WAL, and reports.
 
+pub mod attribution;
+pub mod coverage;
+pub mod damaged_member;
 pub mod looks;
 pub mod past;
 pub mod redacting;

@@ -161,7 +161,7 @@ fn a_change_whose_fields_are_unknown_says_so() {
     ] {
         let text =
             shown(dir.path(), &format!("kube history kubernetes {object} -n shop --past"), 0);
-        let reason = "The previous version is not known, so the changed fields are unknown.";
+        let reason = "The previous version is not known. The request contained:";
         assert!(text.contains(&format!("{row}\n    {reason}\n")), "{text}");
     }
 }

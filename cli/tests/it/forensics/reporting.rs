@@ -127,7 +127,11 @@ fn findings_and_the_map_link_to_each_other() {
     let verified = etcdsnap(&["verify", text(&damaged), "-w", "json"]);
     let verified: Value = serde_json::from_slice(&verified.stdout).unwrap();
     for finding in verified["findings"].as_array().unwrap() {
-        assert!(shown.contains(finding["message"].as_str().unwrap()), "{finding}");
+        let message = match finding["code"].as_str().unwrap() {
+            "page-id" => format!("{} of the db is damaged", finding["where"].as_str().unwrap()),
+            _ => finding["message"].as_str().unwrap().to_owned(),
+        };
+        assert!(shown.contains(&message), "{finding}");
     }
     let mut ids = Vec::new();
     let mut links = Vec::new();

@@ -248,7 +248,9 @@ fn a_damaged_snapshot_answers_whether_or_not_it_is_compressed() {
     let dir = dir.path();
     let intact = changes(dir, "log snapshot.db");
     shown(dir, "convert snapshot.db cut.db.zst", 0);
-    assert_eq!(said(dir, "keys cut.db.zst --salvage", 0), said(dir, "keys snapshot.db", 0));
+    let mut whole = said(dir, "keys cut.db.zst --salvage", 0);
+    assert_eq!(whole.as_object_mut().unwrap().remove("coverage").unwrap()[0]["gaps"], json!([]));
+    assert_eq!(whole, said(dir, "keys snapshot.db", 0));
     let cut = open(dir.join("cut.db.zst"));
     cut.set_len(cut.metadata().unwrap().len() * 3 / 4).unwrap();
     let found = changes(dir, &printed_command(dir, "log cut.db.zst"));

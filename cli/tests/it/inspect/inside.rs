@@ -347,7 +347,7 @@ fn errors_contain_the_file_and_the_next_command() {
             assert_eq!(output.status.code(), Some(1), "{args:?}: {said}");
             let error = said.lines().find(|line| line.starts_with("error: ")).unwrap();
             assert!(error.contains(text(&damaged)), "{args:?}: {said}");
-            assert!(error.contains("`etcdsnap salvage`"), "{args:?}: {said}");
+            assert!(said.ends_with(" --salvage\n"), "{args:?}: {said}");
         }
     }
     for args in [

@@ -21,7 +21,7 @@ fn piped(dir: &Path, command: &str) -> String {
 #[test]
 fn a_terminal_has_a_header_above_each_column() {
     let dir = unpack("kube-36");
-    let time = ("TIME (UTC, ESTIMATED)", "2026-11-23 21:25:44 or later");
+    let time = ("TIME (UTC, ESTIMATED)", "21:25:44 or later");
     for (command, columns) in [
         (format!("history data {KEY}"), vec![("REVISION", "792 "), time, ("OP", "put")]),
         ("log data --tail 3".to_owned(), vec![("REVISION", "792 "), time, ("KEY", KEY)]),
@@ -32,6 +32,7 @@ fn a_terminal_has_a_header_above_each_column() {
     ] {
         let text = on_terminal(dir.path(), &format!("{command} -q"), &WIDE);
         let (header, last) = (text.lines().next().unwrap(), text.lines().last().unwrap());
+        assert_eq!(text.matches("2026-11-23").count(), 1, "{text}");
         for (name, cell) in columns {
             let at = header.find(name).expect(&text);
             assert!(last[at..].starts_with(cell), "{name}:\n{text}");
@@ -100,5 +101,41 @@ fn the_signs_of_a_diff_only_have_colours_on_a_terminal() {
             assert!(text.lines().any(|line| line.starts_with(sign)), "{command}: {sign:?}");
         }
         assert!(!piped(dir.path(), command).contains('\x1b'));
+    }
+}
+
+#[test]
+fn a_terminal_only_shows_hard_states_on_request() {
+    let dir = unpack("kube-36");
+    let wal = |more: &str| on_terminal(dir.path(), &format!("wal data --tail 6{more}"), &WIDE);
+    assert_eq!(wal("").matches("applied").count(), 6);
+    assert_eq!(wal(" --type state").matches("commit=").count(), 6);
+}
+
+#[test]
+fn a_table_keeps_its_answer_at_80_columns() {
+    let dir = unpack("clean-36");
+    std::fs::create_dir(dir.path().join("backups")).unwrap();
+    for seconds in ["1700000000", "1700090000"] {
+        let mut save = etcdsnap_command();
+        save.args(["save", "data", "backups/"]).env("SOURCE_DATE_EPOCH", seconds);
+        assert!(save.current_dir(&dir).output().unwrap().status.success());
+    }
+
+    for (command, headers) in [
+        ("list backups", &["FILE", "SIZE", "VERIFIED"][..]),
+        ("prune backups --keep-last 1 --dry-run", &["FILE", "ACTION"]),
+        ("log data --tail 3 -w table", &["REVISION", "TYPE", "KEY"]),
+        (
+            "bench --size 1MB --rounds 1 --job restore",
+            &["JOB", "OUR SECONDS", "PEER SECONDS", "RATIO"],
+        ),
+    ] {
+        let text = on_terminal(dir.path(), &format!("{command} -q"), &[]);
+        let header = text.lines().find(|line| line.contains(headers[0])).expect(&text);
+        assert!(
+            headers.iter().all(|name| header.contains(name)) && header.chars().count() <= 80,
+            "{text}"
+        );
     }
 }

@@ -2,6 +2,7 @@
 
 pub mod clock;
 pub mod crashed;
+pub mod disk_usage;
 pub mod downgrade;
 pub mod facts;
 pub mod few_records;

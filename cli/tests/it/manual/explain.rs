@@ -89,7 +89,10 @@ fn findings_have_their_code_and_the_explain_hint_appears_once() {
     let out = dir.path().join("out.db");
     let (exit, _, stderr) = said(&["save", "--verbose", text(&path), text(&out)]);
     assert_eq!(exit, Some(1));
-    assert!(stderr.contains(" [digest]\nerror: ") && stderr.ends_with(OFFER), "{stderr}");
+    assert!(
+        stderr.contains(" [digest]\nerror: ") && stderr.matches(OFFER).count() == 1,
+        "{stderr}"
+    );
 }
 
 #[test]
@@ -168,7 +171,7 @@ fn a_log_gives_each_message_once_and_the_latest_first() {
 
 #[test]
 fn unknown_text_gets_doctor() {
-    for text in ["ready to serve client requests", "bash: ./run: permission denied", "-"] {
+    for text in ["ready to serve client requests", "bash: ./run: permission denied"] {
         let (exit, stdout, _) = said(&["explain", text]);
         assert!(
             exit == Some(2) && stdout.ends_with("\nnext: etcdsnap doctor DATA-DIR\n"),

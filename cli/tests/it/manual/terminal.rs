@@ -126,7 +126,10 @@ fn anywhere(said: &str) -> String {
         None if line.starts_with("  owner: ") => "  owner:     THIS USER\n".to_owned(),
         None => line.to_owned(),
     };
-    said.split_inclusive('\n').map(free).collect()
+    let said: String = said.split_inclusive('\n').map(free).collect();
+    // The disk space of a file depends on the file system.
+    let parts = said.split_inclusive("\n\n");
+    parts.map(|part| if part.starts_with("Disk space") { "DISK SPACE\n\n" } else { part }).collect()
 }
 
 #[test]

@@ -58,7 +58,8 @@ fn a_db_with_the_members_of_an_old_cluster_is_not_healthy() {
 #[test]
 fn the_neighbouring_releases_that_refuse_a_dir_are_named() {
     let dir = case("refusing-release-unnamed");
-    let text = shown(dir.path(), "doctor data", 0);
+    assert!(!shown(dir.path(), "doctor data", 0).contains("refused by"));
+    let text = shown(dir.path(), "doctor data --verbose", 0);
     for words in ["HEALTHY", "3.5 (the cluster version is 3.6.0)", "3.7 (WAL entry 3 ", "recover"] {
         assert!(text.contains(words), "{words}: {text}");
     }

@@ -1,0 +1,38 @@
+//! `top` on a data dir is compared with `du`.
+
+use std::{fs, path::Path};
+
+use crate::{
+    inspect::facts::case,
+    recovery::recover::{said, shown},
+    support::program::guarded_command,
+};
+
+fn du(dir: &Path, paths: &str) -> u64 {
+    let script = format!("du -scB1 {paths} | tail -n 1 | cut -f 1");
+    let output = guarded_command("sh").args(["-c", &script]).current_dir(dir).output().unwrap();
+    String::from_utf8(output.stdout).unwrap().trim().parse().unwrap()
+}
+
+#[test]
+fn every_file_counts_once_wherever_the_wal_is() {
+    let dir = case("wal-gap-unreported");
+    let dir = dir.path();
+    fs::create_dir(dir.join("data/member.old")).unwrap();
+    fs::write(dir.join("data/member.old/db"), [1; 50_000]).unwrap();
+    fs::write(dir.join("data/member/snap/db.tmp.1"), [1; 20_000]).unwrap();
+    fs::hard_link(dir.join("data/member/snap/db"), dir.join("data/db.link")).unwrap();
+    fs::write(dir.join("data/member/wal/0.tmp"), [1; 90_000]).unwrap();
+
+    let disk = said(dir, "top data", 0)["disk"].take();
+    assert_eq!(disk["total"], du(dir, "data"));
+    assert_eq!(disk["wal"], du(dir, "data/member/wal/*"));
+    assert_eq!(disk["raftSnapshots"], du(dir, "data/member/snap/*.snap"));
+    assert_eq!(disk["other"], du(dir, "data/member.old data/member/snap/db.tmp.1"));
+    assert_eq!(disk["otherFiles"][0]["path"], "data/member.old");
+    assert!(shown(dir, "top data", 0).contains("`etcdsnap defrag`"));
+
+    fs::rename(dir.join("data/member/wal"), dir.join("wal")).unwrap();
+    assert_eq!(said(dir, "top data --wal-dir wal", 0)["disk"], disk);
+    assert!(said(dir, "top data/db.link", 0).get("disk").is_none());
+}
