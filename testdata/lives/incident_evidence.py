@@ -2,14 +2,14 @@
 
 import struct
 import zlib
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
-from incident_truth import Truth, read_entries
+from incident_truth import Truth
 from outage_files import DB, STATE_RECORD, copy
 from servers import Member
 from statement_files import LEAF_PAGE, overwrite
-from watcher import fields, frames, last_segment
+from watcher import fields, frames
 
 
 @dataclass(frozen=True)
@@ -23,6 +23,12 @@ class Evidence:
     commit: int = 0
     has_db: bool = True
     is_damaged: bool = False
+    # The indexes of the entries that damage has hit.
+    unreadable: range = range(0)
+    # For each index, the commit index that the WAL had recorded before that entry.
+    commit_before: tuple[tuple[int, int], ...] = ()
+    # A restored cluster counts its entries anew.
+    own_truth: Truth | None = None
 
 
 @dataclass(frozen=True)
@@ -38,25 +44,40 @@ def remove_spare_segments(member: Member) -> None:
 
 def keep(member: Member, target: Path) -> list[Evidence]:
     """Copies a killed member with a complete and a purged WAL, with and without its db."""
+    complete = keep_as_it_is(member, target.with_name(f"{target.name}-complete"))
+    path = target.with_name(f"{target.name}-purged")
+    copy(member.dir, path)
+    purge(path)
+    kept = [complete, describe(path)]
+    return kept + [without_db(target.parent, it) for it in kept]
+
+
+def keep_as_it_is(member: Member, target: Path) -> Evidence:
     remove_spare_segments(member)
-    records = (
-        fields(frame[8:][: int.from_bytes(frame[:4], "little")])
-        for frame, _ in frames(last_segment(member).read_bytes())
+    copy(member.dir, target)
+    return describe(target)
+
+
+def without_db(folder: Path, evidence: Evidence) -> Evidence:
+    name = f"{evidence.name}-no-db"
+    copy(folder / evidence.name, folder / name)
+    (folder / name / DB).unlink()
+    return replace(evidence, name=name, has_db=False)
+
+
+def describe(data_dir: Path) -> Evidence:
+    entries, commit_before, commit = [], [], 0
+    for segment in sorted(data_dir.glob("member/wal/*.wal")):
+        for frame, entry in frames(segment.read_bytes()):
+            record = fields(frame[8:][: int.from_bytes(frame[:4], "little")])
+            if entry:
+                entries.append((entry[2], entry[3]))
+                commit_before.append((entry[3], commit))
+            elif record[1] == STATE_RECORD:
+                commit = max(commit, fields(record[3]).get(3, 0))
+    return Evidence(
+        data_dir.name, tuple(entries), commit, commit_before=tuple(commit_before)
     )
-    commit = max(fields(it[3]).get(3, 0) for it in records if it[1] == STATE_RECORD)
-    kept = []
-    for wal in "complete", "purged":
-        path = target.with_name(f"{target.name}-{wal}")
-        copy(member.dir, path)
-        if wal == "purged":
-            purge(path)
-        entries = tuple((it.term, it.index) for it in read_entries(path))
-        without = path.with_name(f"{path.name}-no-db")
-        copy(path, without)
-        (without / DB).unlink()
-        kept.append(Evidence(path.name, entries, commit))
-        kept.append(Evidence(without.name, entries, commit, has_db=False))
-    return kept
 
 
 def purge(data_dir: Path) -> None:

@@ -10,8 +10,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from incident_coverage import (
+    changes_outside,
+    named_gaps,
+    needless_entries,
+    uncommitted_before_gap,
+)
 from incident_evidence import Evidence
 from incident_truth import OVERRULED, WRITES, Change, Entry, Truth
+from watcher import LEASE_REVOKE
 
 Json = dict[str, Any]
 UNKNOWN, UNCOMMITTED = "unknown", "possibly-uncommitted"
@@ -38,6 +45,14 @@ class Judge:
         self.entries = [truth.entries[it] for it in evidence.entries]
         # Of the entries with one index, the last one has replaced the others.
         self.by_index = {it.index: it for it in self.entries}
+        self.before_gap = uncommitted_before_gap(evidence)
+        readable = set(self.by_index) - set(evidence.unreadable)
+        lost = [
+            it
+            for it in truth.log[min(readable, default=len(truth.log)) :]
+            if it.index not in readable
+        ]
+        self.in_lost_entries = {it for entry in lost for it in entry.changes}
         self.versions = truth.versions()
         self.rng = random.Random(f"{folder.name} {evidence.name}")
         self.faults: list[Fault] = []
@@ -48,7 +63,8 @@ class Judge:
         self.faults.append(Fault(kind, self.command, str(detail)[:600]))
 
     def run(self, command: str, *words: str) -> subprocess.CompletedProcess[str]:
-        salvage = ["--salvage"] if self.evidence.is_damaged and command != "wal" else []
+        needs_salvage = self.evidence.is_damaged or not self.evidence.has_db
+        salvage = ["--salvage"] if needs_salvage and command != "wal" else []
         line = [str(self.program), *command.split(), str(self.path), *words, *salvage]
         self.command = shlex.join(line)
         ran = subprocess.run(
@@ -67,13 +83,14 @@ class Judge:
         ran = self.run(command, *words)
         lines = list(map(json.loads, ran.stdout.splitlines()))
         is_intact = self.evidence.has_db and not self.evidence.is_damaged
+        is_intact = is_intact and not self.evidence.unreadable
         is_refusal = not lines or "error" in lines[0]
         if ran.returncode == 1 and (is_refusal or is_intact):
             self.fault("no answer", ran.stderr or ran.stdout)
         return [] if is_refusal else lines
 
     def may_be_uncommitted(self, entry: Entry) -> bool:
-        return entry.index > self.evidence.commit
+        return entry.index > self.evidence.commit or entry.index in self.before_gap
 
     def check_outcome(self, entry: Entry, outcome: str) -> bool:
         """Returns whether an outcome is claimed."""
@@ -90,15 +107,24 @@ class Judge:
         if row.get("user") and row["user"] != entry.user:
             self.fault("wrong user", f"entry {entry.index}: {row['user']}")
 
+    def check_cause(self, entry: Entry, row: Json) -> None:
+        self.check_user(entry, row)
+        if entry.is_expiry and row.get("user"):
+            self.fault("blames a user for an expiry", brief(row))
+        if row.get("leaseEnded") and entry.kind != LEASE_REVOKE:
+            self.fault("wrong end of a lease", brief(row))
+
     def judge_wal(self) -> None:
         lines = self.ask("wal", "-w", "json")
         lines = [it for it in lines if it.get("type") == "entry"]
         listed = [(it["term"], it["index"]) for it in lines]
-        if listed != list(self.evidence.entries):
+        lost = self.evidence.unreadable
+        expected = [it for it in self.evidence.entries if it[1] not in lost]
+        if [it for it in listed if it[1] not in lost] != expected:
             self.fault("wrong entries", f"{len(listed)} of {len(self.entries)} listed")
             return
         form = self.evidence.name
-        for line, entry in zip(lines, self.entries):
+        for line, entry in zip(lines, (self.truth.entries[it] for it in listed)):
             outcome, revision = line.get("outcome") or UNKNOWN, line.get("revision")
             has_outcome = self.check_outcome(entry, outcome)
             is_tentative = outcome == UNCOMMITTED and entry.outcome == OVERRULED
@@ -131,7 +157,7 @@ class Judge:
             self.fault("wrong raft index", f"{brief(row)}; truth: {entry.revision}")
         elif entry:
             self.check_outcome(entry, row.get("outcome", UNKNOWN))
-            self.check_user(entry, row)
+            self.check_cause(entry, row)
         return fitting[0]
 
     def check_unproven(self, key: str, row: Json) -> list[Change]:
@@ -143,7 +169,7 @@ class Judge:
         if row.get("revision") not in (None, entry.revision):
             self.fault("wrong revision", f"{brief(row)}; truth: {entry.revision}")
         self.check_outcome(entry, row["outcome"])
-        self.check_user(entry, row)
+        self.check_cause(entry, row)
         self.tally["unproven changes compared"] += 1
         changes = [it for it in entry.changes if it.key == key and fits(row, it)]
         if row["outcome"] != UNKNOWN and not changes:
@@ -181,15 +207,18 @@ class Judge:
             if row.get("missingVersions", 0) > len(between):
                 self.fault("wrong gap", f"{said}; truth: {len(between)} are missing")
             is_jump = between and row.get("version") and after >= change.create_revision
+            # The answer names the lost entries as a gap, which another rule checks.
+            is_jump = is_jump and not self.in_lost_entries.issuperset(between)
             if is_jump and not row.get("missingVersions") and not shown & set(between):
                 self.fault("hides a gap", f"{said}: {len(between)} are missing")
 
     def puts_in_wal(self) -> list[Change]:
         """With `--past`, each must be listed, with or without its revision."""
         committed = (it for it in self.entries if not self.may_be_uncommitted(it))
-        return [it for entry in committed for it in entry.changes if it.value]
+        readable = (it for it in committed if it.index not in self.evidence.unreadable)
+        return [it for entry in readable for it in entry.changes if it.value]
 
-    def check_omissions(self, shown: set[Change], key: str = "") -> None:
+    def check_omissions(self, answer: Json, shown: set[Change], key: str = "") -> None:
         revisions = {(it.revision, it.key) for it in shown}
         for change in self.puts_in_wal():
             if (
@@ -198,15 +227,27 @@ class Judge:
             ):
                 self.fault("omits a put", f"{change.key} at {change.revision}")
 
+        gaps = named_gaps(answer, self.evidence)
+        for change in changes_outside(self.truth, self.evidence, gaps):
+            if (
+                key in ("", change.key)
+                and (change.revision, change.key) not in revisions
+            ):
+                self.fault("unreported gap", f"{change.key} at {change.revision}")
+        for gap in gaps:
+            self.tally["gaps compared"] += 1
+            if needless := needless_entries(self.truth, self.evidence, gap):
+                self.fault("gap is too wide", f"{gap} has the entries {needless}")
+
     def judge_log(self) -> None:
-        if rows := self.ask("log", "--past", "-w", "json"):
-            rows += [it for row in rows for it in row.get(UNPROVEN, [])]
-            self.check_omissions(self.check_rows(rows))
+        if lines := self.ask("log", "--past", "-w", "json"):
+            rows = lines + lines[-1].get(UNPROVEN, [])
+            self.check_omissions(lines[-1], self.check_rows(rows))
 
     def judge_history(self, key: str) -> None:
         for answer in self.ask("history", key, "--past", "-w", "json"):
             rows = answer["changes"] + answer.get(UNPROVEN, [])
-            self.check_omissions(self.check_rows(rows, key), key)
+            self.check_omissions(answer, self.check_rows(rows, key), key)
 
     def state_at(self, key: str, revision: int) -> Change | None:
         earlier = [it for it in self.versions[key] if it.revision <= revision]
@@ -215,10 +256,10 @@ class Judge:
     def moments(self, prefix: str, count: int) -> list[tuple[str, int]]:
         """Keys, each with a revision at or near one of its changes in the WAL."""
         puts = [it for it in self.puts_in_wal() if it.key.startswith(prefix)]
-        last = puts[-1].revision
+        last = puts[-1].revision if puts else 0
         return [
             (it.key, min(it.revision + self.rng.choice([-1, 0, 0, 3, 10]), last))
-            for it in self.rng.sample(puts, count)
+            for it in self.rng.sample(puts, min(count, len(puts)))
         ]
 
     def judge_get(self, key: str, revision: int) -> None:
@@ -244,9 +285,9 @@ class Judge:
 
     def judge_keys(self, prefix: str) -> None:
         self.judge_wal()
+        self.judge_log()
         if not self.evidence.has_db:
             return
-        self.judge_log()
         for key, revision in self.moments(prefix, SAMPLES):
             self.judge_history(key)
             self.judge_get(key, revision)

@@ -51,6 +51,8 @@ class Entry:
     request: dict[int, Any]
     # It stays empty for the entries that the servers write for themselves.
     outcome: str = ""
+    # Whether it revokes a lease although no client asked for that.
+    is_expiry: bool = False
     changes: list[Change] = field(default_factory=list)
 
     @property
@@ -118,7 +120,13 @@ class Truth:
     comparison, which the watcher's state decides and its next event must confirm.
     """
 
-    def __init__(self, data_dir: Path, watch: Watch, answers: list[Answer]) -> None:
+    def __init__(
+        self,
+        data_dir: Path,
+        watch: Watch,
+        answers: list[Answer],
+        restored_from: "Truth | None" = None,
+    ) -> None:
         self.changes = watch.changes
         self.entries = {(it.term, it.index): it for it in read_entries(data_dir)}
         self.log: list[Entry] = []
@@ -129,6 +137,11 @@ class Truth:
         self.revision = 1
         self.live: dict[str, Change] = {}
         self.leases: set[int] = set()
+        self.restored_changes: list[Change] = []
+        if restored_from:
+            self.revision = restored_from.revision
+            self.live, self.leases = dict(restored_from.live), set(restored_from.leases)
+            self.restored_changes = restored_from.all_changes()
         answered = dict(self.paired(answers))
         for entry in self.log:
             self.decide(entry, answered.get(entry.index), has_answers=bool(answers))
@@ -154,6 +167,7 @@ class Truth:
             if entry.outcome == APPLIED:
                 self.leases.add(fields(entry.request[LEASE_GRANT])[2])
         elif entry.kind == LEASE_REVOKE:
+            entry.is_expiry = not answer
             self.revoke(entry)
         elif answer and entry.kind in WRITES and answer.revision > self.revision:
             self.advance(entry)
@@ -198,11 +212,15 @@ class Truth:
             if change.value is None:
                 del self.live[change.key]
 
+    def all_changes(self) -> list[Change]:
+        return self.restored_changes + [
+            it for entry in self.log for it in entry.changes
+        ]
+
     def versions(self) -> dict[str, list[Change]]:
         by_key: dict[str, list[Change]] = {}
-        for entry in self.log:
-            for change in entry.changes:
-                by_key.setdefault(change.key, []).append(change)
+        for change in self.all_changes():
+            by_key.setdefault(change.key, []).append(change)
         return by_key
 
 

@@ -10,6 +10,7 @@ from concurrent.futures import ProcessPoolExecutor
 from functools import partial
 from pathlib import Path
 
+import incident_gaps
 import incident_kubernetes
 import incident_plain
 from incident_audit import AuditLog
@@ -25,6 +26,12 @@ ATTEMPTS, EXAMPLES = 4, 3
 GOALS = {
     "kubernetes": {"outcomes killed-purged": 0.95, "clients still named": 0.90},
     "plain": {"outcomes killed-complete": 0.95},
+    "gaps": {},
+}
+RECORDERS = {
+    "kubernetes": incident_kubernetes,
+    "plain": incident_plain,
+    "gaps": incident_gaps,
 }
 # The shares of one recording vary with its timing, so a run of few seeds gets a margin.
 ENOUGH_SEEDS, MARGIN = 3, 0.10
@@ -32,7 +39,7 @@ ENOUGH_SEEDS, MARGIN = 3, 0.10
 
 def record(programs: Programs, mode: str, seed: int, folder: Path) -> Incident:
     """A busy machine can time a request out. That recording is repeated, not judged."""
-    module = incident_plain if mode == "plain" else incident_kubernetes
+    module = RECORDERS[mode]
     for attempt in range(1, ATTEMPTS + 1):
         shutil.rmtree(folder, ignore_errors=True)
         folder.mkdir(parents=True)
@@ -83,8 +90,9 @@ def judged(options: argparse.Namespace, seed: int) -> tuple[list[Fault], Counter
         if options.only and evidence.name not in options.only:
             continue
         before = fingerprint(folder / evidence.name)
-        if options.mode == "plain":
-            judge = Judge(options.etcdsnap, folder, incident.truth, evidence)
+        if options.mode != "kubernetes":
+            truth = evidence.own_truth or incident.truth
+            judge = Judge(options.etcdsnap, folder, truth, evidence)
             judge.judge_keys("/")
         else:
             judge = judge_kubernetes(options, folder, incident, evidence)
@@ -127,7 +135,7 @@ def parsed_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("peers", type=path)
     parser.add_argument("etcdsnap", type=path)
-    parser.add_argument("mode", choices=["kubernetes", "plain"])
+    parser.add_argument("mode", choices=RECORDERS)
     parser.add_argument("seeds", type=int, nargs="+", metavar="seed")
     parser.add_argument(
         "--keep",
