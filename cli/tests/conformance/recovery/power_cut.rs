@@ -162,13 +162,24 @@ fn ends(data_dir: &Path) -> Result<(u64, u64)> {
     Ok((number("walCommit").max(number("consistentIndex")), number("walLastIndex")))
 }
 
+fn count_compactions(data_dir: &Path) -> Result<usize> {
+    let words = ours::words(&["wal", "--type", "compaction", "-w", "json"], data_dir, &[]);
+    Ok(ours::etcdsnap(&words)?.stdout_text().matches(r#""type":"entry""#).count())
+}
+
 fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()> {
     let mut victims: Vec<usize> = (0..3).collect();
     rng.shuffle(&mut victims);
     victims.truncate(rng.usize(1..=2));
     let (mut ends, mut whats) = ([None; 3], Vec::new());
+    let mut may_be_damage = false;
     for victim in victims {
+        let compactions_before = count_compactions(morning.dir(victim))?;
         let (end, what) = tear(morning.dir(victim), rng)?;
+        // etcd 3.4 applies a compaction without saving its consistent index. The db then looks
+        // intact, but has a compaction that its WAL lacks, which no power cut can cause.
+        may_be_damage |=
+            line == Line::V34 && count_compactions(morning.dir(victim))? < compactions_before;
         ends[victim] = Some(end);
         whats.push(what);
     }
@@ -187,7 +198,7 @@ fn cut(line: Line, morning: &Morning, rng: &mut Rng, place: &Path) -> Result<()>
     for n in (0..3).filter(|n| !given.contains(n)) {
         fs::rename(morning.dir(n), place.join(format!("lost-{n}")))?;
     }
-    recovered(line, morning, &views, &given, honest, place).context(what)
+    recovered(line, morning, &views, &given, honest, may_be_damage, place).context(what)
 }
 
 fn recovered(
@@ -196,6 +207,7 @@ fn recovered(
     views: &[View],
     given: &[usize],
     honest: bool,
+    may_be_damage: bool,
     place: &Path,
 ) -> Result<()> {
     let paths: Vec<PathBuf> = given.iter().map(|n| morning.dir(*n).to_owned()).collect();
@@ -232,7 +244,7 @@ fn recovered(
             .check(floor, &served(&member.gateway())?)
             .with_context(|| format!("{} serves, after {}", member.spec.name, said()))?;
     }
-    if intact.len() == given.len() {
+    if intact.len() == given.len() && !may_be_damage {
         ensure!(advice.ran.code == Some(0), "what a power cut leaves is no damage: {}", said());
     }
     Ok(())
