@@ -1,6 +1,6 @@
 //! Reduces entries to what a comparison with the records of a db needs.
 
-use super::writes::{digest, is_plain, keeps};
+use super::writes::{digest, is_plain, keeps, key_digest, prefix_digest};
 use crate::base::parallel;
 use crate::formats::{
     pb::{
@@ -27,13 +27,13 @@ pub(super) struct Asked {
     /// See [`read_revision`]; 0 without a transaction.
     pub read: Option<i64>,
     pub puts: Vec<Put>,
-    /// Whether its only write is a plain put.
-    pub is_single_put: bool,
+    pub has_only_plain_puts: bool,
 }
 
 /// The digests of a put.
 pub(super) struct Put {
     pub key: u64,
+    pub prefix: u64,
     /// `None` if it keeps the old value or lease.
     pub content: Option<u64>,
 }
@@ -52,7 +52,7 @@ impl Asked {
             may_write = true;
             let KeyWrite::Put(put) = write else { continue };
             let content = (!keeps(put)).then(|| digest(&put.key, put.lease, &put.value));
-            puts.push(Put { key: digest(&put.key, 0, &[]), content });
+            puts.push(Put { key: key_digest(&put.key), prefix: prefix_digest(&put.key), content });
         }
         Self {
             may_end_refusals: request.alarm.is_some()
@@ -61,7 +61,7 @@ impl Asked {
             may_write,
             is_certain: request.put.as_ref().is_some_and(is_plain),
             read: request.txn.as_ref().map_or(Some(0), read_revision),
-            is_single_put: puts.len() == 1
+            has_only_plain_puts: !puts.is_empty()
                 && request.writes().all(|it| matches!(it, KeyWrite::Put(put) if is_plain(put))),
             puts,
         }
@@ -77,29 +77,5 @@ fn read_revision(txn: &TxnRequest) -> Option<i64> {
     match txn.outermost().compare.as_slice() {
         [] if txn.count() == 1 => Some(0),
         conditions => conditions.iter().filter_map(read).max(),
-    }
-}
-
-/// The ascending numbers of the entries that ask for the same. Nearly always there is one, which needs no allocation.
-pub(super) enum Numbers {
-    One(i64),
-    Many(Vec<i64>),
-}
-
-impl Numbers {
-    pub fn add(&mut self, number: i64) {
-        match self {
-            // Both branches of a transaction can write the same.
-            _ if self.as_slice().last() == Some(&number) => {}
-            Self::One(first) => *self = Self::Many(vec![*first, number]),
-            Self::Many(all) => all.push(number),
-        }
-    }
-
-    pub fn as_slice(&self) -> &[i64] {
-        match self {
-            Self::One(number) => std::slice::from_ref(number),
-            Self::Many(all) => all,
-        }
     }
 }

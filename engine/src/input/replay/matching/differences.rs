@@ -7,13 +7,16 @@
 //! A record from before the log can equal a write that the server refused, for example if a client repeats its setup. So a
 //! difference is only damage after a write that the server certainly or almost certainly accepted.
 
+use std::{cell::LazyCell, ops::Range};
+
 use hashbrown::{HashMap, HashSet};
 use prost::Message as _;
 
 use super::{
-    asked::{Asked, Numbers},
-    outcomes::{Outcomes, Refused},
-    writes::{digest, keeps, may_refuse},
+    asked::Asked,
+    contents::{ContentId, ContentTable, EntryNumbers, LoggedContents},
+    outcomes::{Outcomes, PlainPut, Refused},
+    writes::{digest, keeps, key_digest, may_refuse},
     zeroed::{has_zeros, is_zeroed},
 };
 use crate::{
@@ -49,7 +52,8 @@ pub fn against_rest(
     log: &Log<'_>,
     (applied_to, knows_leases): (u64, bool),
 ) -> Result<Vec<Finding>, mvcc::Error> {
-    let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
+    let Matched { entries, writes, records, deletions, pins } =
+        Matched::new(store, log, applied_to)?;
     let sure = writes.sure(&pins);
     let differing = writes.damaged(&records, &pins, &entries);
     let changed = writes.named(&differing, &entries).map(|(count, named)| {
@@ -75,7 +79,9 @@ pub fn against_rest(
         findings.push(Finding::note(Code::WriteNotInDb, Place::File, message));
     }
     if findings.iter().all(|it| it.severity != Severity::Damage) {
-        let outcomes = writes.outcomes(Outcomes::new(store, knows_leases)?, &pins, &entries)?;
+        let current = LazyCell::new(|| writes.current_revisions(&records, &deletions));
+        let outcomes = Outcomes::new(store, knows_leases)?;
+        let outcomes = writes.outcomes(outcomes, &pins, &entries, |id| current.get(id))?;
         let lost =
             outcomes.finding().or_else(|| writes.vanished(sure, &outcomes.refused, &entries));
         let space = KeySpace::open(store)?;
@@ -89,7 +95,8 @@ pub fn against_rest(
 struct Matched<'a, 'l> {
     entries: Vec<LoggedEntry<'l>>,
     writes: Writes,
-    records: Vec<Found<'a>>,
+    records: Vec<StoredRecord<'a>>,
+    deletions: Vec<StoredRecord<'a>>,
     pins: Vec<Pin>,
 }
 
@@ -102,9 +109,11 @@ impl<'a, 'l> Matched<'a, 'l> {
         }
         let space = KeySpace::open(store)?;
         let newest = space.current_revision();
-        let records = records(&space, newest.saturating_sub(writes.last()))?;
+        let mut records = records(&space, newest.saturating_sub(writes.last()), &writes.contents)?;
+        let deletions = records.extract_if(.., |record| record.at.tombstone).collect();
+        writes.find_unmatched_keys(&records);
         let pins = writes.pins(&records, newest);
-        Ok(Self { entries, writes, records, pins })
+        Ok(Self { entries, writes, records, deletions, pins })
     }
 }
 
@@ -124,13 +133,13 @@ pub fn right_values(
     log: &Log<'_>,
     applied_to: u64,
 ) -> Result<Vec<Right>, mvcc::Error> {
-    let Matched { entries, writes, records, pins } = Matched::new(store, log, applied_to)?;
+    let Matched { entries, writes, records, pins, .. } = Matched::new(store, log, applied_to)?;
     let mut right = Vec::new();
     for (record, numbers) in writes.damaged(&records, &pins, &entries) {
         let before = records
             .iter()
             .rev()
-            .find(|one| one.key == record.key && one.revision < record.revision);
+            .find(|one| one.kv.key == record.kv.key && one.revision() < record.revision());
         let before = match before.map(|one| one.kv) {
             _ if record.kv.version == 1 => Some(0),
             Some(kv) if kv.version.saturating_add(1) == record.kv.version => Some(kv.mod_revision),
@@ -139,7 +148,7 @@ pub fn right_values(
         let logged =
             numbers.feasible(&writes).filter_map(|number| entries.get(writes.place(number)?));
         let puts = logged.flat_map(|logged| {
-            let puts = logged.request().map(|request| puts(&request, record.key, before));
+            let puts = logged.request().map(|request| puts(&request, record.kv.key, before));
             puts.into_iter().flatten().map(|put| (logged.entry.index, put))
         });
         let mut puts = Vec::from_iter(puts);
@@ -213,29 +222,46 @@ impl Between {
     }
 }
 
-/// A record of the db that is not a deletion.
-struct Found<'a> {
-    revision: i64,
-    key: &'a [u8],
-    content: u64,
+/// A record of the db.
+struct StoredRecord<'a> {
+    /// `None` unless the log has a put with the same key, lease and value.
+    content: Option<ContentId>,
     at: RecordKey,
     kv: KeyValueRef<'a>,
 }
 
+impl StoredRecord<'_> {
+    fn revision(&self) -> i64 {
+        self.at.revision.main
+    }
+}
+
 /// The records after revision `after`, in order.
-fn records<'a>(space: &KeySpace<'a>, after: i64) -> Result<Vec<Found<'a>>, mvcc::Error> {
-    let found = |Record { key: at, kv, .. }: Record<'a>| {
-        (!at.tombstone).then(|| {
-            let content = digest(kv.key, kv.lease, kv.value);
-            Found { revision: at.revision.main, key: kv.key, content, at, kv }
-        })
-    };
+fn records<'a>(
+    space: &KeySpace<'a>,
+    after: i64,
+    contents: &LoggedContents,
+) -> Result<Vec<StoredRecord<'a>>, mvcc::Error> {
     let mut records = Vec::new();
     scan(
         space,
         Revisions { from: after.saturating_add(1), to: i64::MAX },
         &Silent,
-        |part| part.filter_map(|record| record.map(found).transpose()).collect(),
+        |part| {
+            let mut found = Vec::new();
+            let mut digests = Vec::new();
+            for record in part {
+                let Record { key: at, kv } = record?;
+                digests.push(digest(kv.key, kv.lease, kv.value));
+                found.push(StoredRecord { content: None, at, kv });
+            }
+
+            // In a loop of their own, several lookups wait for memory at the same time.
+            for (record, digest) in found.iter_mut().zip(digests) {
+                record.content = contents.find(digest);
+            }
+            Ok(found)
+        },
         |part: Vec<_>| {
             records.extend(part);
             Ok::<_, mvcc::Error>(())
@@ -264,50 +290,96 @@ impl Pin {
 struct Writes {
     /// Their positions among the entries.
     places: Vec<usize>,
-    /// The numbers of the entries that wrote a content.
-    by_content: HashMap<u64, Numbers>,
-    /// The same for keys whose old value or lease was kept.
-    by_key: HashMap<u64, Numbers>,
+    contents: LoggedContents,
+    /// The numbers of the entries that put a key and kept its old value or lease.
+    by_key: HashMap<u64, EntryNumbers>,
     /// The keys of all puts.
-    keys: HashSet<u64>,
+    keys: Vec<u64>,
+    /// Those of `keys` that have a record which matches no put.
+    unmatched_keys: HashSet<u64>,
     /// The numbers of the entries that certainly created a revision.
     certain: Vec<i64>,
     /// Maps the number of each put or update to the revision that it has read, or to 0. A server rarely refuses these. It often
     /// refuses a request that creates a key only if it is absent, so those are left out.
     likely: HashMap<i64, i64>,
-    /// For every entry: the digest of the key, if a plain put is its only write.
-    single: Vec<Option<u64>>,
+    plain_puts: Vec<PlainPut>,
+    /// For every entry, its part of `plain_puts`. That is empty if the entry has any other write.
+    plain_puts_of_entry: Vec<Range<usize>>,
 }
 
 impl Writes {
     fn of(entries: &[LoggedEntry<'_>]) -> Self {
-        let mut writes = Self::default();
-        writes.by_content.reserve(entries.len());
+        let contents = LoggedContents::with_capacity(entries.len());
+        let mut writes = Self { contents, ..Self::default() };
         writes.likely.reserve(entries.len());
-        Asked::all(entries).enumerate().for_each(|(place, asked)| writes.add(place, &asked));
+
+        for (place, asked) in Asked::all(entries).enumerate() {
+            let first_put = writes.plain_puts.len();
+            writes.add(place, &asked);
+            writes.plain_puts_of_entry.push(first_put..writes.plain_puts.len());
+        }
         writes
     }
 
     fn add(&mut self, place: usize, asked: &Asked) {
-        self.single.push(asked.puts.first().filter(|_| asked.is_single_put).map(|put| put.key));
         if asked.may_end_refusals {
             self.certain.clear();
         }
         if !asked.may_write {
             return;
         }
+
         self.places.push(place);
         let number = self.last();
         self.certain.extend(asked.is_certain.then_some(number));
         self.likely.extend(asked.read.map(|revision| (number, revision)));
+
         for put in &asked.puts {
-            self.keys.insert(put.key);
-            let numbers = match put.content {
-                Some(content) => self.by_content.entry(content),
-                None => self.by_key.entry(put.key),
+            self.keys.push(put.key);
+            let Some(digest) = put.content else {
+                self.by_key.entry(put.key).or_insert(EntryNumbers::One(number)).add(number);
+                continue;
             };
-            numbers.or_insert(Numbers::One(number)).add(number);
+            let content = self.contents.insert(digest, number);
+            if asked.has_only_plain_puts {
+                self.plain_puts.push(PlainPut { key: put.key, prefix: put.prefix, content });
+            }
         }
+    }
+
+    fn find_unmatched_keys(&mut self, records: &[StoredRecord<'_>]) {
+        let unmatched = records.iter().filter(|record| record.content.is_none());
+        let stored_keys: HashSet<u64> = unmatched.map(|record| key_digest(record.kv.key)).collect();
+        let logged_keys = std::mem::take(&mut self.keys).into_iter();
+        self.unmatched_keys = logged_keys.filter(|key| stored_keys.contains(key)).collect();
+    }
+
+    /// For each content that a key still has, the mod revision of that key. All others get −1.
+    fn current_revisions(
+        &self,
+        puts: &[StoredRecord<'_>],
+        deletions: &[StoredRecord<'_>],
+    ) -> ContentTable<i64> {
+        let mut revisions = self.contents.table(-1);
+        let mut changed_later = HashSet::new();
+        let mut deletions = deletions.iter().rev().peekable();
+
+        for put in puts.iter().rev() {
+            while let Some(deletion) = deletions.next_if(|it| it.at.revision >= put.at.revision) {
+                changed_later.insert(key_digest(deletion.kv.key));
+            }
+
+            // Before its first version, a key has only records that a deletion has superseded.
+            let key = key_digest(put.kv.key);
+            let is_current = match put.kv.version {
+                1 => !changed_later.contains(&key),
+                _ => changed_later.insert(key),
+            };
+            if is_current && let Some(content) = put.content {
+                revisions.set(content, put.kv.mod_revision);
+            }
+        }
+        revisions
     }
 
     /// The number of the last entry.
@@ -316,16 +388,19 @@ impl Writes {
     }
 
     /// The records that only one entry can have written, and the end of the log.
-    fn pins(&self, records: &[Found<'_>], newest: i64) -> Vec<Pin> {
-        let mut seen: HashMap<u64, u64> = HashMap::with_capacity(records.len());
-        records.iter().for_each(|record| *seen.entry(record.content).or_default() += 1);
-        let single = |record: &Found<'_>| {
-            let [number] = *self.by_content.get(&record.content)?.as_slice() else { return None };
+    fn pins(&self, records: &[StoredRecord<'_>], newest: i64) -> Vec<Pin> {
+        let mut record_counts = self.contents.table(0_u8);
+        for content in records.iter().filter_map(|record| record.content) {
+            record_counts.set(content, record_counts.get(content).saturating_add(1));
+        }
+        let single = |record: &StoredRecord<'_>| {
+            let content = record.content?;
+            let [number] = *self.contents.writers(content) else { return None };
             // A put that keeps the old value or lease can repeat the content of another entry.
-            let is_single = seen.get(&record.content) == Some(&1)
+            let is_single = record_counts.get(content) == 1
                 && (self.by_key.is_empty()
-                    || !self.by_key.contains_key(&digest(record.key, 0, &[])));
-            is_single.then_some(Pin { revision: record.revision, number })
+                    || !self.by_key.contains_key(&key_digest(record.kv.key)));
+            is_single.then_some(Pin { revision: record.revision(), number })
         };
         let mut pins: Vec<Pin> = parallel::filter_map(records, single);
         pins.dedup_by_key(|pin| pin.revision);
@@ -354,9 +429,8 @@ impl Writes {
     }
 
     /// Whether the log has puts for the key of `record`, but none with its content.
-    fn has_only_other_values(&self, record: &Found<'_>) -> bool {
-        !self.by_content.contains_key(&record.content)
-            && self.keys.contains(&digest(record.key, 0, &[]))
+    fn has_only_other_values(&self, record: &StoredRecord<'_>) -> bool {
+        record.content.is_none() && self.unmatched_keys.contains(&key_digest(record.kv.key))
     }
 
     /// Describes the revisions that the db lacks: a put without a condition always creates one.
@@ -388,15 +462,26 @@ impl Writes {
         mut outcomes: Outcomes<'s, 'a>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
+        current_revision: impl Fn(ContentId) -> i64,
     ) -> Result<Outcomes<'s, 'a>, mvcc::Error> {
         let mut pinned = Vec::from_iter(
             pins.iter().filter_map(|pin| Some((self.place(pin.number)?, pin.revision))),
         );
-        for (place, (logged, single)) in entries.iter().zip(&self.single).enumerate().rev() {
+        // For a few single puts, decoding them is cheaper than finding all current revisions.
+        let has_transactions = self.plain_puts_of_entry.iter().any(|puts| puts.len() > 1);
+        for (place, (logged, puts)) in
+            entries.iter().zip(&self.plain_puts_of_entry).enumerate().rev()
+        {
             // A wrong pin has a revision from before the log, so it is a lower bound too.
             let least = pinned.last().map_or(0, |(_, revision)| *revision);
             let is_pinned = pinned.pop_if(|(at, _)| *at == place).is_some();
-            if !single.is_some_and(|key| outcomes.skips(key, is_pinned)) {
+            let is_skipped = match &self.plain_puts[puts.clone()] {
+                [] => false,
+                [put] if outcomes.skips(put.key, is_pinned) => true,
+                [_] if !has_transactions => false,
+                puts => outcomes.skips_transaction(puts, |id| current_revision(id) >= least),
+            };
+            if !is_skipped {
                 outcomes.visit(&logged.entry, least)?;
             }
         }
@@ -449,7 +534,7 @@ impl Writes {
     fn unrepeated(
         &self,
         space: &KeySpace<'_>,
-        records: &[Found<'_>],
+        records: &[StoredRecord<'_>],
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
     ) -> Option<Finding> {
@@ -460,15 +545,16 @@ impl Writes {
         let from =
             [&start].into_iter().chain(pins).find(|pin| pin.revision >= space.compact_revision());
         let from = from.filter(|_| !self.certain.is_empty() && space.form() == ValueForm::Bytes)?;
-        let mut stored = HashMap::<u64, usize>::new();
-        for record in records.iter().filter(|it| it.revision > from.revision) {
-            if let Some(Numbers::Many(_)) = self.by_content.get(&record.content) {
-                *stored.entry(record.content).or_default() += 1;
+        let mut stored = HashMap::<ContentId, usize>::new();
+        for record in records.iter().filter(|it| it.revision() > from.revision) {
+            if let Some(content) = record.content.filter(|id| self.contents.writers(*id).len() > 1)
+            {
+                *stored.entry(content).or_default() += 1;
             }
         }
         let is_certain = |it: &&i64| **it > from.number && self.certain.binary_search(it).is_ok();
         let surplus = stored.iter().filter_map(|(content, count)| {
-            self.by_content.get(content)?.as_slice().iter().filter(is_certain).nth(*count)
+            self.contents.writers(*content).iter().filter(is_certain).nth(*count)
         });
         let index = entries.get(self.place(*surplus.min()?)?)?.entry.index;
         let message = format!(
@@ -480,23 +566,23 @@ impl Writes {
     /// The `records` that certainly differ from what the log wrote. Before the sure pins, only a run of zeros shows that.
     fn damaged<'r>(
         &self,
-        records: &'r [Found<'r>],
+        records: &'r [StoredRecord<'r>],
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
-    ) -> Vec<(&'r Found<'r>, Between)> {
+    ) -> Vec<(&'r StoredRecord<'r>, Between)> {
         let sure = self.sure(pins);
         let later = self.differing(records.iter(), sure);
-        let end = later.first().map_or(i64::MAX, |(record, _)| record.revision);
+        let end = later.first().map_or(i64::MAX, |(record, _)| record.revision());
         let end = sure.first().map_or(end, |pin| pin.revision.min(end));
         let earlier = records.iter().filter(|it| {
-            it.revision < end && has_zeros(it.kv.value) && self.has_only_other_values(it)
+            it.revision() < end && has_zeros(it.kv.value) && self.has_only_other_values(it)
         });
         let mut found = self.early(earlier, sure, entries);
         found.retain(|(record, numbers)| {
             let requests = (numbers.from()..=numbers.to())
                 .filter_map(|it| entries.get(self.place(it)?)?.request());
             requests
-                .flat_map(|it| puts(&it, record.key, None))
+                .flat_map(|it| puts(&it, record.kv.key, None))
                 .any(|put| is_zeroed(record.kv.value, &put.value))
         });
         found.into_iter().rev().chain(later).collect()
@@ -505,7 +591,7 @@ impl Writes {
     /// Counts and names the `records` that the log wrote with another content.
     fn changed<'r>(
         &self,
-        records: impl Iterator<Item = &'r Found<'r>>,
+        records: impl Iterator<Item = &'r StoredRecord<'r>>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
     ) -> Option<(u64, String)> {
@@ -515,31 +601,31 @@ impl Writes {
     /// The `records` before the first pin whose key an entry there puts. They come from the log unless that entry was refused.
     fn early<'r>(
         &self,
-        records: impl DoubleEndedIterator<Item = &'r Found<'r>>,
+        records: impl DoubleEndedIterator<Item = &'r StoredRecord<'r>>,
         pins: &[Pin],
         entries: &[LoggedEntry<'_>],
-    ) -> Vec<(&'r Found<'r>, Between)> {
+    ) -> Vec<(&'r StoredRecord<'r>, Between)> {
         let Some(first) = pins.first() else { return Vec::new() };
-        let between = |record: &'r Found<'r>| {
-            let before = Pin { revision: record.revision.saturating_sub(1), number: 0 };
-            let numbers = Between { before, revision: record.revision, after: *first };
-            self.entry_of(record.key, numbers.from(), numbers.to(), entries)
+        let between = |record: &'r StoredRecord<'r>| {
+            let before = Pin { revision: record.revision().saturating_sub(1), number: 0 };
+            let numbers = Between { before, revision: record.revision(), after: *first };
+            self.entry_of(record.kv.key, numbers.from(), numbers.to(), entries)
                 .map(|_| (record, numbers))
         };
         // Each of them may search all entries.
-        let nearest = records.filter(|record| record.revision < first.revision).rev().take(NAMED);
+        let nearest = records.filter(|record| record.revision() < first.revision).rev().take(NAMED);
         nearest.filter_map(between).collect()
     }
 
     fn named(
         &self,
-        differing: &[(&Found<'_>, Between)],
+        differing: &[(&StoredRecord<'_>, Between)],
         entries: &[LoggedEntry<'_>],
     ) -> Option<(u64, String)> {
         let named = differing.iter().take(NAMED).map(|(record, numbers)| {
-            let entry = self.entry_of(record.key, numbers.from(), numbers.to(), entries);
+            let entry = self.entry_of(record.kv.key, numbers.from(), numbers.to(), entries);
             let entry = entry.map(|index| format!(" (entry {index})")).unwrap_or_default();
-            format!("{} at revision {}{entry}", record.key.escape_ascii(), record.revision)
+            format!("{} at revision {}{entry}", record.kv.key.escape_ascii(), record.revision())
         });
         let count = differing.len() as u64;
         (count > 0).then(|| (count, first_of(count, &named.collect::<Vec<_>>())))
@@ -548,23 +634,29 @@ impl Writes {
     /// The `records` that the log wrote with another content, each with the entries that can have written it.
     fn differing<'r>(
         &self,
-        records: impl Iterator<Item = &'r Found<'r>>,
+        records: impl Iterator<Item = &'r StoredRecord<'r>>,
         pins: &[Pin],
-    ) -> Vec<(&'r Found<'r>, Between)> {
+    ) -> Vec<(&'r StoredRecord<'r>, Between)> {
         let Some(first) = pins.first() else { return Vec::new() };
         // At least as many revisions before this one come from the log.
         let certain = self.certain_before(first.number);
         let start =
             Pin { revision: first.revision.saturating_sub(certain).saturating_sub(1), number: 0 };
-        let differs = |record: &'r Found<'r>| {
-            let next = pins.partition_point(|pin| pin.revision < record.revision);
+        let differs = |record: &'r StoredRecord<'r>, next: usize| {
             let before = next.checked_sub(1).and_then(|place| pins.get(place)).unwrap_or(&start);
             let numbers =
-                Between { before: *before, revision: record.revision, after: *pins.get(next)? };
+                Between { before: *before, revision: record.revision(), after: *pins.get(next)? };
             (!self.has(record, numbers.from(), numbers.to())).then_some((record, numbers))
         };
-        let records = Vec::from_iter(records.filter(|record| record.revision > start.revision));
-        parallel::filter_map(&records, |record| differs(record))
+        let records = Vec::from_iter(records.filter(|record| record.revision() > start.revision));
+        let revisions = Vec::from_iter(records.chunk_by(|a, b| a.revision() == b.revision()));
+        let differing = parallel::filter_map(&revisions, |records| {
+            let revision = records.first()?.revision();
+            let next = pins.partition_point(|pin| pin.revision < revision);
+            let found = Vec::from_iter(records.iter().filter_map(|record| differs(record, next)));
+            (!found.is_empty()).then_some(found)
+        });
+        differing.into_iter().flatten().collect()
     }
 
     /// How many entries before the one with this number certainly created a revision.
@@ -578,14 +670,13 @@ impl Writes {
     }
 
     /// Whether one of the entries `from` to `to` can have written the record.
-    fn has(&self, record: &Found<'_>, from: i64, to: i64) -> bool {
-        let is_in = |numbers: &Numbers| {
-            let numbers = numbers.as_slice();
+    fn has(&self, record: &StoredRecord<'_>, from: i64, to: i64) -> bool {
+        let is_in = |numbers: &[i64]| {
             let next = numbers.get(numbers.partition_point(|number| *number < from));
             next.is_some_and(|number| *number <= to)
         };
-        self.by_content.get(&record.content).is_some_and(is_in)
-            || self.by_key.get(&digest(record.key, 0, &[])).is_some_and(is_in)
+        record.content.is_some_and(|content| is_in(self.contents.writers(content)))
+            || self.by_key.get(&key_digest(record.kv.key)).is_some_and(|it| is_in(it.as_slice()))
     }
 
     /// The raft index of the last one of the entries `from` to `to` that wrote `key`.
@@ -603,30 +694,51 @@ impl Writes {
 mod tests {
     use super::*;
 
-    /// A record of `key`, whose value is its name.
-    fn found(revision: i64, key: &'static str) -> Found<'static> {
-        let key = key.as_bytes();
-        let at = RecordKey {
-            revision: crate::keyspace::schema::Revision { main: revision, sub: 0 },
-            tombstone: false,
-        };
-        Found { revision, key, content: digest(key, 0, key), at, kv: KeyValueRef::default() }
-    }
-
     /// A log whose entries try to write one of `keys` each.
-    fn log(keys: &[&'static str]) -> Writes {
-        let numbered = keys.iter().zip(1..);
-        Writes {
-            places: (0..keys.len()).collect(),
-            by_content: numbered
-                .map(|(key, at)| (found(0, key).content, Numbers::One(at)))
-                .collect(),
-            ..Writes::default()
+    fn log(keys: &[&str]) -> Writes {
+        let mut writes = Writes { places: (0..keys.len()).collect(), ..Writes::default() };
+        for (key, number) in keys.iter().zip(1..) {
+            writes.contents.insert(digest(key.as_bytes(), 0, &[]), number);
         }
+        writes
     }
 
-    fn pinned(writes: &Writes, records: &[Found<'_>], newest: i64) -> Vec<(i64, i64)> {
-        writes.pins(records, newest).iter().map(|pin| (pin.revision, pin.number)).collect()
+    fn found(revision: i64, key: &'static str) -> StoredRecord<'static> {
+        let revision = crate::keyspace::schema::Revision { main: revision, sub: 0 };
+        let kv = KeyValueRef {
+            key: key.as_bytes(),
+            mod_revision: revision.main,
+            version: 1,
+            ..KeyValueRef::default()
+        };
+        StoredRecord { content: None, at: RecordKey { revision, tombstone: false }, kv }
+    }
+
+    fn looked_up<'a>(writes: &Writes, records: &[StoredRecord<'a>]) -> Vec<StoredRecord<'a>> {
+        let content = |key| writes.contents.find(digest(key, 0, &[]));
+        records.iter().map(|it| StoredRecord { content: content(it.kv.key), ..*it }).collect()
+    }
+
+    fn pinned(writes: &Writes, records: &[StoredRecord<'_>], newest: i64) -> Vec<(i64, i64)> {
+        let pins = writes.pins(&looked_up(writes, records), newest);
+        pins.iter().map(|pin| (pin.revision, pin.number)).collect()
+    }
+
+    #[test]
+    fn a_content_is_current_until_its_key_is_written_or_deleted() {
+        let writes = log(&["recreated", "deleted", "overwritten"]);
+        let mut puts = looked_up(
+            &writes,
+            &[found(3, "recreated"), found(4, "deleted"), found(5, "overwritten")],
+        );
+        puts.push(found(6, "overwritten"));
+        puts[3].kv.version = 2;
+
+        let current =
+            writes.current_revisions(&puts, &[found(2, "recreated"), found(7, "deleted")]);
+
+        let revisions = puts.iter().filter_map(|put| Some(current.get(put.content?)));
+        assert_eq!(Vec::from_iter(revisions), [3, -1, -1]);
     }
 
     #[test]
@@ -651,7 +763,7 @@ mod tests {
     fn a_put_that_keeps_the_value_is_not_taken_for_the_entry_that_wrote_it() {
         let mut writes = log(&["kept", "a", "b"]);
         writes.places.push(3);
-        writes.by_key.insert(digest(b"kept", 0, &[]), Numbers::One(4));
+        writes.by_key.insert(key_digest(b"kept"), EntryNumbers::One(4));
         let records = [found(12, "a"), found(13, "b"), found(14, "kept")];
         assert_eq!(pinned(&writes, &records, 14), [(12, 2), (13, 3), (15, 5)]);
     }

@@ -12,6 +12,7 @@
 
 mod admission;
 mod asked;
+mod contents;
 pub mod differences;
 pub mod kin;
 pub mod origins;

@@ -12,8 +12,9 @@ use hashbrown::{HashMap, HashSet};
 
 use super::{
     admission::Admission,
+    contents::ContentId,
     ranges::Ranges,
-    writes::{digest, keeps},
+    writes::{keeps, key_digest, prefix_digest},
 };
 use crate::{
     base::collections::{CollectTree, set_of},
@@ -87,8 +88,11 @@ struct Lost {
     absent: Vec<u64>,
 }
 
-fn key_digest(key: &[u8]) -> u64 {
-    digest(key, 0, &[])
+/// The digests of a put that depends neither on the old record nor on a lease.
+pub(super) struct PlainPut {
+    pub key: u64,
+    pub prefix: u64,
+    pub content: ContentId,
 }
 
 impl<'s, 'a> Outcomes<'s, 'a> {
@@ -121,6 +125,24 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         }
         self.written.extend(is_stored.then_some(key));
         self.written.contains(&key)
+    }
+
+    /// Visits a transaction of plain `puts` without decoding it. That is enough if each put has
+    /// written the current record of its key, or a later entry has.
+    pub(super) fn skips_transaction(
+        &mut self,
+        puts: &[PlainPut],
+        is_current: impl Fn(ContentId) -> bool,
+    ) -> bool {
+        let is_explained =
+            |put: &PlainPut| is_current(put.content) || self.written.contains(&put.key);
+        if self.admission.is_undecided() || !puts.iter().all(is_explained) {
+            return false;
+        }
+
+        self.written.extend(puts.iter().map(|put| put.key));
+        self.prefixes.1.extend(puts.iter().map(|put| put.prefix));
+        true
     }
 
     /// Visits the entry before the one that was visited last. It cannot have made a revision below `least`.
@@ -255,9 +277,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         };
         self.leased.extend((put.lease != 0 || put.ignore_lease).then(|| key_digest(&put.key)));
         let prefixes = if put.lease == 0 { &mut self.prefixes.1 } else { &mut self.prefixes.0 };
-        prefixes.insert(key_digest(
-            put.key.rsplitn(2, |byte| *byte == b'/').nth(1).unwrap_or_default(),
-        ));
+        prefixes.insert(prefix_digest(&put.key));
         let is_last = match self.before(&put.key)? {
             None => false,
             Some(None) => put.ignore_lease || self.revoked.contains_key(&put.lease),
@@ -371,6 +391,24 @@ impl<'s, 'a> Outcomes<'s, 'a> {
 mod tests {
     use super::*;
     use crate::keyspace::mvcc::sketch::{db, entries};
+
+    #[test]
+    fn a_transaction_is_skipped_only_if_every_put_is_current_or_overwritten() {
+        let store = Store::new(db("a=1 b=2"));
+        let mut outcomes = Outcomes::new(&store, true).unwrap();
+        let mut contents = super::super::contents::LoggedContents::default();
+        let puts = [key_digest(b"a"), key_digest(b"b")].map(|key| PlainPut {
+            key,
+            prefix: 0,
+            content: contents.insert(key, 1),
+        });
+        let is_first_put = |content| content == puts[0].content;
+
+        assert!(!outcomes.skips_transaction(&puts, is_first_put));
+
+        outcomes.visit(&entries(6, "b=2")[0], 0).unwrap();
+        assert!(outcomes.skips_transaction(&puts, is_first_put));
+    }
 
     #[test]
     fn a_write_is_lost_only_if_the_server_cannot_have_refused_it() {

@@ -13,6 +13,15 @@ pub fn digest(key: &[u8], lease: i64, value: &[u8]) -> u64 {
     XxHash3_64::oneshot([part(key), lease.to_le_bytes(), part(value)].as_flattened())
 }
 
+pub(super) fn key_digest(key: &[u8]) -> u64 {
+    XxHash3_64::oneshot(key)
+}
+
+/// A digest of the part of `key` before its last slash.
+pub(super) fn prefix_digest(key: &[u8]) -> u64 {
+    key_digest(key.rsplitn(2, |byte| *byte == b'/').nth(1).unwrap_or_default())
+}
+
 /// Whether `put` keeps the old value or lease, so that the log does not show its record.
 pub fn keeps(put: &PutRequest) -> bool {
     put.ignore_value || put.ignore_lease
