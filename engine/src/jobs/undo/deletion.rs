@@ -6,7 +6,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::clock::Bounds,
-    input::member::{Options, Unpack, WalFacts},
+    input::member::{Opened, Options, Unpack, WalFacts},
     input::wal_changes::{Effect, Outcome, WalChanges, Write, WriteKind},
     jobs::{ask, keys::Which},
     keyspace::snapshot::Depth,
@@ -97,6 +97,10 @@ pub fn deletion(
     let reading = Options { depth: Depth::Small, ..reading.needing(Unpack::Records) };
     let found = ask(path, &reading, progress, |input| {
         let Some(report) = input.report() else { return Ok(None) };
+        if !wal_may_put(input, which) {
+            return Ok(None);
+        }
+
         let wal = WalChanges::read(input, progress)?;
         let last = wal.deleted_keys().iter().rev().find_map(|deleted| {
             let index = deleted.deleted_by.filter(|index| *index <= report.applied_to())?;
@@ -125,6 +129,23 @@ pub fn deletion(
         }))
     });
     Ok(found?.answer)
+}
+
+/// Searches the bytes of the WAL, which is much faster than inferring what its requests did.
+fn wal_may_put(input: &Opened, which: &Which) -> bool {
+    let mut needle = Vec::new();
+    match which {
+        // In a request, the length comes before the key. So longer keys rarely match.
+        Which::Key(key) => {
+            prost::encoding::encode_varint(key.len() as u64, &mut needle);
+            needle.extend(key);
+        }
+        Which::Prefix(prefix) => needle.extend(prefix),
+    }
+
+    let files = input.whole.as_deref().unwrap_or(input).raft_files();
+    let mut segments = files.into_iter().flat_map(|files| files.segments());
+    segments.any(|segment| memchr::memmem::find(segment.bytes, &needle).is_some())
 }
 
 fn is_prefix(key: &[u8], end: &[u8]) -> bool {
