@@ -57,6 +57,19 @@ impl<'a> Raw<'a> {
     }
 }
 
+/// Returns `one < other`. Most keys are revisions, which it compares without calling `memcmp`.
+#[inline]
+pub(crate) fn is_less(one: &[u8], other: &[u8]) -> bool {
+    let start = |key: &[u8]| {
+        let (first, rest) = key.split_first_chunk()?;
+        Some((u128::from_be_bytes(*first), *rest.first()?))
+    };
+    match start(one).zip(start(other)) {
+        Some((one, other)) if one != other => one < other,
+        _ => one < other,
+    }
+}
+
 /// Whether all `bytes` are zero. Unlike a loop, a comparison is fast in an unoptimised build too.
 pub(crate) fn is_zeroed(bytes: &[u8]) -> bool {
     static ZEROS: [u8; 4096] = [0; 4096];

@@ -4,7 +4,7 @@
 use crate::{
     base::parallel,
     base::{crc32c::Crc32c, progress::Progress},
-    formats::bolt::{self, Bucket, Db, Leaf, ReadError, walk::Subtree},
+    formats::bolt::{self, Bucket, Db, Item, Leaf, ReadError, walk::Subtree},
 };
 
 /// Computes etcd's status hash, and the number of key-value pairs in all buckets. The hash covers every pair.
@@ -88,6 +88,45 @@ impl Sum {
         self.crc.update(key);
         self.crc.update(value);
         self.entries += 1;
+    }
+}
+
+/// Adds some of the pairs of a leaf to a [`Sum`]. A checksum is slow on short pieces, so adjacent
+/// pairs are added together.
+pub(crate) struct LeafSelection<'a> {
+    /// The keys and values that are neither added nor skipped yet, if they lie in one piece.
+    rest: Option<&'a [u8]>,
+    selected_bytes: usize,
+}
+
+impl<'a> LeafSelection<'a> {
+    pub fn new(leaf: &Leaf<'a>) -> Result<Self, bolt::Error> {
+        Ok(Self { rest: leaf.packed()?, selected_bytes: 0 })
+    }
+
+    /// Selects the next item of the leaf.
+    #[inline]
+    pub fn select(&mut self, item: &Item<'_>, sum: &mut Sum) {
+        if self.rest.is_none() {
+            return sum.add(item.key, item.value);
+        }
+        self.selected_bytes += item.key.len() + item.value.len();
+        sum.entries += 1;
+    }
+
+    /// Leaves out the next item of the leaf. Afterwards `sum` has all selected pairs.
+    pub fn skip(&mut self, item: &Item<'_>, sum: &mut Sum) {
+        self.flush(sum);
+        self.rest = self.rest.and_then(|rest| rest.get(item.key.len() + item.value.len()..));
+    }
+
+    pub fn flush(&mut self, sum: &mut Sum) {
+        let selected_bytes = std::mem::take(&mut self.selected_bytes);
+        if selected_bytes > 0
+            && let Some(selected) = self.rest.as_mut().and_then(|it| it.split_off(..selected_bytes))
+        {
+            sum.crc.update(selected);
+        }
     }
 }
 

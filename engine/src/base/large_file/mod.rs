@@ -232,12 +232,19 @@ impl<'f> Bulk<'f> {
         Ok(())
     }
 
-    /// Writes the first [`STEP`] bytes straight from the caller's memory, if the route allows it. Returns whether it did.
-    fn write_uncopied(&mut self, bytes: &[u8]) -> io::Result<bool> {
-        let Some(piece) = bytes.get(..STEP) else { return Ok(false) };
+    /// Writes `bytes` at `offset`. Whatever lies between the earlier writes and this one is a hole.
+    pub(crate) fn write_all_at(&mut self, bytes: &[u8], offset: u64) -> io::Result<()> {
+        if offset != self.offset.saturating_add(self.filled as u64) {
+            self.seek(SeekFrom::Start(offset))?;
+        }
+        if self.write_uncopied(bytes)? { Ok(()) } else { self.write_all(bytes) }
+    }
+
+    /// Writes `piece` straight from the caller's memory, if the route allows it. Returns whether it did.
+    fn write_uncopied(&mut self, piece: &[u8]) -> io::Result<bool> {
         let offset = self.offset.saturating_add(self.filled as u64);
-        let end = offset.saturating_add(STEP as u64);
-        let is_aligned = [piece.as_ptr().addr() as u64, self.offset, offset]
+        let end = offset.saturating_add(piece.len() as u64);
+        let is_aligned = [piece.as_ptr().addr() as u64, self.offset, offset, end]
             .iter()
             .all(|at| at.is_multiple_of(ALIGNMENT as u64));
         if !(self.direct || self.cached)
@@ -258,7 +265,7 @@ impl<'f> Bulk<'f> {
             Err(error) => return Err(error),
         }
         if self.cached {
-            begin_writeback(self.file, offset, STEP as u64);
+            begin_writeback(self.file, offset, piece.len() as u64);
         }
         Ok(true)
     }
@@ -309,7 +316,9 @@ impl<'f> Bulk<'f> {
 
 impl Write for Bulk<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.write_uncopied(bytes)? {
+        if let Some(piece) = bytes.get(..STEP)
+            && self.write_uncopied(piece)?
+        {
             return Ok(STEP);
         }
         let (filled, full) = (self.filled, self.piece_bytes());

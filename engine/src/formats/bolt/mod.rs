@@ -13,6 +13,7 @@ pub mod bucket;
 pub mod check;
 pub mod db;
 mod error;
+pub(crate) mod free_runs;
 pub mod freelist;
 pub mod layout;
 pub mod map;

@@ -30,6 +30,7 @@ use crate::{
         reading::json,
         writing::{manifest_facts, scratch_for},
     },
+    keyspace::mvcc::rules::ScanStorage,
     keyspace::snapshot::{self, Check, CheckStatus, Statuses, Verification},
     recovery::diagnose::{
         AGAINST_WAL, check_files, log_findings, stray_warnings, unopenable_db_beside_wal, unopened,
@@ -357,7 +358,7 @@ fn of_content(
                 passes,
                 &input.image(),
                 Limits::default(),
-                scratch.as_ref(),
+                ScanStorage { scratch: scratch.as_ref(), obsolete: None },
                 progress,
             )
             .map_err(|error| input.explain(error))?

@@ -4,6 +4,8 @@ mod checked;
 mod handover;
 mod outlined;
 mod running;
+#[cfg(test)]
+mod tests;
 
 use std::{
     cell::Cell,

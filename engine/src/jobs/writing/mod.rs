@@ -30,6 +30,7 @@ pub use removed::Removed;
 pub use restoring::{restore_error, restore_plan};
 pub(super) use scratch::{existing_above, scratch_for};
 pub use scratch::{scratch, unnamed};
+pub(crate) use source::verified_with;
 pub use source::{findings, findings_on_disk, sources, verified};
 pub use target::{
     directory, file_target, new_directory, refuse_dry_stream, report_remains, target, write_small,

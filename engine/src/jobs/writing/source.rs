@@ -7,9 +7,11 @@ use crate::{
     base::limits::Limits,
     base::progress::Progress,
     error::{Error, Hint},
+    formats::bolt::Passes,
     input::member,
     jobs::Input,
-    keyspace::snapshot::{self, Image, Verification, verify_spilling},
+    keyspace::mvcc::rules::ScanStorage,
+    keyspace::snapshot::{self, Image, Verification, verify_in},
     recovery::diagnose::cut_wal_warning,
 };
 
@@ -31,7 +33,17 @@ pub fn verified(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    let verified = verify_spilling(image, Limits::default(), scratch, progress);
+    verified_with(input, image, ScanStorage { scratch, obsolete: None }, progress)
+}
+
+/// Like [`verified`], and can also collect the obsolete records.
+pub(crate) fn verified_with(
+    input: &Input,
+    image: &Image<'_>,
+    storage: ScanStorage<'_>,
+    progress: &dyn Progress,
+) -> Result<Verification, Error> {
+    let verified = verify_in(Passes::Several, image, Limits::default(), storage, progress);
     let mut verification = verified.map_err(|error| input.explain(error))?;
     input.settle()?;
     verification.findings.retain(is_no_note);

@@ -4,12 +4,15 @@
 //! Whenever records are dropped, the history is marked as compacted, as a server does it. So a client that watches from
 //! an older revision gets an error instead of silently missing the dropped records.
 
-use std::{borrow::Cow, collections::BTreeMap};
+use std::{borrow::Cow, collections::BTreeMap, marker::PhantomData};
 
 use prost::Message as _;
 use serde::{Serialize, Serializer};
 
-use super::{Error, KeyIndex, KeyName, KeySpace, Record, index::RecordRef, is_readable};
+use super::{
+    Error, KeyIndex, KeyName, KeySpace, ObsoleteRecords, Record,
+    index::{ConfirmedIndex, RecordRef},
+};
 use crate::{
     base::collections::{CollectTree, SharedSort},
     base::progress::Progress,
@@ -104,8 +107,12 @@ pub struct Cut<'a> {
     is_raised: bool,
     keys: Prefixes,
     orphans: LeaseOrphans,
-    /// The newest record of every key at `compaction` or at `revision`. `None` if it is not needed.
-    index: Option<KeyIndex<'a>>,
+    /// The records that are obsolete at `compaction` or at `revision`, if that is needed.
+    obsolete: Option<ObsoleteRecords>,
+    /// Whether the cut keeps exactly the records that are not obsolete, and changes none of them.
+    drops_only_obsolete: bool,
+    /// The positions in `obsolete` belong to one file.
+    file: PhantomData<&'a [u8]>,
     leases: LeaseUse,
     summary: CutSummary,
 }
@@ -151,15 +158,43 @@ impl<'a> Cut<'a> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         Ok(Self {
-            revision: space.current_revision(),
             compaction: Some(space.compactable(to)?),
+            obsolete: Some(ConfirmedIndex::build(space.bucket(), to, progress)?.obsolete),
+            ..Self::up_to(space.current_revision())
+        })
+    }
+
+    /// Like [`Cut::live`] for all keys, but without a scan. A verification of `space` has filled
+    /// `obsolete`, counted the `live_keys`, and found all their leases.
+    pub(crate) fn from_verification(
+        space: &KeySpace<'a>,
+        obsolete: ObsoleteRecords,
+        live_keys: u64,
+    ) -> Option<Self> {
+        (!obsolete.has_collision()).then(|| Self {
+            compaction: Some(space.current_revision()),
+            is_raised: true,
+            obsolete: Some(obsolete),
+            drops_only_obsolete: true,
+            summary: CutSummary { keys_kept: Some(live_keys), ..CutSummary::default() },
+            ..Self::up_to(space.current_revision())
+        })
+    }
+
+    /// Keeps all records up to `revision`.
+    fn up_to(revision: i64) -> Self {
+        Self {
+            revision,
+            compaction: None,
             is_raised: false,
             keys: Prefixes::default(),
             orphans: LeaseOrphans::Keep,
-            index: Some(KeyIndex::build_confirmed(space.bucket(), to, progress)?),
+            obsolete: None,
+            drops_only_obsolete: false,
+            file: PhantomData,
             leases: LeaseUse::new(),
             summary: CutSummary::default(),
-        })
+        }
     }
 
     /// Selects `part` of `space`, which must belong to `store`.
@@ -192,25 +227,32 @@ impl<'a> Cut<'a> {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let revision = space.readable(part.revision)?;
-        let index = KeyIndex::build_confirmed(space.bucket(), revision, progress)?;
+        let ConfirmedIndex { index, obsolete } =
+            ConfirmedIndex::build(space.bucket(), revision, progress)?;
+        // The record of the new bump supersedes that of an earlier one.
+        if is_raised && let Some(earlier_bump) = index.bump_record() {
+            obsolete.insert(earlier_bump);
+        }
+
         let mut cut = Self {
-            revision,
-            compaction: None,
             is_raised,
             keys: part.keys.clone(),
             orphans: part.orphans,
-            index: None,
-            leases: LeaseUse::new(),
-            summary: CutSummary::default(),
+            ..Self::up_to(revision)
         };
         cut.look_at_live(store, &index)?;
+
         let orphans = !cut.summary.orphans.is_empty();
         // Dropping keys requires a compaction; see the module.
         let drops =
             is_raised || !cut.keys.is_empty() || (orphans && cut.orphans == LeaseOrphans::DropKeys);
         cut.compaction = drops.then_some(revision);
         let detaches = orphans && cut.orphans == LeaseOrphans::Detach;
-        cut.index = (drops || detaches).then_some(index);
+        cut.obsolete = (drops || detaches).then_some(obsolete);
+        cut.drops_only_obsolete = is_raised
+            && revision == space.current_revision()
+            && cut.keys.is_empty()
+            && (!orphans || cut.orphans == LeaseOrphans::Keep);
         Ok(cut)
     }
 
@@ -282,21 +324,29 @@ impl<'a> Cut<'a> {
     ///
     /// # Errors
     /// If it is not a valid record.
+    #[inline]
     pub fn decide(&self, item: &Item<'a>) -> Result<Decision<'a>, Error> {
+        match self.obsolete.as_ref().filter(|_| self.drops_only_obsolete) {
+            Some(obsolete) if obsolete.contains(item) => Ok(Decision::Drop),
+            Some(_) => Ok(Decision::Keep(Cow::Borrowed(item.value))),
+            None => self.decide_by_content(item),
+        }
+    }
+
+    fn decide_by_content(&self, item: &Item<'a>) -> Result<Decision<'a>, Error> {
         let key = Record::key_of(item)?;
         let main = key.revision.main;
         let stays = Decision::Keep(Cow::Borrowed(item.value));
         if main > self.revision {
             return Ok(Decision::Drop);
         }
-        let Some(index) = &self.index else { return Ok(stays) };
+        let Some(obsolete) = &self.obsolete else { return Ok(stays) };
         let record = Record::decode(item)?;
         if !self.keys.chooses(record.kv.key) {
             return Ok(Decision::Drop);
         }
-        let newest = !key.tombstone && index.is_live(item, &record);
-        // The record of the new bump supersedes that of an earlier one.
-        if self.is_raised && !(newest && is_readable(record.kv.key)) {
+        let newest = !obsolete.contains(item);
+        if self.is_raised && !newest {
             return Ok(Decision::Drop);
         }
         if self.compaction.is_some_and(|compaction| {

@@ -15,6 +15,7 @@ mod spill;
 mod table;
 
 pub(super) use backwards::Marked;
+pub(super) use confirmed::ConfirmedIndex;
 pub(crate) use spill::sum_live;
 pub(super) use spill::{AT_ONCE, Stopped, Words, watch_spilled};
 
@@ -219,6 +220,10 @@ pub(super) trait Watch<'a>: Send {
     fn first(&mut self, _: &Record<'a>) {}
     /// Called for two successive records of a key.
     fn pair(&mut self, _previous: &Record<'a>, _next: &Record<'a>) {}
+    /// Called for all successive records with the same fingerprint, also if they are valid.
+    fn supersede(&self, _: &Bucket<'a>, _older: RecordRef, _newer: RecordRef) -> Result<(), Error> {
+        Ok(())
+    }
     /// Called for an element that is not a valid record. By default, this stops with an error.
     fn undecodable(&mut self, item: &Item<'a>, error: RecordError) -> Result<(), Error> {
         Err(Error::Record { place: super::record::place(item), error })
@@ -403,11 +408,9 @@ impl<'a, K: Copy + Default + Send + Sync> KeyIndex<'a, K> {
         Ok(self.live - u64::from(self.get(b"")?.is_some()))
     }
 
-    /// Whether `item`, which contains `record`, is the newest record of a live key.
-    pub(super) fn is_live(&self, item: &Item<'_>, record: &Record<'_>) -> bool {
-        self.slot(record.kv.key).is_some_and(|slot| {
-            !record.key.tombstone && slot.place() == RecordRef::new(item, record)
-        })
+    /// The position of the empty record that the last revision bump has left.
+    pub(super) fn bump_record(&self) -> Option<RecordRef> {
+        self.slot(b"").map(Slot::place)
     }
 
     fn slot(&self, key: &[u8]) -> Option<&Slot<K>> {
@@ -591,7 +594,10 @@ impl<W, K: Copy + Default> Part<W, K> {
                 // Compare the key before the value is decoded. Continue with the part, because in a damaged tree
                 // smaller revisions may follow.
                 let beyond = |key: &RecordKey| key.revision.main > at;
-                if !item.is_bucket() && RecordKey::parse(item.key).as_ref().is_ok_and(beyond) {
+                if at < i64::MAX
+                    && !item.is_bucket()
+                    && RecordKey::parse(item.key).as_ref().is_ok_and(beyond)
+                {
                     watch.beyond(&item)?;
                     continue;
                 }
@@ -681,6 +687,9 @@ fn take<'a, 's, W: Watch<'a, Kept: 's, Link: 's>>(
                 Some(previous) => watch.pair(&record(previous)?, &record(slot)?),
                 None => watch.first(&record(slot)?),
             }
+        }
+        if let Some(previous) = entry.get() {
+            watch.supersede(bucket, previous.place(), slot.place())?;
         }
         entry.set(Slot { kept: W::follow(previous, slot.kept, link), ..*slot });
     }

@@ -7,15 +7,16 @@
 use std::{collections::HashSet, fs::File};
 
 use super::{
-    Error, KeyIndex, KeySpace, Record, Scan,
+    Error, KeyIndex, KeySpace, ObsoleteRecords, Record, Scan,
     index::{AT_ONCE, RecordRef, Stopped, Watch, watch_spilled},
+    is_readable,
     record::place,
     record_summary::RecordSummary,
 };
 use crate::{
     base::finding::{self, Code, Finding, Place, Severity},
     base::progress::Progress,
-    formats::bolt::{Item, PageId},
+    formats::bolt::{Bucket, Item, PageId},
     keyspace::schema::{RecordError, RecordKey, Revision},
 };
 
@@ -52,7 +53,28 @@ pub fn judge(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Judgement, Error> {
-    let new = || Rules::new(space.compact_revision(), max_findings);
+    judge_with(space, leases, max_findings, scan, ScanStorage { scratch, obsolete: None }, progress)
+}
+
+/// Where the scan of a verification may store what it learns.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct ScanStorage<'s> {
+    /// See [`judge`].
+    pub scratch: Option<&'s File>,
+    /// Receives the records that a revision bump drops, which saves the restore a second scan.
+    pub obsolete: Option<&'s ObsoleteRecords>,
+}
+
+pub(crate) fn judge_with(
+    space: &KeySpace<'_>,
+    leases: &HashSet<i64>,
+    max_findings: usize,
+    scan: Scan,
+    storage: ScanStorage<'_>,
+    progress: &dyn Progress,
+) -> Result<Judgement, Error> {
+    let ScanStorage { scratch, obsolete } = storage;
+    let new = || Rules { obsolete, ..Rules::new(space.compact_revision(), max_findings) };
     let leased = |rules: &mut Rules, record: &Record<'_>| {
         lease_of(record, leases).into_iter().for_each(|finding| rules.report(finding));
     };
@@ -117,7 +139,8 @@ fn lease_of(record: &Record<'_>, leases: &HashSet<i64>) -> Option<Finding> {
     Some(Finding::warning(Code::LeaseMissing, Place::Revision { main, sub }, message))
 }
 
-struct Rules {
+struct Rules<'o> {
+    obsolete: Option<&'o ObsoleteRecords>,
     compact: i64,
     max_findings: usize,
     /// The first record that this instance has seen.
@@ -141,9 +164,10 @@ struct Rules {
     worst_dropped: Option<Severity>,
 }
 
-impl Rules {
+impl Rules<'_> {
     fn new(compact: i64, max_findings: usize) -> Self {
         Self {
+            obsolete: None,
             compact,
             max_findings,
             opening: None,
@@ -332,13 +356,28 @@ impl Rules {
     }
 }
 
-impl<'a> Watch<'a> for Rules {
+impl<'a> Watch<'a> for Rules<'_> {
     type Kept = RecordSummary;
     type Link = ();
     const SUCCESSIONS: bool = true;
 
-    fn keep(&mut self, _: &Item<'a>, record: &Record<'a>) -> RecordSummary {
+    #[inline]
+    fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> RecordSummary {
+        if (record.key.tombstone || !is_readable(record.kv.key))
+            && let Some(obsolete) = self.obsolete
+        {
+            obsolete.insert(RecordRef::new(item, record));
+        }
         RecordSummary::of(record, self.compact)
+    }
+
+    fn supersede(
+        &self,
+        bucket: &Bucket<'a>,
+        older: RecordRef,
+        newer: RecordRef,
+    ) -> Result<(), Error> {
+        self.obsolete.map_or(Ok(()), |obsolete| obsolete.insert_superseded(bucket, older, newer))
     }
 
     fn is_valid_successor(previous: Option<RecordSummary>, next: RecordSummary) -> bool {

@@ -7,7 +7,10 @@
 //! memory.
 
 use crate::{
-    base::{limits::Limits, raw::Raw},
+    base::{
+        limits::Limits,
+        raw::{Raw, is_less},
+    },
     formats::bolt::{
         self, Db, PageId,
         bucket::{Root, root_of},
@@ -172,7 +175,7 @@ impl Follower {
         for item in leaf.items() {
             let item = item?;
             // This also refuses empty keys, because an empty key is never greater than another one.
-            if item.key <= last || item.flags & !layout::LEAF_FLAG_BUCKET != 0 {
+            if !is_less(last, item.key) || item.flags & !layout::LEAF_FLAG_BUCKET != 0 {
                 return Err(disorder);
             }
             first = first.or(Some(item.key));

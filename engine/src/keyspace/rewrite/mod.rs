@@ -37,7 +37,7 @@ use crate::{
     },
     keyspace::mvcc::{self, Cut, Decision, ValueForm},
     keyspace::schema::{Store, bucket, meta},
-    keyspace::status_hash::Sum,
+    keyspace::status_hash::{LeafSelection, Sum},
 };
 
 /// Receives the bytes of a file.
@@ -414,6 +414,7 @@ impl Written {
             let leaf = leaf?;
             progress.go_on()?;
             leaf.prefetch();
+            let mut unchanged = LeafSelection::new(&leaf)?;
             for item in leaf.items() {
                 let item = item?;
                 let decision = rewrite.cut().map(|cut| cut.decide(&item)).transpose()?;
@@ -425,13 +426,22 @@ impl Written {
                     (Decision::Keep(record), None) if rewrite.expands() => {
                         new.put(item.key, &vec![0; ValueForm::Locator.record_bytes(&record)])?
                     }
+                    (Decision::Keep(Cow::Borrowed(value)), None) if self.summing => {
+                        unchanged.select(&item, &mut self.sum);
+                        new.put(item.key, value)?;
+                    }
                     (Decision::Keep(value), None) => {
+                        unchanged.skip(&item, &mut self.sum);
                         self.add(item.key, &value);
                         new.put(item.key, &value)?;
                     }
-                    (Decision::Drop, _) => self.removed += 1,
+                    (Decision::Drop, _) => {
+                        unchanged.skip(&item, &mut self.sum);
+                        self.removed += 1;
+                    }
                 }
             }
+            unchanged.flush(&mut self.sum);
             progress.advance(leaf.len_bytes());
         }
         Ok(())

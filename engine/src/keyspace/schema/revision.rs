@@ -85,6 +85,7 @@ impl RecordKey {
     ///
     /// # Errors
     /// If etcd does not write such a key.
+    #[inline]
     pub fn parse(key: &[u8]) -> Result<RecordKey, KeyError> {
         let tombstone = match key.get(REVISION_LEN..) {
             Some([]) => false,

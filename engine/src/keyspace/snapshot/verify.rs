@@ -24,7 +24,10 @@ use crate::{
         check::{self, Regular},
         meta::Meta,
     },
-    keyspace::mvcc::{self, KeySpace, Scan, rules},
+    keyspace::mvcc::{
+        self, KeySpace, Scan,
+        rules::{self, ScanStorage},
+    },
     keyspace::schema::{MetaRecords, Store, auth, bucket, compacted, members, small},
 };
 
@@ -51,7 +54,7 @@ pub fn verify_spilling(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
-    verify_in(Passes::Several, image, limits, scratch, progress)
+    verify_in(Passes::Several, image, limits, ScanStorage { scratch, obsolete: None }, progress)
 }
 
 /// Like [`verify_spilling`]. With [`Passes::One`], the caller does not read the pages again.
@@ -59,7 +62,7 @@ pub(crate) fn verify_in(
     passes: Passes,
     image: &Image<'_>,
     limits: Limits,
-    scratch: Option<&File>,
+    storage: ScanStorage<'_>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
     let db = image.db(limits)?;
@@ -69,7 +72,7 @@ pub(crate) fn verify_in(
         Trailer::Present(stored) => digests(image, stored, &sequential, progress).map(Some),
         Trailer::Absent | Trailer::Odd { .. } => Ok(None),
     };
-    let structure = || structure(&db, &meta, &others, scratch, progress);
+    let structure = || structure(&db, &meta, &others, storage, progress);
     // The scan may wait for the digest. That is safe because `join` begins its first task at once. A digest on all threads comes
     // first instead, because its thread could pick up the scan, and then wait for itself.
     let (digests, structure) = match image.hints.is_empty() {
@@ -244,7 +247,7 @@ pub fn verify_records(
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Interrupted> {
     let mut verification = Verification::default();
-    of_records(&mut verification, db, depth, None, progress)?;
+    of_records(&mut verification, db, depth, ScanStorage::default(), progress)?;
     Ok(verification.findings)
 }
 
@@ -260,14 +263,14 @@ fn structure(
     db: &Db<'_>,
     meta: &Meta,
     others: &Others,
-    scratch: Option<&File>,
+    storage: ScanStorage<'_>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
     let detail = pages_detail(meta);
     let mut verification = Verification::default();
     let regular = check::check_during(db, bucket::KEY.as_bytes(), others, progress, |db| {
         let mut records = Verification::default();
-        of_records(&mut records, db, Depth::All, scratch, progress).map(|()| records)
+        of_records(&mut records, db, Depth::All, storage, progress).map(|()| records)
     });
     if let Some(Regular { result, findings, used, .. }) = regular {
         let records = result?;
@@ -281,7 +284,7 @@ fn structure(
         verification.skip_records("pages or elements overlap");
         return Ok(verification);
     }
-    of_records(&mut verification, db, Depth::All, scratch, progress)?;
+    of_records(&mut verification, db, Depth::All, storage, progress)?;
     Ok(verification)
 }
 
@@ -290,7 +293,7 @@ fn of_records(
     verification: &mut Verification,
     db: &Db<'_>,
     depth: Depth,
-    scratch: Option<&File>,
+    storage: ScanStorage<'_>,
     progress: &dyn Progress,
 ) -> Result<(), Interrupted> {
     let scan = if verification.is_sound() { Scan::Parallel } else { Scan::InOrder };
@@ -302,7 +305,7 @@ fn of_records(
         let mut live_keys = None;
         part(verification, "keyspace", &in_tree, || {
             let (detail, mut findings) =
-                key_space(&store, scan, scratch, progress, &mut live_keys)?;
+                key_space(&store, scan, storage, progress, &mut live_keys)?;
             causes::link_history(&mut findings, leases.as_ref());
             Ok((detail, findings))
         })?;
@@ -446,7 +449,7 @@ fn is_bare(store: &Store<'_>) -> Result<bool, bolt::Error> {
 fn key_space(
     store: &Store<'_>,
     scan: Scan,
-    scratch: Option<&File>,
+    storage: ScanStorage<'_>,
     progress: &dyn Progress,
     live_keys: &mut Option<u64>,
 ) -> Result<(String, Vec<Finding>), mvcc::Error> {
@@ -454,7 +457,7 @@ fn key_space(
     let leases: HashSet<i64> = small::leases(store)?.records.iter().map(|lease| lease.id).collect();
     progress.begin("key space", store.db().bytes_in_file());
     let most = store.db().limits().max_findings;
-    let judged = rules::judge(&space, &leases, most, scan, scratch, progress)?;
+    let judged = rules::judge_with(&space, &leases, most, scan, storage, progress)?;
     // The empty record of a bump is no key that a client can read.
     let is_bumped = judged.findings.iter().any(|finding| finding.code == Code::BumpedRevision);
     let keys = *live_keys.insert(judged.live_keys.saturating_sub(is_bumped.into()));

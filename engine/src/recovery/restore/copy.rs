@@ -1,12 +1,12 @@
-//! Copies the input for each member, turns its free pages into holes, and applies the patch.
+//! Copies the input for each member, leaves holes for its free pages, and applies the patch.
 //!
-//! Holes take no space, and on a slow disk no time. Only the verification knows which pages are free, and the copy
-//! does not wait for it: the copy skips the free pages that are known by then, and the others are punched out afterwards.
-//! So the bytes of the file do not depend on which was faster.
+//! Only the verification knows which pages are free, and the copy does not wait for it. It skips
+//! the pages that are predicted to be free, and any difference is corrected afterwards. So the
+//! bytes of the file do not depend on the prediction.
 
 use std::{
     fs::File,
-    io::{self, Seek as _, SeekFrom, Write as _},
+    io::{self, Write as _},
     ops::Range,
     path::PathBuf,
 };
@@ -14,86 +14,133 @@ use std::{
 use super::{Error, Prepared, execute::Site};
 use crate::{
     base::large_file::{Bulk, Route},
-    base::os,
+    base::os::{self, FileExt as _},
     base::progress::Step,
     base::staging::IoError,
-    formats::bolt::{PageId, page_set::PageSet, patch::Patched},
+    formats::bolt::{free_runs::predict_free_runs, patch::Patched},
 };
 
 /// Number of bytes to copy at a time.
-const STEP: usize = 4 << 20;
+const STEP: u64 = 4 << 20;
 /// From this length in bytes on, a run of free pages is worth a system call and an extent of its own.
 const LONG_RUN: u64 = 64 << 10;
 
+/// A new db that is not complete yet.
+pub(super) struct DraftDb {
+    pub file: File,
+    /// The ranges of bytes that a copy has skipped, in order.
+    holes: Vec<Range<u64>>,
+}
+
+impl DraftDb {
+    pub fn without_holes(file: File) -> Self {
+        Self { file, holes: Vec::new() }
+    }
+}
+
 impl Prepared<'_, '_> {
     /// Copies the pages of the input to all `paths`, and reads them only once.
-    pub(super) fn copy(&self, site: &Site<'_>, paths: &[PathBuf]) -> Result<Vec<File>, Error> {
-        let (progress, size_bytes) = (site.progress, self.db.size_bytes());
+    pub(super) fn copy(&self, site: &Site<'_>, paths: &[PathBuf]) -> Result<Vec<DraftDb>, Error> {
+        let progress = site.progress;
+        let size_bytes = self.db.size_bytes();
         progress.begin("write", size_bytes);
-        let mut files = Vec::new();
+
+        let mut dbs = Vec::new();
         if let Some((file, path)) = self.adopted.zip(paths.first()) {
             // If a write has failed, the file must not be copied either.
             file.sync_data().map_err(IoError::at("sync", path))?;
-            files.extend(site.link(file, path)?);
+            dbs.extend(site.link(file, path)?.map(DraftDb::without_holes));
         }
-        let linked = files.len();
+        let linked = dbs.len();
+
+        let holes = self.verified_holes().or_else(|| self.predicted_holes()).unwrap_or_default();
         for path in paths.iter().skip(linked) {
-            files.push(site.create(path, 0o600)?);
+            dbs.push(DraftDb { file: site.create(path, 0o600)?, holes: holes.clone() });
         }
+
         let route = Route::to_reader(size_bytes.saturating_mul(paths.len() as u64));
-        let mut copies = Vec::new();
-        for (path, file) in paths.iter().zip(&files).skip(linked) {
+        let mut writers = Vec::new();
+        for (path, db) in paths.iter().zip(&dbs).skip(linked) {
             progress.step(Step::Write, path);
-            copies.push((
-                path,
-                Bulk::routed(route, file, size_bytes).map_err(IoError::at("write", path))?,
-            ));
+            let writer = Bulk::routed(route, &db.file, size_bytes);
+            writers.push((path, writer.map_err(IoError::at("write", path))?));
         }
-        let old = usize::try_from(size_bytes).ok().and_then(|size| self.db.bytes().get(..size));
-        for (start, step) in (0..).step_by(STEP).zip(old.unwrap_or_default().chunks(STEP)) {
+
+        let mut position = 0;
+        for piece in pieces_between(&holes, self.db.bytes_in_file()) {
             progress.go_on()?;
-            let end = start + step.len() as u64;
-            let is_hole =
-                self.used.get().is_some_and(|used| is_hole(used, self.db.page_size(), start..end));
-            for (path, bulk) in &mut copies {
-                let done = match is_hole {
-                    true => bulk.seek(SeekFrom::Start(end)).map(drop),
-                    false => bulk.write_all(step),
-                };
-                done.map_err(IoError::at("write", path))?;
+            for (path, writer) in &mut writers {
+                let written = writer.write_all_at(self.input_bytes(&piece), piece.start);
+                written.map_err(IoError::at("write", path))?;
             }
-            progress.advance(step.len() as u64);
+            progress.advance(piece.end - position);
+            position = piece.end;
         }
-        for (path, mut bulk) in copies {
-            bulk.flush().map_err(IoError::at("write", path))?;
+        progress.advance(size_bytes - position);
+
+        for (path, mut writer) in writers {
+            writer.flush().map_err(IoError::at("write", path))?;
         }
-        Ok(files)
+        Ok(dbs)
     }
 
     /// Completes a copy, and syncs it.
-    pub(super) fn patch(&self, mut file: &File, patched: &Patched) -> io::Result<()> {
+    pub(super) fn patch(&self, copy: &DraftDb, patched: &Patched) -> io::Result<()> {
+        let mut file = &copy.file;
+        let holes = self.verified_holes().unwrap_or_default();
+
+        for wrong_hole in copy.holes.iter().filter(|hole| !has_range(&holes, hole)) {
+            file.write_all_at(self.input_bytes(wrong_hole), wrong_hole.start)?;
+        }
         patched.write_pages(&mut file)?;
         // A linked file may have had more bytes after its database.
         file.set_len(patched.meta.size_bytes())?;
         file.sync_all()?;
-        let page_size = self.db.page_size();
-        let free = self.used.get().into_iter().flat_map(PageSet::gaps);
-        for run in free.map(|run| run.start * page_size..run.end * page_size).filter(is_long) {
-            os::punch(file, run)?;
+
+        for missing_hole in holes.into_iter().filter(|hole| !has_range(&copy.holes, hole)) {
+            os::punch(file, missing_hole)?;
         }
         patched.write_metas(&mut file)?;
         file.sync_all()
     }
+
+    fn verified_holes(&self) -> Option<Vec<Range<u64>>> {
+        let free = self.used.get()?.gaps().map(|pages| self.byte_range(pages));
+        Some(free.filter(|bytes| bytes.end - bytes.start >= LONG_RUN).collect())
+    }
+
+    fn predicted_holes(&self) -> Option<Vec<Range<u64>>> {
+        let runs = predict_free_runs(&self.db, LONG_RUN.div_ceil(self.db.page_size()))?;
+        Some(runs.into_iter().map(|pages| self.byte_range(pages)).collect())
+    }
+
+    fn byte_range(&self, pages: Range<u64>) -> Range<u64> {
+        pages.start * self.db.page_size()..pages.end * self.db.page_size()
+    }
+
+    fn input_bytes(&self, range: &Range<u64>) -> &[u8] {
+        self.db.bytes().get(range.start as usize..range.end as usize).unwrap_or_default()
+    }
 }
 
-fn is_long(bytes: &Range<u64>) -> bool {
-    bytes.end - bytes.start >= LONG_RUN
+fn has_range(sorted: &[Range<u64>], wanted: &Range<u64>) -> bool {
+    sorted.get(sorted.partition_point(|range| range.start < wanted.start)) == Some(wanted)
 }
 
-/// Whether these `bytes`, which are whole pages, will be part of a hole.
-fn is_hole(used: &PageSet, page_size: u64, bytes: Range<u64>) -> bool {
-    is_long(&bytes)
-        && !(bytes.start / page_size..bytes.end / page_size).any(|id| used.contains(PageId(id)))
+/// The ranges of a file outside its `holes`. They are split at the multiples of [`STEP`], because
+/// the page cache only gives huge pages to aligned writes.
+fn pieces_between(holes: &[Range<u64>], size_bytes: u64) -> Vec<Range<u64>> {
+    let mut pieces = Vec::new();
+    let mut start = 0;
+    for hole in holes.iter().chain([&(size_bytes..size_bytes)]) {
+        while start < hole.start {
+            let end = hole.start.min((start + 1).next_multiple_of(STEP));
+            pieces.push(start..end);
+            start = end;
+        }
+        start = hole.end;
+    }
+    pieces
 }
 
 #[cfg(test)]
@@ -101,20 +148,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_long_run_of_free_pages_is_a_hole() {
-        let (used, page_size) = (PageSet::new(50), LONG_RUN / 2);
-        assert!([9, 20, 40].into_iter().all(|id| used.insert(PageId(id))));
-        for (pages, wanted) in [
-            (10..20, true),
-            (21..23, true),
-            (21..22, false),
-            (9..20, false),
-            (10..21, false),
-            (15..25, false),
-            (39..41, false),
-        ] {
-            let bytes = pages.start * page_size..pages.end * page_size;
-            assert_eq!(is_hole(&used, page_size, bytes), wanted, "{pages:?}");
-        }
+    fn the_pieces_cover_everything_except_the_holes() {
+        let holes = [10..20, STEP + 5..3 * STEP];
+
+        assert_eq!(pieces_between(&[], STEP + 1), [0..STEP, STEP..STEP + 1]);
+        assert_eq!(pieces_between(&holes, 3 * STEP), [0..10, 20..STEP, STEP..STEP + 5]);
+        assert_eq!(pieces_between(&holes, 3 * STEP + 1).pop(), Some(3 * STEP..3 * STEP + 1));
     }
 }

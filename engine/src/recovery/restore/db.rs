@@ -51,11 +51,15 @@ pub(super) struct Edited<'a> {
 pub(super) fn edit<'a>(
     db: &Db<'a>,
     plan: &Plan,
+    known_cut: Option<Cut<'a>>,
     progress: &dyn Progress,
 ) -> Result<Edited<'a>, Error> {
     let store = Store::new(*db);
     let space = KeySpace::open(&store)?;
-    let rewrite = rewrite(&store, &space, plan, progress)?;
+    let rewrite = match known_cut {
+        Some(cut) => Some(Rewrite::with_cut(*db, cut)?),
+        None => rewrite(&store, &space, plan, progress)?,
+    };
     let whole = Rewrite::new(*db);
     let current = rewrite.as_ref().unwrap_or(&whole);
     let cut = current.cut();

@@ -13,6 +13,7 @@ use std::{
 
 use super::{
     Error, Outcome, Prepared,
+    copy::DraftDb,
     db::NewDb,
     place::{Seat, Unit, UnitKind},
     prepare::{Content, NewFile, of_patched},
@@ -34,7 +35,7 @@ pub(crate) struct Draft {
     /// The temporary path of each member's db.
     paths: Vec<PathBuf>,
     /// The first of these dbs, or all of them if they are copies.
-    files: Vec<File>,
+    files: Vec<DraftDb>,
     written: Rewritten,
     /// Whether the first db of an abridged input is the adopted file, and not an empty one.
     pub has_adopted: bool,
@@ -72,13 +73,16 @@ impl Prepared<'_, '_> {
                 let linked = self.adopted.map_or(Ok(None), |file| site.link(file, first))?;
                 has_adopted = linked.is_some();
                 let file = linked.map_or_else(|| site.create(first, 0o600), Ok)?;
-                (vec![file], Rewritten { size_bytes: 0, records_removed: 0 })
+                (
+                    vec![DraftDb::without_holes(file)],
+                    Rewritten { size_bytes: 0, records_removed: 0 },
+                )
             }
             NewDb::Rewritten(rewrite) => {
                 let file = site.create(first, 0o600)?;
                 progress.step(Step::Write, first);
                 let written = rewrite.write_file(&file, first, ReadBack::Ends, None, progress);
-                (vec![file], written.map_err(of_rewrite(first))?)
+                (vec![DraftDb::without_holes(file)], written.map_err(of_rewrite(first))?)
             }
         };
         Ok(Draft { stages: site.stages, paths, files, written, has_adopted })
@@ -117,7 +121,7 @@ impl Prepared<'_, '_> {
         complete: Complete<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<(Layout, &'d File, &'d Path)>, Error> {
-        let (NewDb::Rewritten(rewrite), [file], [path, ..]) =
+        let (NewDb::Rewritten(rewrite), [DraftDb { file, .. }], [path, ..]) =
             (&self.edited.new, &draft.files[..], &draft.paths[..])
         else {
             return Ok(None);

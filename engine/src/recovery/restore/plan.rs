@@ -222,7 +222,7 @@ impl Plan {
     }
 
     /// Whether the restore compacts the history to the raised revision itself.
-    pub(super) fn drops_history(&self) -> bool {
+    pub(crate) fn drops_history(&self) -> bool {
         self.bump_revision > 0 && !self.contents.keep_history
     }
 

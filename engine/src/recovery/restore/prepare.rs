@@ -15,7 +15,7 @@ use crate::{
     formats::bolt::{Db, check::used_pages, page_set::PageSet, patch::Patched},
     formats::snapfile::SnapfileName,
     formats::wal::SEGMENT_BYTES,
-    keyspace::mvcc::CutSummary,
+    keyspace::mvcc::{Cut, CutSummary},
     keyspace::rewrite::Rewritten,
 };
 
@@ -30,7 +30,7 @@ pub struct Prepared<'p, 'a> {
     filesystems: Vec<Filesystem>,
     /// An unnamed file with the bytes of `db`, which becomes the first member's db.
     pub(super) adopted: Option<&'a File>,
-    /// The pages of `db` that are not free. They may become known during the copy.
+    /// The pages of `db` that are not free. They become known after the copy.
     pub(super) used: OnceLock<PageSet>,
 }
 
@@ -79,7 +79,17 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// If the revision does not exist, keys are attached to missing leases and the options do not say what to do with
     /// them, or the input cannot be edited.
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        let edited = db::edit(db, plan, progress)?;
+        Self::with_cut(plan, db, None, progress)
+    }
+
+    /// Like [`Prepared::new`]. The caller may already know which records the plan keeps.
+    pub(crate) fn with_cut(
+        plan: &'p Plan,
+        db: &Db<'a>,
+        known_cut: Option<Cut<'a>>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let edited = db::edit(db, plan, known_cut, progress)?;
         let snapfile = raft::snapfile(&plan.cluster);
         let mut prepared = Self {
             plan,
@@ -105,7 +115,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
         Self { adopted: file, ..self }
     }
 
-    /// Takes the pages of the input that a check has found in use. A copy then skips the others, and needs no check of its own.
+    /// Takes the pages of the input that a check has found in use. A copy then needs no check of its own.
     pub(crate) fn note_used(&self, used: Option<PageSet>) {
         if let Some(used) = used {
             self.used.get_or_init(|| used);

@@ -10,6 +10,7 @@ use rayon::prelude::*;
 use crate::{
     base::page_cache::{self, Others, ReadAhead, Trail},
     base::progress::{Interrupted, Progress},
+    base::raw::is_less,
     base::source::will_need,
     formats::bolt::{
         Db, Error, PageId,
@@ -283,16 +284,6 @@ fn in_order<'a>(
         ensure(follows && !key.is_empty())?;
     }
     ensure(previous.zip(to).is_none_or(|(last, to)| is_less(last, to)))
-}
-
-/// Returns `one < other`. Most revisions differ in their first eight bytes, so this rarely calls `memcmp`.
-#[inline]
-fn is_less(one: &[u8], other: &[u8]) -> bool {
-    let start = |key: &[u8]| key.first_chunk().copied().map(u64::from_be_bytes);
-    match start(one).zip(start(other)) {
-        Some((one, other)) if one != other => one < other,
-        _ => one < other,
-    }
 }
 
 pub(super) fn ensure(holds: bool) -> Verdict {

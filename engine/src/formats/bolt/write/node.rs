@@ -16,10 +16,9 @@ pub(super) struct Written {
     pub(super) page: PageId,
 }
 
-fn put_u32(table: &mut Vec<u8>, value: usize) {
+fn field_bytes(value: usize) -> [u8; 4] {
     // Pages are shorter than 2^31 bytes, so all positions and sizes fit into 32 bits.
-    let value = u32::try_from(value).expect("positions and sizes in a page fit 32 bits");
-    table.extend_from_slice(&value.to_le_bytes());
+    u32::try_from(value).expect("positions and sizes in a page fit 32 bits").to_le_bytes()
 }
 
 /// Appends the table of a leaf. Each element has its flags, and the lengths of its key and its value.
@@ -27,10 +26,9 @@ fn put_table(elements: impl ExactSizeIterator<Item = (u32, usize, usize)>, out: 
     let mut data = elements.len() * layout::ELEMENT;
     out.reserve(data);
     for (index, (flags, ksize, vsize)) in elements.enumerate() {
-        out.extend_from_slice(&flags.to_le_bytes());
-        put_u32(out, data - index * layout::ELEMENT);
-        put_u32(out, ksize);
-        put_u32(out, vsize);
+        let position = field_bytes(data - index * layout::ELEMENT);
+        let element = [flags.to_le_bytes(), position, field_bytes(ksize), field_bytes(vsize)];
+        out.extend_from_slice(element.as_flattened());
         data += ksize + vsize;
     }
 }

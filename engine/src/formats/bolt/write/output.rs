@@ -37,7 +37,8 @@ struct Gaps<W: Write> {
 
 /// The number of pages of `page_size` that `len` bytes need.
 pub(super) fn pages(len: usize, page_size: PageSize) -> usize {
-    len.div_ceil(page_size.len()).max(1)
+    // This runs for every record, and a division is slow. A page size is a power of two.
+    (len.saturating_sub(1) >> page_size.len().trailing_zeros()) + 1
 }
 
 /// The header of a page.

@@ -8,6 +8,7 @@ use super::{
     node::{OpenBranch, OpenLeaf, Written},
     output,
 };
+use crate::base::raw::is_less;
 
 /// Maximum length of a page: the longest slice that bbolt creates from one (`MaxAllocSize`).
 const MAX_PAGE: usize = 0x7FFF_FFFF;
@@ -57,6 +58,7 @@ impl Tree {
     /// # Errors
     /// If bbolt cannot store the key or value, or if the key is not greater than the previous one. The tree then stays
     /// unchanged.
+    #[inline]
     pub(in crate::formats::bolt) fn accept(
         &mut self,
         bucket: &BucketName,
@@ -65,7 +67,7 @@ impl Tree {
     ) -> Result<(), WriteError> {
         check_key(bucket, key)?;
         check_value(bucket, key, value_len)?;
-        if !self.last_key.is_empty() && key <= self.last_key.as_slice() {
+        if !self.last_key.is_empty() && !is_less(&self.last_key, key) {
             let (previous, key) = (self.last_key.clone(), key.to_vec());
             return Err(WriteError::Order { bucket: bucket.clone(), previous, key });
         }

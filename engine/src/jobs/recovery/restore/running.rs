@@ -4,14 +4,16 @@ use std::fs::File;
 
 use super::Options;
 use crate::{
-    base::finding::Finding,
+    base::finding::{Code, Finding},
     base::progress::Progress,
     error::Error,
     jobs::{
         Input, Planned,
-        writing::{restore_error, scratch, verified, write_while_verifying},
+        writing::{restore_error, scratch, verified_with, write_while_verifying},
     },
+    keyspace::mvcc::{Cut, KeySpace, ObsoleteRecords, rules::ScanStorage},
     keyspace::rewrite,
+    keyspace::schema::Store,
     keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
     recovery::restore::{Draft, Outcome, Plan, Prepared},
 };
@@ -57,9 +59,9 @@ impl<'r> Restoring<'r> {
 
     /// A copy does not follow the pages, so it can begin before anything is verified.
     fn draft_at_once(&self) -> Result<Drafted<'r>, Error> {
-        let verify = || self.verify(&self.image());
+        let verify = || self.verify(&self.image(), None);
         // The verification describes damage in more detail.
-        let prepared = self.prepare().or_else(|error| verify().and(Err(error)))?;
+        let prepared = self.prepare(None).or_else(|error| verify().and(Err(error)))?;
         let (draft, verification) = write_while_verifying(
             self.progress,
             |progress| prepared.draft(progress),
@@ -77,10 +79,12 @@ impl<'r> Restoring<'r> {
             && !self.plan.is_copy();
         // Only the whole verification describes all damage.
         let explain =
-            |error| if is_later { self.verify(&image).err().unwrap_or(error) } else { error };
+            |error| if is_later { self.verify(&image, None).err().unwrap_or(error) } else { error };
         let first = if is_later { Image::without_trailer(image.database()) } else { self.image() };
-        let verification = self.verify(&first).map_err(explain)?;
-        let prepared = self.prepare().map_err(explain)?;
+        let obsolete = self.empty_obsolete_records();
+        let verification = self.verify(&first, obsolete.as_ref()).map_err(explain)?;
+        let cut = obsolete.and_then(|obsolete| self.verified_cut(obsolete, &verification));
+        let prepared = self.prepare(cut).map_err(explain)?;
         prepared.note_used(verification.used.clone());
         let write =
             |progress: &dyn Progress| (!self.options.dry_run).then(|| prepared.draft(progress));
@@ -93,17 +97,45 @@ impl<'r> Restoring<'r> {
         Ok((prepared, draft.transpose()?, verification))
     }
 
-    fn verify(&self, image: &Image<'_>) -> Result<Verification, Error> {
+    /// Returns a set for the verification to fill, if the restore drops nothing but the history.
+    fn empty_obsolete_records(&self) -> Option<ObsoleteRecords> {
+        if self.known.is_some() || self.plan.selects() || !self.plan.drops_history() {
+            return None;
+        }
+        Some(ObsoleteRecords::new(&self.input.db().ok()?))
+    }
+
+    /// Returns `None` if a lease may be missing, because only another scan lists all of its keys.
+    fn verified_cut(
+        &self,
+        obsolete: ObsoleteRecords,
+        verification: &Verification,
+    ) -> Option<Cut<'r>> {
+        let mut codes = verification.findings.iter().map(|finding| finding.code);
+        if codes.any(|code| matches!(code, Code::LeaseMissing | Code::MoreFindings)) {
+            return None;
+        }
+
+        let space = KeySpace::open(&Store::new(self.input.db().ok()?)).ok()?;
+        Cut::from_verification(&space, obsolete, verification.live_keys?)
+    }
+
+    fn verify(
+        &self,
+        image: &Image<'_>,
+        obsolete: Option<&ObsoleteRecords>,
+    ) -> Result<Verification, Error> {
         if let Some(known) = self.known.filter(|known| known.is_usable()) {
             return Ok(known.clone());
         }
         let data_dir = self.plan.targets().last().filter(|_| !self.options.dry_run);
         let scratch = data_dir.and_then(|data_dir| scratch(Some(data_dir)));
-        verified(self.input, image, scratch.as_ref(), self.progress)
+        let storage = ScanStorage { scratch: scratch.as_ref(), obsolete };
+        verified_with(self.input, image, storage, self.progress)
     }
 
-    fn prepare(&self) -> Result<Prepared<'r, 'r>, Error> {
-        match Prepared::new(self.plan, &self.input.db()?, self.progress) {
+    fn prepare(&self, cut: Option<Cut<'r>>) -> Result<Prepared<'r, 'r>, Error> {
+        match Prepared::with_cut(self.plan, &self.input.db()?, cut, self.progress) {
             Ok(prepared) => Ok(prepared.adopting(self.unpacked())),
             Err(error) => Err(restore_error(error).while_doing("nothing was written")),
         }

@@ -1,51 +1,59 @@
 //! Builds an index in which no two keys share a fingerprint, for callers that drop records by its answers.
 
-use super::{KeyIndex, Watch};
+use super::{KeyIndex, RecordRef, Watch};
 use crate::{
     base::progress::Progress,
     formats::bolt::{Bucket, Item},
-    keyspace::mvcc::{Error, Record, Scan},
+    keyspace::mvcc::{Error, ObsoleteRecords, Record, Scan},
 };
 
-/// Compares the keys of all records with equal fingerprints.
-#[derive(Default)]
-struct Confirming {
-    has_collision: bool,
+pub(in crate::keyspace::mvcc) struct ConfirmedIndex<'a> {
+    pub index: KeyIndex<'a>,
+    /// The deletions and the superseded records, up to the indexed revision.
+    pub obsolete: ObsoleteRecords,
 }
 
-impl<'a> Watch<'a> for Confirming {
-    type Kept = ();
-    type Link = ();
-    const SUCCESSIONS: bool = true;
-    fn keep(&mut self, _: &Item<'a>, _: &Record<'a>) {}
-    fn is_valid_successor(previous: Option<()>, (): ()) -> bool {
-        previous.is_none()
-    }
-    fn pair(&mut self, previous: &Record<'a>, next: &Record<'a>) {
-        self.has_collision |= previous.kv.key != next.kv.key;
-    }
-    fn join(&mut self, next: Self) {
-        self.has_collision |= next.has_collision;
-    }
-}
-
-impl<'a> KeyIndex<'a> {
+impl<'a> ConfirmedIndex<'a> {
     /// Like [`KeyIndex::build`]. After a collision, it begins again with other fingerprints.
-    pub(in crate::keyspace::mvcc) fn build_confirmed(
+    pub fn build(
         bucket: Option<&Bucket<'a>>,
         at: i64,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         for _ in 0..2 {
-            let (index, watch) =
-                Self::build_watched(bucket, at, Scan::Parallel, progress, Confirming::default)?;
-            if !watch.has_collision {
-                return Ok(index);
+            let obsolete = bucket.map(|it| ObsoleteRecords::new(it.db())).unwrap_or_default();
+            let (index, _) =
+                KeyIndex::build_watched(bucket, at, Scan::Parallel, progress, || &obsolete)?;
+            if !obsolete.has_collision() {
+                return Ok(Self { index, obsolete });
             }
         }
         // Chance does not give two collisions in a row.
         Err(Error::Changing)
     }
+}
+
+impl<'a> Watch<'a> for &ObsoleteRecords {
+    type Kept = ();
+    type Link = ();
+    const SUCCESSIONS: bool = true;
+
+    fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) {
+        if record.key.tombstone {
+            self.insert(RecordRef::new(item, record));
+        }
+    }
+
+    fn supersede(
+        &self,
+        bucket: &Bucket<'a>,
+        older: RecordRef,
+        newer: RecordRef,
+    ) -> Result<(), Error> {
+        self.insert_superseded(bucket, older, newer)
+    }
+
+    fn join(&mut self, _: Self) {}
 }
 
 #[cfg(test)]
@@ -56,7 +64,7 @@ pub(super) mod tests {
         base::progress::Silent,
         formats::bolt::{Db, TxId, write::Writer},
         formats::pb::wire::KeyValueRef,
-        keyspace::mvcc::{Cut, Error, KeySpace, Part},
+        keyspace::mvcc::{Cut, Error, KeySpace, ObsoleteRecords, Part, Scan, rules, sketch},
         keyspace::schema::{Revision, Store},
     };
 
@@ -67,6 +75,21 @@ pub(super) mod tests {
 
     pub fn is_next_blind() -> bool {
         BLIND.replace(BLIND.get().saturating_sub(1)) > 0
+    }
+
+    #[test]
+    fn a_verification_with_a_collision_does_not_select_the_records() {
+        let db = sketch::db("a=1 b=1 a=2");
+        let space = KeySpace::open(&Store::new(db)).unwrap();
+
+        for has_collision in [false, true] {
+            BLIND.set(has_collision.into());
+            let obsolete = ObsoleteRecords::new(&db);
+            let storage = rules::ScanStorage { scratch: None, obsolete: Some(&obsolete) };
+            rules::judge_with(&space, &[].into(), 10, Scan::Parallel, storage, &Silent).unwrap();
+
+            assert_eq!(Cut::from_verification(&space, obsolete, 2).is_none(), has_collision);
+        }
     }
 
     #[test]

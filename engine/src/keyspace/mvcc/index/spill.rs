@@ -20,6 +20,9 @@ const GATHERED: usize = 2048;
 /// How many slots the tables of all threads contain together, which is 25 MB.
 pub(in crate::keyspace::mvcc) const AT_ONCE: usize = 1 << 19;
 
+/// A table begins with room for at most this many keys, because many records may share a key.
+const MAX_EXPECTED_KEYS: usize = 1 << 16;
+
 /// Data of a watch that can be written to the file.
 pub(in crate::keyspace::mvcc) trait Words:
     Copy + Default + Send + Sync
@@ -86,14 +89,13 @@ where
         let slots: usize = runs.iter().map(|run| run.slots).sum();
         let rounds = u32::try_from(slots.div_ceil(at_once)).unwrap_or(u32::MAX);
         for round in 0..rounds {
-            let mut table = Table::default();
+            let mut table = Table::with_capacity(slots.min(at_once).min(MAX_EXPECTED_KEYS));
             for run in runs {
                 let mut slots = run.read(scratch)?;
                 // Use other bits of the fingerprint than those that selected the shard.
-                slots.retain(|slot| {
-                    let [_, other, _] = slot.fingerprint;
-                    other % rounds == round
-                });
+                if rounds > 1 {
+                    slots.retain(|slot| slot.fingerprint[1] % rounds == round);
+                }
                 take(bucket, &mut table, &mut watch, slots.iter().map(|slot| (slot, &())))?;
             }
             for place in table.iter().map(Slot::place).filter(|place| !place.is_tombstone()) {
@@ -231,9 +233,7 @@ impl<'f> Spill<'f> {
 
 fn encode<K: Words>(slot: &Slot<K>, to: &mut Vec<u8>) {
     let ([a, b, c], [d, e], [f, g]) = (slot.fingerprint, slot.place, slot.kept.words());
-    for word in [a, b, c, d, e, f, g] {
-        to.extend(word.to_le_bytes());
-    }
+    to.extend_from_slice([a, b, c, d, e, f, g].map(u32::to_le_bytes).as_flattened());
 }
 
 fn decode<K: Words>(bytes: &[u8]) -> Slot<K> {

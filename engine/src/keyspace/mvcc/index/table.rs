@@ -29,6 +29,12 @@ pub(super) struct Entry<'t, K> {
 }
 
 impl<K: Copy + Default> Table<K> {
+    /// A table that takes `keys` fingerprints before it grows.
+    pub(super) fn with_capacity(keys: usize) -> Self {
+        let size = (keys * 3 / 2).max(8);
+        Self { tags: vec![EMPTY; size], slots: vec![Slot::default(); size], len: 0 }
+    }
+
     pub(super) fn iter(&self) -> impl Iterator<Item = &Slot<K>> {
         self.tags.iter().zip(&self.slots).filter(|(tag, _)| **tag != EMPTY).map(|(_, slot)| slot)
     }
@@ -54,8 +60,7 @@ impl<K: Copy + Default> Table<K> {
 
     #[cold]
     fn grow(&mut self) {
-        let size = (self.slots.len() * 3 / 2).max(8);
-        let new = Self { tags: vec![EMPTY; size], slots: vec![Slot::default(); size], len: 0 };
+        let new = Self::with_capacity(self.slots.len());
         for slot in std::mem::replace(self, new).iter() {
             Entry { at: self.position(slot.fingerprint), table: self }.set(*slot);
         }
