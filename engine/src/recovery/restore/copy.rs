@@ -81,6 +81,11 @@ impl Prepared<'_, '_> {
         for (path, mut writer) in writers {
             writer.flush().map_err(IoError::at("write", path))?;
         }
+
+        // The disk can empty its cache while the verification is still running.
+        for (path, db) in paths.iter().zip(&dbs).skip(linked) {
+            db.file.sync_data().map_err(IoError::at("write", path))?;
+        }
         Ok(dbs)
     }
 
