@@ -53,7 +53,7 @@ pub(super) fn stream(state: &mut State, blocks: &[Block]) {
     let opaque = black_box(Opaque { e: E, a: A, both: E | A, signs: _mm_setr_epi32(1, -1, 0, 0) });
     let mut sum: Recent = from_fn(|age| cast([state[4 + age], state[age], 0, 0]));
     for group in groups {
-        avx2::fill_schedule(&mut schedule, group);
+        fill_stream_schedule(&mut schedule, group);
         let schedule: &[[u32; avx2::LANES]; 64] = cast_ref(&schedule);
         for block in 0..avx2::LANES {
             let mut recent = [pair(sum[0], sum[2]), pair(sum[1], sum[3]), sum[2], sum[3]];
@@ -74,6 +74,14 @@ pub(super) fn stream(state: &mut State, blocks: &[Block]) {
         [state[4 + age], state[age], _, _] = cast::<_, [u32; 4]>(both);
     }
     compress256(state, rest);
+}
+
+/// [`stream`] is slower if this is inlined, which would depend on how the crate is split into
+/// codegen units.
+#[inline(never)]
+#[target_feature(enable = "avx2")]
+fn fill_stream_schedule(schedule: &mut [__m256i; 64], blocks: &[Block; avx2::LANES]) {
+    avx2::fill_schedule(schedule, blocks);
 }
 
 /// The last four values of both lanes, the newest first.
