@@ -74,7 +74,7 @@ impl Clock {
             newest: last,
             made,
             starts: entries.processes.starts(),
-            archived: opened.archived.clone(),
+            archived: opened.archived().cloned(),
             findings,
         })
     }

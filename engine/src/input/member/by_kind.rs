@@ -28,7 +28,7 @@ pub(super) fn open_as(
         InputKind::PackedMember(packed) => return open_packed(packed, options, progress),
         InputKind::Continuous => {
             let opened = archived::open(path, options, progress)?;
-            let runs = opened.archived.iter().flat_map(|archived| archived.runs.iter());
+            let runs = opened.archived().into_iter().flat_map(|archived| archived.runs.iter());
             let own = runs.map(|run| run.path.clone()).collect_set();
             return in_folder(opened, &own, unpacking, progress);
         }

@@ -8,6 +8,7 @@ use std::{
 use super::{
     Commit, Error, Opened, Options, Unpack,
     open::{not_applied, open_file, without_digest},
+    origin::StateOrigin,
     unapplied::unlisted,
 };
 use crate::{
@@ -295,7 +296,7 @@ fn apply(
         unpacked,
         remarks,
         deltas_lost_to,
-        deltas: applied,
+        origin: StateOrigin::from_deltas(applied),
         ..Opened::alone(full.located, source)
     })
 }

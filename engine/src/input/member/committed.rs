@@ -37,7 +37,7 @@ impl Opened {
             };
         }
         let revision_committed = self.known_revisions().map(|(current, _)| current);
-        let of_whole = self.whole.as_ref().map(|whole| whole.committed());
+        let of_whole = self.copied_from().map(|whole| whole.committed());
         of_whole
             .filter(|whole| revision_committed.is_some_and(|revision| whole.lacks(revision)))
             .unwrap_or(Committed { entries_uncommitted: 0, revision_committed })

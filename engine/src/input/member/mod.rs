@@ -25,6 +25,7 @@ mod new_wal;
 mod on_disk;
 mod open;
 mod opened;
+mod origin;
 mod read_cache;
 mod received;
 mod releases;

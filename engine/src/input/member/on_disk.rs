@@ -10,7 +10,7 @@ use serde::{Serialize, Serializer, ser::SerializeStruct as _};
 
 use super::{DbState, Opened};
 use crate::{
-    base::{limits::Limits, sha256::Digest, source::Source},
+    base::{limits::Limits, sha256::Digest},
     formats::bolt::meta::Meta,
     input::replay::Base,
     keyspace::snapshot::{Image, Trailer},
@@ -76,8 +76,8 @@ pub struct Rebuilt {
 impl Opened {
     /// The db or snapshot file as it is on disk.
     pub(crate) fn db_on_disk(&self) -> DbOnDisk<'_> {
-        if self.losses.is_some() || self.report().is_some_and(|report| report.base != Base::Db) {
-            return DbOnDisk::Replaced(self.unused.as_ref().map_or(&[], Source::bytes));
+        if self.is_db_replaced() {
+            return DbOnDisk::Replaced(self.replaced_db().unwrap_or_default());
         }
         self.base_file.as_ref().map_or(DbOnDisk::Unchanged, DbOnDisk::Continued)
     }

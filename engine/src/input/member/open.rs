@@ -13,6 +13,7 @@ use super::{
     new_wal::began_beside_db,
     on_disk::BaseFile,
     opened::{DbCheck, Raft, State},
+    origin::StateOrigin,
     restored::if_restored,
     unapplied,
 };
@@ -390,8 +391,9 @@ impl Opened {
         let located = Located { member: None, ..self.located };
         let continued =
             Self { base_file, ..on_file(located, self.source, wal_dir, options, progress)? };
-        let Self { unpacked, remarks, archived, unapplied, series, tree, doubts, .. } = self;
-        Ok(Self { unpacked, remarks, archived, unapplied, series, tree, doubts, ..continued })
+        let origin = self.origin.continued_by(continued.origin);
+        let Self { unpacked, remarks, unapplied, series, tree, doubts, .. } = self;
+        Ok(Self { origin, unpacked, remarks, unapplied, series, tree, doubts, ..continued })
     }
 
     /// The state that its log gives alone, up to the entry `to`. `options` must be those that it was opened with.
@@ -447,15 +449,15 @@ pub(super) fn with_log(
         let built = builder.build(file, pages, progress)?;
         (facts, built)
     };
-    let Built { source, unused, db_check, state, taken } = built;
-    let outline = outline.filter(|_| unused.is_none() && taken.is_none());
+    let Built { source, origin, db_check, state, taken } = built;
+    let outline = outline.filter(|_| origin.replaced_db().is_none() && taken.is_none());
     let base_file =
         base_file.filter(|_| taken.is_none()).map(|file| BaseFile { sha256: None, ..file });
     if let Some(taken) = taken {
         located.db = taken;
     }
     let raft = Raft { files, member, facts, db_check, state, full_read: OnceLock::new() };
-    Ok(Opened { unused, base_file, outline, raft: Some(raft), ..Opened::alone(located, source) })
+    Ok(Opened { origin, base_file, outline, raft: Some(raft), ..Opened::alone(located, source) })
 }
 
 fn db_of(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
@@ -551,7 +553,7 @@ fn facts(
 /// The resulting state, and how it was created.
 struct Built {
     source: Source,
-    unused: Option<Source>,
+    origin: StateOrigin,
     db_check: DbCheck,
     state: State,
     /// The db that the leader sent, if it is used.
@@ -586,7 +588,7 @@ impl<'a> StateBuilder<'_, 'a> {
             Ok(boot) => boot,
             Err(error) => return Ok(self.without_log(file, db_check, error)),
         };
-        let (base, unused, taken) = match self.base(&boot, file)? {
+        let (base, origin, taken) = match self.base(&boot, file)? {
             Ok(base) => base,
             Err(built) => return Ok(built),
         };
@@ -604,14 +606,16 @@ impl<'a> StateBuilder<'_, 'a> {
             Err(replay::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
             Err(error) => {
                 let state = State::Failed(NotReplayed::new(error));
-                let (source, unused) = match (boot.base, unused) {
+                let (source, origin) = match (boot.base, origin) {
                     // After a failed replay, do not return the empty db, because it would look like a valid answer.
-                    (Base::Empty, Some(file)) => (file, None),
-                    (_, unused) => (base, unused),
+                    (Base::Empty, StateOrigin::Rebuilt { replaced_db: Some(file) }) => {
+                        (file, StateOrigin::File)
+                    }
+                    (_, origin) => (base, origin),
                 };
                 return Ok(Built {
                     source,
-                    unused,
+                    origin,
                     db_check: db_check.without_findings(),
                     state,
                     taken,
@@ -627,7 +631,7 @@ impl<'a> StateBuilder<'_, 'a> {
         let hidden = replayed.patched.is_some() || boot.base != Base::Db;
         let db_check = if hidden { db_check } else { db_check.without_findings() };
         let state = State::Replayed(Box::new(replayed.report));
-        Ok(Built { source, unused, db_check, state, taken })
+        Ok(Built { source, origin, db_check, state, taken })
     }
 
     /// Applies the log to `db`, if it belongs to it.
@@ -702,7 +706,13 @@ impl<'a> StateBuilder<'_, 'a> {
             State::Failed(NotReplayed::new(error.into()))
         };
         let source = file.unwrap_or_else(|| Source::from_bytes(Vec::new()));
-        Built { source, unused: None, db_check: db_check.without_findings(), state, taken: None }
+        Built {
+            source,
+            origin: StateOrigin::File,
+            db_check: db_check.without_findings(),
+            state,
+            taken: None,
+        }
     }
 
     /// The db to which entries are applied, and the member's own database file if that is a different one.
@@ -711,10 +721,10 @@ impl<'a> StateBuilder<'_, 'a> {
         &self,
         boot: &Boot<'a>,
         file: Option<Source>,
-    ) -> Result<Result<(Source, Option<Source>, Option<PathBuf>), Built>, Error> {
+    ) -> Result<Result<(Source, StateOrigin, Option<PathBuf>), Built>, Error> {
         match boot.base {
             Base::Db => match file {
-                Some(file) => Ok(Ok((file, None, None))),
+                Some(file) => Ok(Ok((file, StateOrigin::File, None))),
                 // A usable db was found, so the file exists.
                 None => Err(Error::NoDb { path: self.member.db.clone() }),
             },
@@ -726,16 +736,21 @@ impl<'a> StateBuilder<'_, 'a> {
                 let source = open_db(path, self.options)?;
                 let openable = Image::of_member(source.bytes()).db(Limits::default()).is_ok();
                 let taken = Some(path.clone());
+                let origin = StateOrigin::Rebuilt { replaced_db: file };
                 if !openable {
                     let db_check = DbCheck::of(DbState::Unreadable);
                     let state = State::DbDamaged;
-                    return Ok(Err(Built { source, unused: file, db_check, state, taken }));
+                    return Ok(Err(Built { source, origin, db_check, state, taken }));
                 }
-                Ok(Ok((source, file, taken)))
+                Ok(Ok((source, origin, taken)))
             }
             Base::Empty => {
                 let bytes = empty_db()?;
-                Ok(Ok((Source::from_bytes(bytes), file, None)))
+                Ok(Ok((
+                    Source::from_bytes(bytes),
+                    StateOrigin::Rebuilt { replaced_db: file },
+                    None,
+                )))
             }
         }
     }

@@ -6,7 +6,7 @@ use std::{
 };
 
 use super::{
-    Archived, Error, Lacking, Losses, NotReplayed, WalComparison, on_disk::BaseFile,
+    Error, Lacking, NotReplayed, WalComparison, on_disk::BaseFile, origin::StateOrigin,
     read_cache::ReadCache,
 };
 use crate::{
@@ -37,8 +37,7 @@ pub struct Opened {
     pub(super) located: Located,
     /// The resulting state.
     pub(super) source: Source,
-    /// The member's database file, if the state was created without it, or the file that the state was salvaged from.
-    pub(super) unused: Option<Source>,
+    pub(super) origin: StateOrigin,
     /// The db or snapshot file, if entries or deltas may have been applied to it.
     pub(super) base_file: Option<BaseFile>,
     /// Set once the db has been compared with its WAL.
@@ -56,12 +55,8 @@ pub struct Opened {
     pub(crate) deltas_lost_to: Option<i64>,
     /// Revisions, each with a time by which the name of a delta shows that it was written.
     pub(crate) stored_by: Vec<(i64, Time)>,
-    /// The deltas that were applied.
-    pub(crate) deltas: Vec<PathBuf>,
-    /// Set for a moment of a continuous archive. If a WAL continues it, this describes the state before that WAL.
-    pub(crate) archived: Option<Archived>,
     /// The parts of the input that may hold data, and were not read or not applied. Companions are not among them, nor what the
-    /// caller's moment leaves out, nor the runs of `archived`.
+    /// caller's moment leaves out, nor the runs of a continuous archive.
     pub(crate) unapplied: Vec<Unapplied>,
     /// Keeps the files of a series in a tar or zip archive readable.
     pub(super) series: Option<Arc<PackedSeries>>,
@@ -71,10 +66,6 @@ pub struct Opened {
     pub(crate) unpacking: Unpacking,
     /// What was uncertain when the caller's time became a revision.
     pub(crate) doubts: Vec<Finding>,
-    /// If this is a copy without the later revisions of an input: that input.
-    pub(crate) whole: Option<Arc<Opened>>,
-    /// Set if `source` was salvaged from a damaged file.
-    pub(super) losses: Option<Losses>,
 }
 
 /// The raft files of a member, and what happened to the log.
@@ -213,7 +204,7 @@ impl Opened {
         Self {
             located,
             source,
-            unused: None,
+            origin: StateOrigin::File,
             base_file: None,
             wal_comparison: OnceLock::new(),
             raft: None,
@@ -224,15 +215,11 @@ impl Opened {
             remarks: Vec::new(),
             deltas_lost_to: None,
             stored_by: Vec::new(),
-            deltas: Vec::new(),
-            archived: None,
             unapplied: Vec::new(),
             series: None,
             tree: None,
             unpacking: Unpacking::default(),
             doubts: Vec::new(),
-            whole: None,
-            losses: None,
         }
     }
 
@@ -250,7 +237,7 @@ impl Opened {
         let remarks = whole.remarks.iter().cloned().chain([remark]).collect();
         Self {
             remarks,
-            whole: Some(Arc::clone(whole)),
+            origin: StateOrigin::EarlierRevision { original: Arc::clone(whole) },
             ..Self::alone(Located::file(&whole.located.path), source)
         }
     }
@@ -369,22 +356,15 @@ impl Opened {
         self.source.bytes()
     }
 
-    /// The member's own db file, if the log or a db from the leader has taken its place.
-    pub(crate) fn replaced_db(&self) -> Option<&[u8]> {
-        self.unused.as_ref().map(Source::bytes)
-    }
-
     /// Another view of its db, without the entries of a member's WAL. It is empty if there is no db.
     pub(crate) fn db_file(&self, access: Access) -> Result<Source, Error> {
         let file = match self.report().filter(|_| self.located.member.is_some()).map(|it| it.base) {
-            Some(Base::Empty) => {
-                self.unused.as_ref().map_or(Ok(Source::from_bytes(Vec::new())), Source::try_clone)
-            }
+            Some(Base::Empty) => self
+                .origin
+                .replaced_db()
+                .map_or(Ok(Source::from_bytes(Vec::new())), Source::try_clone),
             Some(_) => self.open_beside(&self.located.db, access),
-            None if self.losses.is_some() => {
-                self.unused.as_ref().unwrap_or(&self.source).try_clone()
-            }
-            None => self.source.try_clone(),
+            None => self.salvaged_file().unwrap_or(&self.source).try_clone(),
         };
         file.map_err(|source| self.moved(source))
     }
@@ -419,7 +399,7 @@ impl Opened {
 
     /// How many entries of a WAL or of a continuous archive were applied; `None` without either.
     pub(crate) fn entries_applied(&self) -> Option<u64> {
-        self.report().map(|report| report.applied).or(self.archived.as_ref().map(|it| it.applied))
+        self.report().map(|report| report.applied).or(self.archived().map(|it| it.applied))
     }
 
     /// Why the log was not applied, if it should have been.
@@ -448,7 +428,7 @@ impl Opened {
                 Base::Empty => Some(&[]),
                 Base::Received(_) => None,
             },
-            State::Failed(_) => of_file().filter(|_| self.unused.is_none()),
+            State::Failed(_) => of_file().filter(|_| self.replaced_db().is_none()),
             State::DbDamaged => None,
         }
     }
@@ -522,7 +502,7 @@ impl Opened {
             }
             Ok(())
         });
-        let unused = self.unused.as_ref().map_or(Ok(()), Source::check);
+        let unused = self.origin.replaced_db().map_or(Ok(()), Source::check);
         self.check_state()?;
         unused.and(raft).map_err(|source| self.moved(source))
     }

@@ -13,6 +13,7 @@ use serde::{Serialize, Serializer};
 use super::{
     Committed, DbState, Opened,
     opened::{Raft, State},
+    origin::StateOrigin,
 };
 use crate::{
     base::{finding::Finding, source::Source},
@@ -91,19 +92,13 @@ impl Opened {
         Self {
             source,
             raft,
-            unused: Some(file),
+            origin: StateOrigin::Salvaged { damaged_db: file, losses: Box::new(losses) },
             base_file: None,
             outline: None,
             revisions: OnceLock::new(),
             read_cache: Default::default(),
-            losses: Some(losses),
             ..self
         }
-    }
-
-    /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage) allows; otherwise `None`.
-    pub fn losses(&self) -> Option<&Losses> {
-        self.losses.as_ref()
     }
 
     /// Whether the data was salvaged and may lack records. The absence of a record or a key then proves nothing.
@@ -129,10 +124,7 @@ impl Opened {
 
     /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes of the damaged file.
     pub fn carvable_bytes(&self) -> &[u8] {
-        match self.replaced_db() {
-            Some(file) if self.losses.is_some() => file,
-            _ => self.bytes(),
-        }
+        self.salvaged_file().unwrap_or(&self.source).bytes()
     }
 
     /// Whether the consistent index of the member's db file could be read. Only then is it known whether the WAL reaches it.

@@ -79,7 +79,7 @@ impl<'a> WalChanges<'a> {
         assumption: Assumption,
         progress: &dyn Progress,
     ) -> Result<Self, Interrupted> {
-        let opened = opened.whole.as_deref().unwrap_or(opened);
+        let opened = opened.with_all_revisions();
         let Some(files) = opened.raft_files() else { return Ok(Self::default()) };
         let stored = StoredState::of(opened);
         Self::new(files.as_log(), &files.segments(), stored.as_ref(), assumption, progress)

@@ -53,7 +53,7 @@ impl<'a> StoredState<'a> {
             return None;
         }
         // The history of a continuous archive may be limited to some keys.
-        let space = KeySpace::open(&store).ok().filter(|_| opened.archived.is_none());
+        let space = KeySpace::open(&store).ok().filter(|_| !opened.is_continuous_archive());
         let revisions = space.map(|space| Revisions {
             current: space.current_revision(),
             compacted: space.compact_revision(),

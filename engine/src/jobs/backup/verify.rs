@@ -154,7 +154,7 @@ fn verify_path(
         ask(path, &options.reading.outlined(wanted).unsalvaged(), progress, |input| {
             input.require_keys_here()?;
             // Only unpacking has shown what the file is.
-            if input.archived.is_some() {
+            if input.is_continuous_archive() {
                 let mut verification = super::moments::verify(path, &options.reading, progress)?;
                 remarks(input, &mut verification);
                 return Ok(Verified::of(path, verification));

@@ -106,7 +106,7 @@ pub(crate) fn choose(
     let clock = Clock::shared(input, progress)?;
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
     let (oldest, newest) = (space.compact_revision().max(1), space.current_revision());
-    let archived = input.archived.as_ref().filter(
+    let archived = input.archived().filter(
         |it| matches!(it.moment, Some(Moment::At(own) | Moment::Before(own)) if own == time),
     );
     if let Some(archived) = archived.filter(|it| it.revision == newest) {

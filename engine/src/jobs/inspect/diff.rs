@@ -228,7 +228,7 @@ pub(crate) fn ask_both<T>(
         };
         let asked = ask(before, &both, progress, |input| {
             let compare = || scan(input, before, progress, |side| question([side, side]));
-            input.archived.is_none().then(compare).transpose()
+            (!input.is_continuous_archive()).then(compare).transpose()
         })?;
         if let Some(answer) = asked.answer {
             return Ok((answer, vec![asked.state]));

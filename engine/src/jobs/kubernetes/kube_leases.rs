@@ -78,7 +78,7 @@ impl Leases {
 /// Returns the leases that exist after the last revision; `None` if the input does not say.
 fn listed(input: &Opened) -> Option<Vec<i64>> {
     // Deltas do not record the end of a lease.
-    if !input.deltas.is_empty() {
+    if input.has_applied_deltas() {
         return None;
     }
     let store = schema::Store::new(input.database().ok()?);

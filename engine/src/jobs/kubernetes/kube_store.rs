@@ -332,8 +332,7 @@ pub(super) fn with_store<T>(
 ) -> Result<(T, Coverage), Error> {
     let space = input.key_space(progress)?;
     // Prefixes, definitions and volumes show in other keys than those whose changes were joined.
-    let newest =
-        input.archived.as_ref().and_then(|it| it.joined.as_ref()?.newest.clone()).map(Input);
+    let newest = input.archived().and_then(|it| it.joined.as_ref()?.newest.clone()).map(Input);
     let view = match &newest {
         Some(newest) => newest.view(Some(options.revision), progress)?,
         None => View::at(&space, Some(options.revision), progress)?,

@@ -87,7 +87,7 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
-        if let Some(whole) = &input.whole {
+        if let Some(whole) = input.copied_from() {
             return Self { remarks: input.remarks().to_vec(), ..Self::of(&Input(whole.clone())) };
         }
         Self {
@@ -111,7 +111,7 @@ impl StateRead {
             applied: input.entries_applied(),
             doubts: input.doubts.clone(),
             wal_findings: wal_findings(input),
-            is_archived: input.archived.is_some(),
+            is_archived: input.is_continuous_archive(),
         }
     }
 

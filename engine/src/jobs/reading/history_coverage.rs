@@ -42,7 +42,7 @@ impl HistoryCoverage {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         // A continuous archive has no compacted history, and reports its gaps as findings.
-        if !(reading.searches_past || reading.salvage) || opened.archived.is_some() {
+        if !(reading.searches_past || reading.salvage) || opened.is_continuous_archive() {
             return Ok(None);
         }
 

@@ -137,7 +137,7 @@ impl Input {
     /// snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
         self.require_keys_here()?;
-        if self.losses().is_some() {
+        if self.is_salvaged() {
             return Ok(self.database()?);
         }
         let is_cut = self.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss);
@@ -218,7 +218,7 @@ impl Input {
     pub(crate) fn digest_damage(&self, progress: &dyn Progress) -> Result<Option<Finding>, Error> {
         use crate::base::finding::{Code, Place};
 
-        let file: &Opened = self.whole.as_ref().unwrap_or(&self.0);
+        let file: &Opened = self.with_all_revisions();
         let image = file.image();
         if file.located().member.is_some()
             || file.unpacked().is_some_and(|it| it.manifest.is_some())
@@ -318,10 +318,8 @@ impl Input {
                 .cloned()
                 .collect();
             let error = Error::new(snapshot::Error::Damaged { findings }).at(&self.located().path);
-            let hint = self
-                .archived
-                .as_ref()
-                .map_or(Hint::DeltasTo(revision), |it| Hint::PiecesTo(it.index));
+            let hint =
+                self.archived().map_or(Hint::DeltasTo(revision), |it| Hint::PiecesTo(it.index));
             return Err(error.hint(hint));
         }
         let Some(lacking) = self.lacking() else { return Ok(()) };
@@ -363,10 +361,10 @@ impl Input {
     /// Reads the ids of the cluster and member from the WAL or the manifest. `reading` must be the options that the
     /// member was opened with.
     pub(crate) fn raft_identity(&self, reading: &Options) -> Option<RaftIdentity> {
-        if let Some(whole) = &self.whole {
+        if let Some(whole) = self.copied_from() {
             return Self(Arc::clone(whole)).raft_identity(reading);
         }
-        if let Some(archived) = &self.archived {
+        if let Some(archived) = self.archived() {
             return archived.identity;
         }
         if let Some(Manifest { facts, .. }) = self.manifest() {
@@ -402,7 +400,7 @@ impl Input {
 
     /// Summarizes the member's v2 store. The summary is empty if the store cannot be read.
     pub(crate) fn v2(&self) -> Summary {
-        self.whole.as_ref().unwrap_or(&self.0).v2_summary().and_then(Result::ok).unwrap_or_default()
+        self.with_all_revisions().v2_summary().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Checks that every byte could be read and that the files did not change during the read.

@@ -25,7 +25,7 @@ pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
 pub(crate) fn unapplied_wal(opened: &Opened) -> Option<Finding> {
     let is_unapplied = opened.db_state() == Some(DbState::Damaged)
         && opened.report().is_none()
-        && opened.losses().is_none();
+        && !opened.is_salvaged();
     let message =
         "the db is damaged, so the WAL was not applied and the latest writes may be missing";
     is_unapplied.then(|| Finding::damage(Code::DbDamaged, Place::File, message))

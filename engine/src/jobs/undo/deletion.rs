@@ -143,7 +143,7 @@ fn wal_may_put(input: &Opened, which: &Which) -> bool {
         Which::Prefix(prefix) => needle.extend(prefix),
     }
 
-    let files = input.whole.as_deref().unwrap_or(input).raft_files();
+    let files = input.with_all_revisions().raft_files();
     let mut segments = files.into_iter().flat_map(|files| files.segments());
     segments.any(|segment| memchr::memmem::find(segment.bytes, &needle).is_some())
 }

@@ -103,7 +103,7 @@ fn check_db(
             }
             let applied = match opened.applied_entries() {
                 Some(_) => ", with the WAL applied",
-                None if !opened.deltas.is_empty() => ", with the deltas applied",
+                None if opened.has_applied_deltas() => ", with the deltas applied",
                 None => return Ok(of_data),
             };
             if of_data.checks.iter().any(|check| check.name == "pages" && check.sound) {

@@ -159,7 +159,7 @@ impl Ledger {
         if self.possible_losses_from(first_line).next().is_some() {
             return;
         }
-        for delta in &opened.deltas {
+        for delta in opened.applied_deltas() {
             let line = LedgerLine::new(Reason::DeltaOfContainedDb);
             self.add_line(delta, Part::Delta, LedgerLine { origin: Origin::Delta, ..line });
         }

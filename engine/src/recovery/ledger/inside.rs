@@ -31,7 +31,7 @@ impl Ledger {
         let NearbyFiles { proof, main_input, given, .. } = *nearby;
         nearby.add_lines(self)?;
         let first_line = self.lines.len();
-        if let Some(archived) = &main_input.archived {
+        if let Some(archived) = main_input.archived() {
             self.note_revision(archived.highest);
             for run in main_input.other_runs() {
                 if run.path == main_input.located().db || given.iter().any(|it| it.path == run.path)
@@ -231,9 +231,9 @@ fn later_entries_made(
 /// is a continuous backup, lie in one of its folders (`runs`).
 fn has_read_part(input: &Input<'_>, path: &Path, main_input: &Opened) -> bool {
     let Ok(other) = input.opened else { return false };
-    let mut runs = other.archived.iter().flat_map(|archived| archived.runs.iter());
+    let mut runs = other.archived().into_iter().flat_map(|archived| archived.runs.iter());
     !std::ptr::eq(other, main_input)
         && (input.path == path
-            || other.deltas.iter().any(|delta| delta == path)
+            || other.applied_deltas().iter().any(|delta| delta == path)
             || runs.any(|run| path.starts_with(&run.path)))
 }

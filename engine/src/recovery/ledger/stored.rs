@@ -45,7 +45,7 @@ impl<'a> Stored<'a> {
     pub fn of(opened: &'a Opened) -> Result<Self, Error> {
         let stored = Self::read(opened.database()?)?;
         // If a WAL was replayed on it, the index in the name is outdated.
-        if let Some(archived) = &opened.archived
+        if let Some(archived) = opened.archived()
             && opened.report().is_none()
         {
             return Ok(Self { index: archived.index, ..stored });

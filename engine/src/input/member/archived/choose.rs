@@ -8,7 +8,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     input::archive,
     input::continuous::{Clocks, Made, Run, disorder, runs},
-    input::member::{Error, Opened, Options},
+    input::member::{Error, Opened, Options, origin::StateOrigin},
 };
 
 /// A state that may be further from the wanted time gets a warning.
@@ -80,7 +80,11 @@ pub(in crate::input::member) fn open(
         reached.lost.as_ref().map(|_| reached.highest.max(reached.revision.saturating_add(1)));
     path.clone_into(&mut opened.located.path);
     reached.runs = runs.into();
-    wal.after(Opened { remarks, archived: Some(reached), ..opened }, options, progress)
+    wal.after(
+        Opened { remarks, origin: StateOrigin::from_archive(reached), ..opened },
+        options,
+        progress,
+    )
 }
 
 /// The steps of the clock if a time is asked for, and why the answer is doubtful.

@@ -88,7 +88,7 @@ fn apply(
 ) -> Result<Opened, Error> {
     let lost_to = opened.deltas_lost_to;
     let mut opened = opened.continued(dir, options, progress)?;
-    if opened.archived.as_ref().is_some_and(|archived| archived.time_is_in_wal) {
+    if opened.archived().is_some_and(|archived| archived.time_is_in_wal) {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
@@ -97,7 +97,7 @@ fn apply(
         return Ok(Opened { deltas_lost_to: lost_to, ..opened });
     }
     opened.remarks.retain(|it| (it.code, it.severity) != (Code::ArchiveLost, Severity::Damage));
-    let lost = opened.archived.as_mut().and_then(|archived| archived.lost.take());
+    let lost = opened.origin.archived_mut().and_then(|archived| archived.lost.take());
     opened.remarks.extend(
         lost.map(|lost| warning(Code::ArchiveLost, format!("{lost}; the WAL has these entries"))),
     );
@@ -106,7 +106,7 @@ fn apply(
 
 /// Whether the WAL has led as far as the caller wants, or as the names of the pieces go.
 fn replaces_pieces(opened: &Opened, options: &Options) -> Result<bool, Error> {
-    let run = opened.archived.as_ref().and_then(|archived| archived.runs.last());
+    let run = opened.archived().and_then(|archived| archived.runs.last());
     let (Some(report), Some(run)) = (opened.report(), run) else { return Ok(false) };
     let unread = |error| Error::of_archive(&run.path, error);
     let contents = run.contents(&options.unpacking).map_err(unread)?;

@@ -8,7 +8,7 @@ use crate::{
     input::continuous::{Run, block::Block, pieces},
     input::datadir::Located,
     input::member::BackupFacts,
-    input::member::{Error, Opened, Options},
+    input::member::{Error, Opened, Options, origin::StateOrigin},
     input::replay::{self, Line, State},
     keyspace::schema::Store,
 };
@@ -54,7 +54,7 @@ impl RunLog {
                     Err(Error::Unusable { .. }) => continue,
                     replayed => replayed?,
                 };
-            let opened = Opened { archived: Some(reached), ..opened };
+            let opened = Opened { origin: StateOrigin::from_archive(reached), ..opened };
             return Ok((Some(opened), Self::read(run, start.base.index, options)?));
         }
         Ok((None, Self::read(run, 0, options)?))
@@ -119,17 +119,17 @@ impl RunLog {
 impl Opened {
     /// The runs of this archive that the state does not come from.
     pub(crate) fn other_runs(&self) -> impl Iterator<Item = &Run> {
-        self.archived.iter().flat_map(|it| it.runs.iter()).filter(|run| !self.is_from(run))
+        self.archived().into_iter().flat_map(|it| it.runs.iter()).filter(|run| !self.is_from(run))
     }
 
     /// The run that the state comes from.
     pub(crate) fn own_run(&self) -> Option<&Run> {
-        self.archived.as_ref()?.runs.iter().find(|run| self.is_from(run))
+        self.archived()?.runs.iter().find(|run| self.is_from(run))
     }
 
     /// Whether a restore began the history that follows that of `run`, and the state has that history or a later one.
     pub(crate) fn is_restored_after(&self, run: &Run, options: &Options) -> bool {
-        let runs = self.archived.iter().flat_map(|it| it.runs.iter());
+        let runs = self.archived().into_iter().flat_map(|it| it.runs.iter());
         let runs = runs.filter(|it| self.own_run().is_some_and(|own| it.history <= own.history));
         let (earlier, later): (Vec<_>, Vec<_>) = runs.partition(|it| it.history <= run.history);
         let first_base = |run| first_base(run, options);
@@ -142,7 +142,7 @@ impl Opened {
 
     /// The revision of the first base in the history that follows that of `run`.
     pub(crate) fn revision_after(&self, run: &Run, options: &Options) -> Option<i64> {
-        let runs = self.archived.iter().flat_map(|it| it.runs.iter());
+        let runs = self.archived().into_iter().flat_map(|it| it.runs.iter());
         runs.filter(|it| it.history > run.history).find_map(|it| first_base(it, options)?.revision)
     }
 
@@ -156,7 +156,7 @@ impl Opened {
         with_applied: bool,
         options: &Options,
     ) -> Result<Option<RunLog>, Error> {
-        let Some(archived) = &self.archived else { return Ok(None) };
+        let Some(archived) = self.archived() else { return Ok(None) };
         let Some(run) = self.own_run() else { return Ok(None) };
         let from = archived.index.saturating_sub(if with_applied { archived.applied } else { 0 });
         let is_lost = archived.lost.is_some()

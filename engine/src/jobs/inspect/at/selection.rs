@@ -148,7 +148,7 @@ fn by_evidence(
     wanted: Wanted,
     progress: &dyn Progress,
 ) -> Result<Option<At>, Error> {
-    let Some(archived) = &input.archived else {
+    let Some(archived) = input.archived() else {
         return choose(input, time, wanted, progress).map(Some);
     };
     match (

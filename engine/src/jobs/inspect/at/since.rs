@@ -53,7 +53,7 @@ impl Since {
                 ),
             );
         }
-        let alone = input.archived.as_ref().filter(|_| input.report().is_none());
+        let alone = input.archived().filter(|_| input.report().is_none());
         if let Some(end) = alone.and_then(|archived| archived.end_before(time)) {
             warn(
                 Code::MomentNotReached,
@@ -114,7 +114,7 @@ impl Since {
 fn earlier_than(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
     let stored = input.stored_by.iter().filter(|(_, by)| *by < time).map(|(revision, _)| *revision);
     let evident = clock.known_by(time.minus(Duration::from_nanos(1))).max(stored.max());
-    let Some(archived) = &input.archived else { return evident };
+    let Some(archived) = input.archived() else { return evident };
     // Other evidence only counts where the archive has measured nothing: in its first base, and in a WAL that continues it.
     match archived.earlier_than(time) {
         None => evident.min(archived.joined.as_ref().map(|joined| joined.base_revision)),

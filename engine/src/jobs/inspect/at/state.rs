@@ -29,10 +29,10 @@ impl Input {
     ) -> Result<Self, Error> {
         let revision = match reading.moment {
             Some(Moment::Revision(revision)) => revision,
-            Some(Moment::At(time)) if self.archived.is_none() => {
+            Some(Moment::At(time)) if !self.is_continuous_archive() => {
                 choose(self, time, Wanted::Possible, progress)?.revision
             }
-            Some(Moment::Before(time)) if self.archived.is_none() => {
+            Some(Moment::Before(time)) if !self.is_continuous_archive() => {
                 choose(self, time, Wanted::Certain, progress)?.revision
             }
             _ => 0,
@@ -84,7 +84,7 @@ pub(crate) fn exactly(
     let entry = ask(path, reading, progress, |input| {
         let revision = match moment {
             Moment::Revision(revision) => revision,
-            _ if input.archived.is_some() => return Ok(None),
+            _ if input.is_continuous_archive() => return Ok(None),
             _ => return refused("only a continuous archive records the time of each change; for a WAL, specify a revision or a raft index".to_owned()),
         };
         let space = input.key_space(progress)?;
@@ -104,7 +104,7 @@ pub(crate) fn exactly(
 /// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.
 pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(), Error> {
     let has_it = matches!((moment, opened.known_revisions()), (Moment::Revision(wanted), Some((_, compacted))) if compacted <= wanted);
-    if has_it || opened.archived.is_none() {
+    if has_it || !opened.is_continuous_archive() {
         return Ok(());
     }
     let why = "when a continuous archive is combined with other inputs, only its newest data is used. To read older data, pass the continuous archive alone. If the archive ends before the point you need, also specify the member's WAL dir";

@@ -35,7 +35,7 @@ impl Damage {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         // A series of backups reports its own losses, and ends before them.
-        if input.archived.is_some() || !input.deltas.is_empty() || reading.from_wal {
+        if input.is_backup_series() || reading.from_wal {
             return Ok(None);
         }
         if input.report().is_some_and(|report| report.base == Base::Empty) {

@@ -119,8 +119,7 @@ impl Node {
                     }
                     // The verification describes a db that has no revision.
                     let newest = input.revisions().unwrap_or_default().0;
-                    let highest =
-                        input.archived.as_ref().map_or(newest, |it| it.highest.max(newest));
+                    let highest = input.archived().map_or(newest, |it| it.highest.max(newest));
                     bump = order.bump(newest, highest, now());
                     plan.bump_revision = bump;
                 })

@@ -252,7 +252,7 @@ impl Found {
     /// [`Found::at`] or [`Found::before`] finds the revision to restore.
     pub fn is_at_moment(&self) -> bool {
         self.state.as_ref().is_some_and(|state| {
-            state.archived.as_ref().is_some_and(|it| it.moment.is_some())
+            state.archived().is_some_and(|it| it.moment.is_some())
                 && state.report().is_none_or(|report| report.applied == 0)
         })
     }

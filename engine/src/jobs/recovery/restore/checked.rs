@@ -84,16 +84,16 @@ impl InputChecks {
         if let Some(outline) = input.outline() {
             checks.sha256 = outline.original(input.bytes()).digest.or(checks.sha256);
         }
-        if checks.sha256.is_some() || input.archived.is_some() {
+        if checks.sha256.is_some() || input.is_continuous_archive() {
             checks.ran.insert(InputCheck::Sha256);
         }
         if input.unpacked().is_some_and(|unpacked| unpacked.manifest.is_some()) {
             checks.ran.insert(InputCheck::ChunkChecksums);
         }
-        if !input.deltas.is_empty() {
+        if input.has_applied_deltas() {
             checks.ran.insert(InputCheck::DeltaChecksums);
         }
-        if input.report().is_some() || input.archived.is_some() {
+        if input.report().is_some() || input.is_continuous_archive() {
             checks.ran.insert(InputCheck::WalChecksums);
         }
         checks.ran.extend(input.wal_comparison.get().map(|comparison| match comparison {

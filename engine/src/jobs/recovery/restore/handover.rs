@@ -52,7 +52,7 @@ impl<'h> Handover<'h> {
         let old_dir =
             Some(located.path.as_path()).filter(|dir| located.member.is_some() && dir.is_dir());
         let other_owner = plan.other_owner(&Vec::from_iter(parent.into_iter().chain(old_dir)));
-        let archived = input.archived.as_ref().map_or(0, |it| it.highest);
+        let archived = input.archived().map_or(0, |it| it.highest);
         Ok(Self {
             store,
             plan,

@@ -44,7 +44,7 @@ pub(super) fn search(
     report: &mut Report<'_>,
 ) -> Result<(), Error> {
     // The state of these inputs is built in memory, and has other free pages than their files.
-    if input.archived.is_some() || !input.deltas.is_empty() {
+    if input.is_backup_series() {
         report.leave(
             "the free pages of the full snapshots; search each snapshot file separately",
             1,

@@ -52,7 +52,7 @@ pub(crate) fn overwritten_values(
     candidate: &Candidate,
 ) -> Result<Option<Finding>, mvcc::Error> {
     let has_digest = inputs.opened(candidate.base).is_some_and(|base| {
-        base.is_snapshot() || base.outline().is_some() || base.archived.is_some()
+        base.is_snapshot() || base.outline().is_some() || base.is_continuous_archive()
     });
     if has_digest || !inputs.facts.iter().any(has_damage) {
         return Ok(None);

@@ -27,7 +27,7 @@ pub(crate) fn cross_check(
 ) -> Result<Vec<usize>, AgainstError> {
     // Deltas add revisions without their entries. A complete log has replaced a db that differs from it.
     let usable = inputs.all().filter(|(_, one, opened)| {
-        opened.deltas.is_empty() && one.ways().first() != Some(&Way::FromWal)
+        !opened.has_applied_deltas() && one.ways().first() != Some(&Way::FromWal)
     });
     // Among equals, a backup comes first: it has a checksum.
     let mut order = Vec::from_iter(usable.filter_map(|(place, one, _)| {

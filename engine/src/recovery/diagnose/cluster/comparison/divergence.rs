@@ -103,8 +103,7 @@ impl Divergence {
         let has_dirs = !self.contents.groups.is_empty();
         let (mut snapshots, mut source_members) = (Vec::new(), BTreeMap::new());
         for (place, input, opened) in inputs.backups() {
-            let is_plain =
-                opened.deltas.is_empty() && opened.report().is_none() && opened.archived.is_none();
+            let is_plain = opened.is_single_db();
             let (true, Some(state), Some(space), Ok(db)) =
                 (is_plain, input.usable(), space(opened)?, opened.database())
             else {

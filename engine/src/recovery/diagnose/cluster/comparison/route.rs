@@ -52,7 +52,7 @@ impl<'a> IndexedDb<'a> {
         let store = Store::new(db);
         let (space, (meta, _)) = (KeySpace::open(&store)?, MetaRecords::read(&store)?);
         let archived_index =
-            opened.archived.as_ref().filter(|_| opened.report().is_none()).map(|it| it.index);
+            opened.archived().filter(|_| opened.report().is_none()).map(|it| it.index);
         Ok(Self {
             db,
             store,

@@ -1,0 +1,170 @@
+//! Records where the data of an opened input came from, and answers the questions about that.
+//!
+//! No `match` in this file has a wildcard, so a new origin does not compile until each question has
+//! an answer for it.
+
+use std::{path::PathBuf, sync::Arc};
+
+use self::StateOrigin::{Archive, Deltas, EarlierRevision, File, Rebuilt, Salvaged};
+use super::{Archived, Losses, Opened};
+use crate::base::source::Source;
+
+/// Where the data of an [`Opened`] came from. [`Opened::report`] says whether a WAL was then applied.
+#[derive(Debug)]
+pub(super) enum StateOrigin {
+    /// A db or a snapshot.
+    File,
+    /// A full snapshot with these delta snapshots, of which there is at least one.
+    Deltas(Vec<PathBuf>),
+    /// A point in time of a continuous archive.
+    Archive {
+        /// Describes the data before any WAL was applied to it.
+        archived: Box<Archived>,
+        /// The data of the archive, if a WAL has replaced it instead of continuing it.
+        replaced_db: Option<Source>,
+    },
+    /// The WAL alone, or a db that the leader sent. The member's own db can be missing.
+    Rebuilt { replaced_db: Option<Source> },
+    /// What a salvage could read of a damaged db.
+    Salvaged { damaged_db: Source, losses: Box<Losses> },
+    /// A copy of `original` without its later revisions.
+    EarlierRevision { original: Arc<Opened> },
+}
+
+impl StateOrigin {
+    pub fn from_archive(archived: Archived) -> Self {
+        Archive { archived: Box::new(archived), replaced_db: None }
+    }
+
+    pub fn from_deltas(applied: Vec<PathBuf>) -> Self {
+        if applied.is_empty() { File } else { Deltas(applied) }
+    }
+
+    /// The origin after another WAL was applied. That replay has treated the data as a db file, and
+    /// has the origin `replayed`. Only a continuous archive still describes the result.
+    pub fn continued_by(self, replayed: Self) -> Self {
+        match self {
+            Archive { archived, .. } => {
+                Archive { archived, replaced_db: replayed.into_replaced_db() }
+            }
+            File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => {
+                replayed
+            }
+        }
+    }
+
+    /// The db that would have been the data, if something else has taken its place.
+    pub fn replaced_db(&self) -> Option<&Source> {
+        match self {
+            Archive { replaced_db, .. } | Rebuilt { replaced_db } => replaced_db.as_ref(),
+            Salvaged { damaged_db, .. } => Some(damaged_db),
+            File | Deltas(_) | EarlierRevision { .. } => None,
+        }
+    }
+
+    fn into_replaced_db(self) -> Option<Source> {
+        match self {
+            Archive { replaced_db, .. } | Rebuilt { replaced_db } => replaced_db,
+            Salvaged { damaged_db, .. } => Some(damaged_db),
+            File | Deltas(_) | EarlierRevision { .. } => None,
+        }
+    }
+
+    pub fn archived_mut(&mut self) -> Option<&mut Archived> {
+        match self {
+            Archive { archived, .. } => Some(archived),
+            File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,
+        }
+    }
+}
+
+impl Opened {
+    /// Whether the data comes from a backup that consists of several files.
+    pub(crate) fn is_backup_series(&self) -> bool {
+        match self.origin {
+            Deltas(_) | Archive { .. } => true,
+            File | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => false,
+        }
+    }
+
+    /// Whether the data is that of a single db, with neither deltas nor WAL entries on top of it.
+    pub(crate) fn is_single_db(&self) -> bool {
+        !self.is_backup_series() && self.report().is_none()
+    }
+
+    /// Whether the data was built without the pages of the db file on the disk.
+    pub(super) fn is_db_replaced(&self) -> bool {
+        let is_wal_applied = self.report().is_some();
+
+        match &self.origin {
+            Salvaged { .. } => true,
+            Rebuilt { .. } => is_wal_applied,
+            Archive { replaced_db, .. } => is_wal_applied && replaced_db.is_some(),
+            File | Deltas(_) | EarlierRevision { .. } => false,
+        }
+    }
+
+    /// The member's own db file, if the WAL, a db from the leader or a salvage has taken its place.
+    pub(crate) fn replaced_db(&self) -> Option<&[u8]> {
+        self.origin.replaced_db().map(Source::bytes)
+    }
+
+    /// The point in time of a continuous archive that the data comes from, before any WAL.
+    pub(crate) fn archived(&self) -> Option<&Archived> {
+        match &self.origin {
+            Archive { archived, .. } => Some(archived),
+            File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,
+        }
+    }
+
+    pub(crate) fn is_continuous_archive(&self) -> bool {
+        self.archived().is_some()
+    }
+
+    pub(crate) fn applied_deltas(&self) -> &[PathBuf] {
+        match &self.origin {
+            Deltas(paths) => paths,
+            File | Archive { .. } | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => {
+                &[]
+            }
+        }
+    }
+
+    pub(crate) fn has_applied_deltas(&self) -> bool {
+        !self.applied_deltas().is_empty()
+    }
+
+    /// The input that this one was copied from, if the copy leaves out its later revisions.
+    pub(crate) fn copied_from(&self) -> Option<&Arc<Self>> {
+        match &self.origin {
+            EarlierRevision { original } => Some(original),
+            File | Deltas(_) | Archive { .. } | Rebuilt { .. } | Salvaged { .. } => None,
+        }
+    }
+
+    /// This input as it was opened, before an earlier revision was selected.
+    pub(crate) fn with_all_revisions(&self) -> &Self {
+        self.copied_from().map_or(self, Arc::as_ref)
+    }
+
+    /// What the data lacks if it was salvaged, as [`Options::salvage`](super::Options::salvage)
+    /// allows; otherwise `None`.
+    pub fn losses(&self) -> Option<&Losses> {
+        match &self.origin {
+            Salvaged { losses, .. } => Some(losses),
+            File | Deltas(_) | Archive { .. } | Rebuilt { .. } | EarlierRevision { .. } => None,
+        }
+    }
+
+    /// The damaged file that the data was salvaged from.
+    pub(super) fn salvaged_file(&self) -> Option<&Source> {
+        match &self.origin {
+            Salvaged { damaged_db, .. } => Some(damaged_db),
+            File | Deltas(_) | Archive { .. } | Rebuilt { .. } | EarlierRevision { .. } => None,
+        }
+    }
+
+    pub(crate) fn is_salvaged(&self) -> bool {
+        self.losses().is_some()
+    }
+}
