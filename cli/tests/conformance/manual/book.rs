@@ -65,8 +65,20 @@ pub fn trials(suite: &mut Suite) {
 
 fn pages() -> Result<Vec<String>> {
     let mut pages = vec!["README.md".to_owned(), "README.ko.md".to_owned()];
-    let chapters = names(&repository().join("cli/docs"))?;
-    pages.extend(chapters.iter().map(|name| format!("cli/docs/{name}")));
+    pages.extend(pages_below("cli/docs")?);
+    Ok(pages)
+}
+
+fn pages_below(dir: &str) -> Result<Vec<String>> {
+    let mut pages = Vec::new();
+    for name in names(&repository().join(dir))? {
+        let path = format!("{dir}/{name}");
+        if repository().join(&path).is_dir() {
+            pages.extend(pages_below(&path)?);
+        } else {
+            pages.push(path);
+        }
+    }
     Ok(pages)
 }
 
@@ -115,7 +127,7 @@ fn examples(page: &str) -> Result<Vec<Example>> {
             // `layouts.rs` runs each row.
             Part::Code { in_table: true, .. } if page == "cli/docs/packed.md" => continue,
             // `troubles.rs` and `complaints.rs` run the commands of each message.
-            Part::Code { .. } if page == "cli/docs/etcd-messages.md" => continue,
+            Part::Code { .. } if page == "cli/docs/reference/etcd-messages.md" => continue,
             // With fewer words, it is only the name of a command.
             Part::Code { text, .. }
                 if text.starts_with("etcdsnap ") && text.split(' ').count() > 2 =>

@@ -1,4 +1,4 @@
-//! Tries the claims of `cli/docs/security.md`.
+//! Tries the claims of `cli/docs/reference/security.md`.
 //!
 //! Guards against files that others can read, writes outside the target, and secrets in messages and reports.
 

@@ -184,7 +184,8 @@ fn unknown_text_gets_doctor() {
 #[test]
 fn the_manual_lists_the_messages_of_the_table() {
     let page =
-        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/etcd-messages.md")).unwrap();
+        fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/docs/reference/etcd-messages.md"))
+            .unwrap();
     let mut wanted = page.split("\n## ").next().unwrap().to_owned();
     let all = json(&["explain", "--messages", "-w", "json"]);
     let word = |one: &Value, name: &str| one[name].as_str().unwrap().to_owned();
@@ -217,5 +218,5 @@ fn the_manual_lists_the_messages_of_the_table() {
             each(&first["commands"], ", ")
         );
     }
-    crate::support::golden::assert_golden("../../docs/etcd-messages.md", &wanted);
+    crate::support::golden::assert_golden("../../docs/reference/etcd-messages.md", &wanted);
 }
