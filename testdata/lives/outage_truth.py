@@ -114,7 +114,7 @@ class Truth:
         )
 
     def limit(self) -> str | None:
-        """The limit in recovery.md that hides all lost writes, if there is one."""
+        """The limit in the manual that hides all lost writes, if there is one."""
         rest = [it for it in self.lost if not self.is_covered(it)]
         if not rest:
             return "limit: the next backup hides a step back"

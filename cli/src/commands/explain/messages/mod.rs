@@ -1,4 +1,4 @@
-//! The messages of etcd, its tools and the API server. `docs/etcd-messages.md` is generated from these tables. The tests
+//! The messages of etcd, its tools and the API server. `docs/reference/etcd-messages.md` is generated from these tables. The tests
 //! `troubles::` and `complaints::` make a real program print each message, and run its commands.
 
 mod backups;
