@@ -10,7 +10,7 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Journal, Run};
+use super::{Journal, PlanExecutor};
 use crate::{
     output::{command_line, for_terminal, wrapped},
     request::Request,
@@ -38,7 +38,7 @@ struct Json<'j> {
     back_command: Option<String>,
 }
 
-impl Run<'_> {
+impl PlanExecutor<'_> {
     pub(super) fn aside(&self) -> Option<&Path> {
         self.plan
             .journal
@@ -56,7 +56,7 @@ impl Run<'_> {
             .filter(|it| it.goal == Goal::NewCluster && !it.was_unreadable)?;
         let back = self.host.request.line.applying("restore", [self.aside()?]);
         Some(if self.host.request.line.resuming(journal).has("--others-stopped") {
-            back.switched("--others-stopped").switched("--apply")
+            back.with_flag("--others-stopped").with_flag("--apply")
         } else {
             back
         })
@@ -77,9 +77,9 @@ impl Run<'_> {
             Some((cluster, revision)) => {
                 wrapped(word, &format!("{name} serves cluster {cluster} at revision {revision}"))
             }
-            None if self.plan.is_stop => format!(
+            None if self.plan.is_plain_stop => format!(
                 "STOPPED: {name} will remain stopped, even after a reboot, until you run:\n{}",
-                command_line("  ", &host.request.sibling("node start").to_string())
+                command_line("  ", &host.request.with_command("node start").to_string())
             ),
             None => wrapped(
                 "STARTED: ",
@@ -122,7 +122,7 @@ impl Run<'_> {
                 "run this on the other etcd nodes, one at a time:\n{}",
                 command_line(
                     "  ",
-                    &request.sibling("node rejoin").without(&["--endpoints"]).to_string()
+                    &request.with_command("node rejoin").without(&["--endpoints"]).to_string()
                 )
             );
         }

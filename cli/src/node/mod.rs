@@ -1,7 +1,7 @@
 //! Observes this machine's etcd, decides what to do with it, and does that. No other module changes a data dir, or talks to systemd and
 //! the kubelet.
 //!
-//! [`observe`](fn@observe) turns a [`Host`] into an [`Observation`], which is plain data. [`plan`](mod@plan) decides on that alone, and [`Run`] executes its actions.
+//! [`observe`](fn@observe) turns a [`Host`] into an [`Observation`], which is plain data. [`plan`](mod@plan) decides on that alone, and [`PlanExecutor`] executes its actions.
 //! `journal` lets a run go on after a crash, `dropped` lists the old data dirs that were given up, `files` moves the data, and `owning` gives it to etcd's user. `systemd` and `pods` stop and
 //! start things, without a shell. `members` asks etcd, `membership` changes its members, and `waiting` tells a slow start from a failed one.
 
@@ -37,5 +37,5 @@ pub use observation::Observation;
 pub use observe::{Diagnosis, OldWrites, lacks_address, observe};
 pub use placing::place_only;
 pub use requests::{NodeRequest, Verb};
-pub use run::Run;
+pub use run::PlanExecutor;
 pub use waiting::retry;

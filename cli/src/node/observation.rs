@@ -413,7 +413,7 @@ impl MemberStatus {
     }
 
     /// Whether both count each other.
-    pub fn is_with(&self, other: &Self) -> bool {
+    pub fn is_in_cluster_with(&self, other: &Self) -> bool {
         self.has_member(Some(other.cluster), Some(other.member))
             && other.has_member(Some(self.cluster), Some(self.member))
             && !self.is_twin_of(other)
@@ -457,7 +457,7 @@ impl Peer {
     }
 
     /// Why it could not be asked, although it runs.
-    pub fn unasked(&self) -> Option<String> {
+    pub fn query_error(&self) -> Option<String> {
         let is_hidden = self.is_listening && self.reply.is_closed();
         self.reply.refused_certificates().map(str::to_owned).or(is_hidden
             .then(|| format!("{} is running, but is not listening at {}", self.name, self.url)))

@@ -5,7 +5,7 @@ use std::{fs, path::Path};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Host, Observation, files, plan::RESCUED};
+use super::{Host, Observation, files, plan::RESCUED_SNAPSHOT};
 use crate::request::Request;
 
 const FILE: &str = "/run/etcdsnap-refusal.json";
@@ -50,7 +50,7 @@ impl LastRefusal {
     pub fn is_of(&self, advised: &Request) -> bool {
         let matches = |(advised, typed): (&String, &String)| match advised.as_str() {
             "BACKUP" => !typed.starts_with("--"),
-            RESCUED => Path::new(typed).ends_with(RESCUED),
+            RESCUED_SNAPSHOT => Path::new(typed).ends_with(RESCUED_SNAPSHOT),
             _ => advised == typed,
         };
         let advised = advised.identity();
@@ -63,7 +63,7 @@ fn describe_situation(seen: &Observation, words: &[String]) -> String {
     let paths = words.iter().map(Path::new).filter(|path| path.is_absolute());
     let input_times =
         Vec::from_iter(paths.filter_map(|path| path.metadata().ok()?.modified().ok()));
-    let old_dirs = Vec::from_iter(seen.counting_dirs().map(|dir| &dir.path));
+    let old_dirs = Vec::from_iter(seen.relevant_old_dirs().map(|dir| &dir.path));
 
     // The revision of a serving member grows all the time.
     let revision = seen.data.revision.filter(|_| seen.local.with_leader().is_none());

@@ -85,12 +85,12 @@ impl From<Request> for NodeRequest {
 
 impl NodeRequest {
     /// Another `command` for the same etcd, with the same connection.
-    pub fn sibling(&self, command: &str) -> Request {
-        self.line.sibling(command)
+    pub fn with_command(&self, command: &str) -> Request {
+        self.line.with_command(command)
     }
 
     /// The same command for a person to type, who then answers its question.
-    pub fn retyped(&self) -> Request {
+    pub fn as_interactive_command(&self) -> Request {
         self.line.clone().without(&["--yes", "--write-out"])
     }
 }
@@ -133,7 +133,7 @@ impl Request {
         self.flags.iter().rfind(|it| it.name == flag)?.value.as_ref().map(PathBuf::from)
     }
 
-    pub fn switched(self, flag: &str) -> Self {
+    pub fn with_flag(self, flag: &str) -> Self {
         let mut changed = self.without(&[flag]);
         changed.flags.insert(0, Flag { name: flag.to_owned(), value: None });
         changed
@@ -169,19 +169,22 @@ impl Request {
     }
 
     /// Like [`NodeRequest::sibling`].
-    pub fn sibling(&self, command: &str) -> Self {
+    pub fn with_command(&self, command: &str) -> Self {
         let flags = self.flags.iter().filter(|it| role(it) == Role::Reaches).cloned().collect();
         Self { command: command.to_owned(), operands: Vec::new(), flags }
     }
 
-    /// The sibling that applies `inputs`.
+    /// The command for the same etcd that applies `inputs`.
     pub fn applying(
         &self,
         command: &str,
         inputs: impl IntoIterator<Item = impl Into<PathBuf>>,
     ) -> Self {
-        Self { operands: inputs.into_iter().map(Into::into).collect(), ..self.sibling(command) }
-            .switched("--apply")
+        Self {
+            operands: inputs.into_iter().map(Into::into).collect(),
+            ..self.with_command(command)
+        }
+        .with_flag("--apply")
     }
 
     /// The words that make two commands the same, as journals store them.
@@ -221,8 +224,9 @@ impl Request {
     pub fn resuming(&self, journal: &Journal) -> Self {
         let is_of_node = journal.request.first().is_some_and(|word| word == "node");
         let mut words = journal.request.iter().chain(&journal.flags).map(String::as_str);
-        let mut request = self
-            .sibling(&Vec::from_iter(words.by_ref().take(1 + usize::from(is_of_node))).join(" "));
+        let mut request = self.with_command(
+            &Vec::from_iter(words.by_ref().take(1 + usize::from(is_of_node))).join(" "),
+        );
         let mut flags: Vec<Flag> = Vec::new();
         for word in words {
             let (name, value) = word

@@ -15,7 +15,7 @@ use super::{
     Console, Host,
     deleted_db::{DeletedDb, move_copy_aside},
     dropped, failure, files, placing,
-    plan::Plan,
+    plan::NodePlan,
     pods, systemd,
 };
 use crate::{
@@ -27,10 +27,10 @@ use crate::{
 const DONE: &str = "done";
 
 /// One command's work on a node.
-pub struct Run<'h> {
+pub struct PlanExecutor<'h> {
     pub(super) host: &'h Host<'h>,
     pub(super) console: Console<'h>,
-    pub plan: Plan,
+    pub plan: NodePlan,
     /// The actions that start the node again if it fails before it has changed anything.
     pub undo: Vec<Action>,
     /// The files for [`Action::PlaceFiles`].
@@ -50,8 +50,8 @@ pub struct Run<'h> {
     failed_hold: Option<anyhow::Error>,
 }
 
-impl<'h> Run<'h> {
-    pub fn new(host: &'h Host<'h>, console: Console<'h>, mut plan: Plan) -> Self {
+impl<'h> PlanExecutor<'h> {
+    pub fn new(host: &'h Host<'h>, console: Console<'h>, mut plan: NodePlan) -> Self {
         plan.warnings.extend(host.node.warnings.iter().cloned());
         Self {
             host,
@@ -71,7 +71,7 @@ impl<'h> Run<'h> {
 
     /// Shows the plan, and asks.
     pub fn ask(&mut self) -> Result<()> {
-        self.plan.notes.iter().for_each(|(lead, note)| self.console.say(lead, note));
+        self.plan.notes.iter().for_each(|note| self.console.say(note.label, &note.text));
         self.plan.warnings.iter().for_each(|warning| self.console.say("warning: ", warning));
         self.placement.inspect(|it| placing::show(self.console, it));
         self.console.say("plan:", "");
@@ -126,7 +126,10 @@ impl<'h> Run<'h> {
 
     fn removals(&self) -> String {
         let all = Vec::from_iter(
-            self.plan.removals.iter().map(|(id, name)| format!("member {id} ({name})")),
+            self.plan
+                .members_to_remove
+                .iter()
+                .map(|member| format!("member {} ({})", member.id, member.name)),
         );
         listed(
             "remove",
@@ -143,7 +146,7 @@ impl<'h> Run<'h> {
         // A lost terminal must not leave the control plane down.
         signal_hook::flag::register(signal_hook::consts::SIGHUP, Arc::default())?;
         let node = &self.host.node;
-        if let Some(ended) = self.plan.ended.take() {
+        if let Some(ended) = self.plan.abandoned_journal.take() {
             // On a full disk, only this makes room for the journal.
             let discarded =
                 if self.plan.journal.is_none() { files::discard_staged(node) } else { Ok(()) };
@@ -203,7 +206,7 @@ impl<'h> Run<'h> {
             let line = self.perform_keeping_db(&action)?;
             self.report(&line);
         }
-        if self.plan.is_stop {
+        if self.plan.is_plain_stop {
             files::require_unused(&self.host.node)?;
         }
         self.failed_hold.take().map_or(Ok(()), |it| {
@@ -214,7 +217,7 @@ impl<'h> Run<'h> {
     /// On a disk without a free block, a plain stop matters more than its files.
     fn insist(&mut self, written: Result<()>) -> Result<()> {
         match written {
-            Err(error) if self.plan.is_stop => self.failed_hold = Some(error),
+            Err(error) if self.plan.is_plain_stop => self.failed_hold = Some(error),
             written => written?,
         }
         Ok(())
@@ -266,12 +269,12 @@ impl<'h> Run<'h> {
             (Action::RemoveMember, Some(journal), _) => {
                 host.remove_members(
                     journal,
-                    &Vec::from_iter(self.plan.removals.iter().map(|(id, _)| *id)),
+                    &Vec::from_iter(self.plan.members_to_remove.iter().map(|member| member.id)),
                 )?;
                 DONE.to_owned()
             }
             (Action::AddLearner, Some(journal), _) => {
-                host.add_learner(journal, self.plan.obstacle.as_deref())?
+                host.add_learner(journal, self.plan.join_obstacle.as_deref())?
             }
             (Action::SetAside, Some(journal), _) => {
                 files::require_unused(node)?;
@@ -428,11 +431,12 @@ impl<'h> Run<'h> {
             _ if actions.is_empty() => "stays stopped",
             _ => "runs again",
         };
-        let mut run = Self::new(self.host, self.console, Plan { actions, ..Plan::default() });
+        let mut executor =
+            Self::new(self.host, self.console, NodePlan { actions, ..NodePlan::default() });
         let kept = files::discard_staged(node)
             .and_then(|()| ended.map_or(Ok(()), |it| it.keep_record(node)));
         let state = kept
-            .and(run.execute())
+            .and(executor.execute())
             .map_or_else(|error| format!("did not start again ({error:#})"), |()| state.to_owned());
         error.context(format!("the data is unchanged, and the old etcd {state}"))
     }
@@ -477,7 +481,7 @@ impl<'h> Run<'h> {
                 );
             }
         }
-        let doctor = host.request.sibling("doctor").to_string();
+        let doctor = host.request.with_command("doctor").to_string();
         let Some(journal) = &self.plan.journal else {
             return Next {
                 message,
@@ -493,7 +497,7 @@ impl<'h> Run<'h> {
             {
                 None
             }
-            Phase::Planned => Some(host.request.sibling("node start")),
+            Phase::Planned => Some(host.request.with_command("node start")),
             _ => self.back(),
         };
         message.extend(back.map(|back| format!(". To go back, run `{back}`")));

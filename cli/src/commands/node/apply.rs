@@ -17,12 +17,12 @@ use crate::{
     context::Context,
     exit::Answer,
     node::{
-        Console, Host, Observation, OldWrites, Run, Staging, Verb, fingerprint,
+        Console, Host, Observation, OldWrites, PlanExecutor, Staging, Verb, fingerprint,
         observation::LastRefusal,
         observe,
         plan::{
             self,
-            staged::{self, Loss, Verdict},
+            staged::{self, DataLoss, LossAssessment},
         },
     },
     output,
@@ -34,10 +34,10 @@ struct Applying<'h> {
     host: &'h Host<'h>,
     console: Console<'h>,
     source: Source<'h>,
-    run: Run<'h>,
+    executor: PlanExecutor<'h>,
     order: Order,
     /// The next data and its losses as the user has seen them.
-    shown: Option<(NextData, Vec<Loss>)>,
+    shown: Option<(NextData, Vec<DataLoss>)>,
 }
 
 /// Checks all that it can, shows the plan, asks, and executes it.
@@ -73,20 +73,22 @@ pub fn apply(context: &Context, connection: &Connection, source: Source<'_>) -> 
     let (host, console) = (&host, console()?);
     console.say("node: ", &host.describe());
     let seen = observe(host, None)?;
-    let mut run = Run::new(host, console, plan::plan(&seen, &host.request)?);
-    run.placement = placement.as_ref().filter(|_| run.plan.actions.contains(&Action::PlaceFiles));
+    let mut executor = PlanExecutor::new(host, console, plan::plan_request(&seen, &host.request)?);
+    executor.placement =
+        placement.as_ref().filter(|_| executor.plan.actions.contains(&Action::PlaceFiles));
     let mut order = Order::default();
-    if let Some(journal) = &run.plan.journal {
-        (run.undo, order.earlier_revision) = (plan::undo(&seen, journal), journal.highest_revision);
+    if let Some(journal) = &executor.plan.journal {
+        (executor.undo, order.earlier_revision) =
+            (plan::actions_to_undo_stop(&seen, journal), journal.highest_revision);
     }
-    order.revision = seen.revision().filter(|_| !seen.has_founded_by_itself());
-    order.goes_back = staged::is_choice_to_go_back(&seen, &host.request);
-    Applying { host, console, source, run, order, shown: None }.carry_out(&seen)
+    order.revision = seen.revision().filter(|_| !seen.was_bootstrapped_by_accident());
+    order.goes_back = staged::is_deliberate_rollback(&seen, &host.request);
+    Applying { host, console, source, executor, order, shown: None }.carry_out(&seen)
 }
 
 impl Applying<'_> {
     fn carry_out(mut self, seen: &Observation) -> Result<Answer> {
-        let (host, is_new) = (self.host, !self.run.plan.is_resumed);
+        let (host, is_new) = (self.host, !self.executor.plan.is_resumed);
         let uses_own = staged::uses_own_data(seen, &host.request);
         let (is_preview, before) = (uses_own && seen.data.is_running, fingerprint(&host.node)?);
         let staging = (is_new && !self.console.is_dry_run)
@@ -100,12 +102,12 @@ impl Applying<'_> {
             self.order.restore.dry_run = self.console.is_dry_run || is_preview;
             self.preview(seen, uses_own)?;
         }
-        self.run.ask()?;
+        self.executor.ask()?;
         staging.into_iter().for_each(Staging::keep);
         let rescues =
             is_new && !self.console.is_dry_run && staged::rescues_deleted_db(seen, &host.request);
-        let rescued = self.run.plan.db_copy.clone().filter(|_| rescues).map(|copy| copy.path);
-        if self.run.begin()? {
+        let rescued = self.executor.plan.db_copy.clone().filter(|_| rescues).map(|copy| copy.path);
+        if self.executor.begin()? {
             let has_own_changed = is_preview || fingerprint(&host.node).ok() != Some(before);
             // etcd may also have written to an old dir, or to its deleted db.
             let is_outdated = (uses_own && has_own_changed)
@@ -113,9 +115,9 @@ impl Applying<'_> {
                     && seen.old_dirs.iter().any(|dir| dir.is_running))
                 || rescues;
             let outcome = self.confirm(uses_own, is_outdated, rescued);
-            self.run.go_on(outcome)?;
+            self.executor.go_on(outcome)?;
         }
-        self.run.finish()
+        self.executor.finish()
     }
 
     fn preview(&mut self, seen: &Observation, uses_own: bool) -> Result<()> {
@@ -132,18 +134,19 @@ impl Applying<'_> {
                 LastRefusal::store(self.host, seen, format!("{message}: `{command}`"), None);
             }
         })?;
-        let verdict =
-            next.as_ref().map(|it| staged::judge(seen, request, &it.facts)).transpose()?;
-        let Some((next, verdict)) = next.zip(verdict).filter(|(next, _)| !next.is_partial) else {
+        let assessment =
+            next.as_ref().map(|it| staged::assess_losses(seen, request, &it.facts)).transpose()?;
+        let Some((next, assessment)) = next.zip(assessment).filter(|(next, _)| !next.is_partial)
+        else {
             self.console.say(
                 "new data: ",
                 "will be recovered after etcd has stopped (the data is changing too quickly to preview)",
             );
             return Ok(());
         };
-        self.show(&next, &verdict);
+        self.show(&next, &assessment);
         if self.order.goes_back || (request.verb == Verb::Restore && !seen.inputs.has_own) {
-            going_back::show(self.host, self.console, seen, &next.staged, &mut self.run);
+            going_back::show(self.host, self.console, seen, &next.staged, &mut self.executor);
         } else if !uses_own && seen.data.has_log && !seen.has_deleted_db {
             self.console
                 .say("moves away: ", "the cluster that etcd bootstrapped from an empty data dir");
@@ -154,13 +157,16 @@ impl Applying<'_> {
                 "will be recovered from the deleted db file after etcd has stopped",
             );
         }
-        self.run.plan.warnings.extend(next.warnings.iter().chain(&verdict.warnings).cloned());
-        verdict.require_accepted(seen, request).inspect_err(|refusal| {
-            let next = refusal.next.as_ref().and_then(plan::Step::command);
+        self.executor
+            .plan
+            .warnings
+            .extend(next.warnings.iter().chain(&assessment.warnings).cloned());
+        assessment.require_accepted(seen, request).inspect_err(|refusal| {
+            let next = refusal.next_step.as_ref().and_then(plan::NextStep::command);
             LastRefusal::store(self.host, seen, refusal.message.clone(), next);
-            self.run.plan.warnings.iter().for_each(|it| self.console.say("warning: ", it))
+            self.executor.plan.warnings.iter().for_each(|it| self.console.say("warning: ", it))
         })?;
-        self.adopt(next, verdict);
+        self.adopt(next, assessment);
         Ok(())
     }
 
@@ -175,7 +181,7 @@ impl Applying<'_> {
         self.order.compared_keys = old_writes.keys();
         let mut next = self.source.stage(self.host, &self.order, uses_own, rescued)?;
         if let Some(next) = &mut next {
-            next.facts.dirs = old_writes.in_next_data(seen, &next.staged.versions);
+            next.facts.old_dir_comparisons = old_writes.in_next_data(seen, &next.staged.versions);
         }
         Ok(next)
     }
@@ -188,7 +194,7 @@ impl Applying<'_> {
         rescued: Option<PathBuf>,
     ) -> Result<String> {
         let (host, seen) = (self.host, observe(self.host, None)?);
-        if !self.run.plan.is_resumed {
+        if !self.executor.plan.is_resumed {
             let uses_own = match &rescued {
                 Some(db) => has_wal_writes_after(host, db),
                 None => staged::uses_own_data(&seen, &host.request),
@@ -203,36 +209,43 @@ impl Applying<'_> {
                         .context("this node's data is still changing")?
                 }
             };
-            let mut verdict = staged::judge(&seen, &host.request, &next.facts)?;
-            let is_worse = verdict.is_worse(losses.as_deref(), &host.request);
+            let mut assessment = staged::assess_losses(&seen, &host.request, &next.facts)?;
+            let is_worse = assessment.needs_new_consent(losses.as_deref(), &host.request);
             if losses.is_none() || !matches!(is_worse, Ok(false)) {
-                self.show(&next, &verdict);
+                self.show(&next, &assessment);
             }
-            for warning in next.warnings.iter().chain(&verdict.warnings) {
-                if !self.run.plan.warnings.contains(warning) {
+            for warning in next.warnings.iter().chain(&assessment.warnings) {
+                if !self.executor.plan.warnings.contains(warning) {
                     self.console.say("warning: ", warning);
-                    self.run.plan.warnings.push(warning.clone());
+                    self.executor.plan.warnings.push(warning.clone());
                 }
             }
             if is_worse? {
                 self.console.ask()?;
             }
             // Only the running etcd could show these.
-            verdict.losses.extend(
-                losses.into_iter().flatten().filter(|it| it.kind == staged::LossKind::Unsaved),
+            assessment.losses.extend(
+                losses
+                    .into_iter()
+                    .flatten()
+                    .filter(|it| it.kind == staged::LossKind::UnsavedWrites),
             );
-            self.adopt(next, verdict);
+            self.adopt(next, assessment);
         }
-        Ok(plan::confirm(
+        Ok(plan::recheck_after_stop(
             &seen,
             &host.request,
-            self.run.plan.journal.as_mut().context("no journal")?,
+            self.executor.plan.journal.as_mut().context("no journal")?,
         )?)
     }
 
-    fn adopt(&mut self, next: NextData, Verdict { losses, dropped_dirs, .. }: Verdict) {
-        self.run.plan.dropped_dirs = dropped_dirs;
-        if let Some(journal) = &mut self.run.plan.journal {
+    fn adopt(
+        &mut self,
+        next: NextData,
+        LossAssessment { losses, dropped_dirs, .. }: LossAssessment,
+    ) {
+        self.executor.plan.dropped_dirs = dropped_dirs;
+        if let Some(journal) = &mut self.executor.plan.journal {
             (journal.cluster_id, journal.revision) =
                 (Some(next.staged.restored.cluster_id), next.staged.restored.revision);
             journal.losses = losses.iter().map(|it| it.text.clone()).collect();
@@ -240,7 +253,7 @@ impl Applying<'_> {
         self.shown = Some((next, losses));
     }
 
-    fn show(&self, next: &NextData, verdict: &Verdict) {
+    fn show(&self, next: &NextData, assessment: &LossAssessment) {
         let (console, restored) = (self.console, &next.staged.restored);
         let (keys, size) =
             (counted(restored.keys, "key", "keys"), output::bytes(restored.db_bytes));
@@ -255,7 +268,10 @@ impl Applying<'_> {
                 restored.revision
             ),
         );
-        verdict.losses.iter().for_each(|loss| console.say("loss or possible loss: ", &loss.text));
+        assessment
+            .losses
+            .iter()
+            .for_each(|loss| console.say("loss or possible loss: ", &loss.text));
     }
 }
 

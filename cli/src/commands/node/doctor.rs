@@ -19,7 +19,10 @@ use crate::{
         Diagnosis, Host, Observation,
         observation::{FaultKind, Probed},
         observe,
-        plan::{Advice, Check, CheckResult, Standing, State, Step, advise, checks},
+        plan::{
+            CheckReport, CheckResult, JournalStatus, NextStep, NodeAdvice, NodeState, ServingPeer,
+            advise, run_health_checks,
+        },
     },
     output::{self, Table, Tone, for_terminal, wrapped},
 };
@@ -38,8 +41,8 @@ struct Report<'r> {
     host: &'r Host<'r>,
     seen: Observation,
     diagnosis: Diagnosis,
-    advice: Advice,
-    checks: Vec<Check>,
+    advice: NodeAdvice,
+    checks: Vec<CheckReport>,
 }
 
 /// The exit code is 0 only if the node is healthy.
@@ -82,13 +85,13 @@ pub fn doctor(
         let diagnosis = Diagnosis::new(host, options.clone(), &Told(context))?;
         let seen = observe(host, Some(&diagnosis))?;
         let advice = advise(&seen, &host.request);
-        if advice.state != State::Starting || is_last || context.ui.interrupted() {
-            let checks = checks(&seen, &host.request);
+        if advice.state != NodeState::Starting || is_last || context.ui.interrupted() {
+            let checks = run_health_checks(&seen, &host.request);
             break Report { host, seen, diagnosis, advice, checks };
         }
         std::thread::sleep(Duration::from_secs(1));
     };
-    let Advice { state, cause, step, .. } = &report.advice;
+    let NodeAdvice { state, cause, step, .. } = &report.advice;
     let fields = [
         ("State", state.name()),
         ("Cause", short(cause)),
@@ -104,22 +107,22 @@ pub fn doctor(
         (Format::Simple, _) if output::is_verbose() => report.text() + &report.checklist(),
         (Format::Simple, _) => report.text(),
     };
-    Ok(Answer::new(text, if *state == State::Healthy { Exit::Sound } else { Exit::Damage }))
+    Ok(Answer::new(text, if *state == NodeState::Healthy { Exit::Sound } else { Exit::Damage }))
 }
 
 impl Report<'_> {
     fn text(&self) -> String {
         const MOST_WARNINGS: usize = 3;
         let Self { seen, advice, .. } = self;
-        let tone = if advice.state == State::Healthy { Tone::Good } else { Tone::Bad };
+        let tone = if advice.state == NodeState::Healthy { Tone::Good } else { Tone::Bad };
         let mut text = wrapped(
             &format!("{}: ", output::coloured(&advice.state.title(), tone)),
             &short(&advice.cause),
         );
         let safe = |text: &str| for_terminal(text.as_bytes());
         text += &match (&advice.step, self.silent().join(", ")) {
-            (Step::Person(task), _) => wrapped("to do by hand: ", &safe(task)),
-            (Step::Nothing, silent) if !silent.is_empty() => wrapped(
+            (NextStep::Manual(task), _) => wrapped("to do by hand: ", &safe(task)),
+            (NextStep::Nothing, silent) if !silent.is_empty() => wrapped(
                 "to do: ",
                 &format!(
                     "run `etcdsnap doctor` on {}, or on the machine that replaces it",
@@ -129,7 +132,7 @@ impl Report<'_> {
             (step, _) => output::next_line(&safe(step.command().as_deref().unwrap_or("nothing"))),
         };
         text.extend(advice.question.map(|question| wrapped("first: ", question)));
-        if matches!(advice.step, Step::Playbook(_)) {
+        if matches!(advice.step, NextStep::Playbook(_)) {
             text += &wrapped(
                 "where: ",
                 "run that command on a machine that has Ansible, the etcdsnap package and SSH access to every node. List your backups in the etcd_backups variable, and set credentials in etcd_environment",
@@ -170,10 +173,7 @@ impl Report<'_> {
         let others = match seen.peers.len() {
             0 => "none known".to_owned(),
             asked => {
-                format!(
-                    "{} of {asked} respond and have a leader",
-                    seen.members_with_leader().count()
-                )
+                format!("{} of {asked} respond and have a leader", seen.serving_peers().count())
             }
         };
         let mut facts = vec![
@@ -188,7 +188,7 @@ impl Report<'_> {
             Probed::Unknown(why) => facts.push(("etcd's output: ", format!("unknown: {why}"))),
             Probed::Skipped => {}
         }
-        if advice.state == State::Healthy {
+        if advice.state == NodeState::Healthy {
             let notes = self.diagnosis.findings().filter(|it| it.severity == Severity::Note);
             let bootstrap = notes.filter(|it| it.code == Code::NewlyFounded);
             facts.extend(bootstrap.map(|it| ("note: ", it.message.clone())));
@@ -207,7 +207,7 @@ impl Report<'_> {
     }
 
     fn checklist(&self) -> String {
-        let line = |check: &Check| {
+        let line = |check: &CheckReport| {
             let lead = match check.result {
                 CheckResult::Passed => "  passed       ",
                 CheckResult::Failed => "  FAILED       ",
@@ -219,29 +219,29 @@ impl Report<'_> {
     }
 
     fn silent(&self) -> Vec<String> {
-        self.seen.silent_voters().unwrap_or_default().0
+        self.seen.quorum_margin().unwrap_or_default().unreachable_voters
     }
 
     fn warnings(&self) -> Vec<String> {
-        let (seen, is_healthy) = (&self.seen, self.advice.state == State::Healthy);
+        let (seen, is_healthy) = (&self.seen, self.advice.state == NodeState::Healthy);
         let mut all = Vec::from_iter(seen.unidentified.first().map(|url| format!("another etcd is connecting to this node but did not return its member list. If that etcd belongs to this node's cluster, add --endpoints {url}")));
-        all.extend(seen.dirs_beside_present().into_iter().map(|(_, text)| text));
+        all.extend(seen.old_dir_warnings().into_iter().map(|warning| warning.text));
         if is_healthy {
             let latent = seen.faults.iter().filter(|it| {
                 matches!(it.kind, FaultKind::Unstartable | FaultKind::Manifest | FaultKind::Owner)
             });
             all.extend(latent.map(|it| &it.cause).chain(&seen.control_plane.unchecked).cloned());
             all.extend(
-                seen.unasked()
+                seen.failed_queries()
                     .into_iter()
-                    .map(|(_, why)| format!("failed to query a member: {why}")),
+                    .map(|query| format!("failed to query a member: {}", query.error)),
             );
-            let rivals = seen
-                .members_with_leader()
-                .filter(|(_, it)| seen.local.status().is_some_and(|local| !local.is_with(it)));
-            all.extend(
-                rivals.map(|(peer, it)| format!("{} serves another {}", peer.name, it.describe())),
-            );
+            let rivals = seen.serving_peers().filter(|other| {
+                seen.local.status().is_some_and(|local| !local.is_in_cluster_with(other.status))
+            });
+            all.extend(rivals.map(|ServingPeer { peer, status }| {
+                format!("{} serves another {}", peer.name, status.describe())
+            }));
         }
         let found = self
             .diagnosis
@@ -257,15 +257,15 @@ impl Report<'_> {
 
     fn json(&self) -> Value {
         let Self { seen, advice, .. } = self;
-        let journal = match Standing::of(seen) {
-            Standing::Ended(last, why) => Some(last.ended(why)),
-            Standing::Open(_) | Standing::None => seen.journal.clone(),
+        let journal = match JournalStatus::of(seen) {
+            JournalStatus::Abandoned { journal, reason } => Some(journal.ended(reason)),
+            JournalStatus::Unfinished(_) | JournalStatus::NothingPending => seen.journal.clone(),
         };
         json!({
             "state": advice.state,
             "cause": advice.cause,
             "command": advice.step.command(),
-            "task": if let Step::Person(task) = &advice.step { Some(task) } else { None },
+            "task": if let NextStep::Manual(task) = &advice.step { Some(task) } else { None },
             "warnings": self.warnings(),
             "name": seen.settings.name,
             "dataDir": seen.settings.data_dir,
@@ -275,11 +275,11 @@ impl Report<'_> {
             "hasLeader": seen.local.with_leader().is_some(),
             "clusterId": seen.cluster(),
             "revision": seen.revision(),
-            "voters": seen.voters(),
+            "voters": seen.voter_count(),
             "silentVoters": self.silent(),
-            "unasked": Vec::from_iter(seen.unasked().iter().map(|(url, why)| json!({ "url": url, "why": why }))),
+            "unasked": Vec::from_iter(seen.failed_queries().iter().map(|query| json!({ "url": query.target, "why": query.error }))),
             "unidentifiedCallers": seen.unidentified,
-            "oldDirs": Vec::from_iter(seen.better_dirs().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
+            "oldDirs": Vec::from_iter(seen.old_dirs_to_recover_from().iter().filter(|it| !it.is_file).map(|it| it.path.to_string_lossy())),
             "otherDirs": Vec::from_iter(seen.old_dirs.iter().map(|dir| json!({
                 "path": dir.path.to_string_lossy(),
                 "clusterId": dir.cluster,
@@ -295,7 +295,7 @@ impl Report<'_> {
     }
 }
 
-fn describe(check: &Check) -> String {
+fn describe(check: &CheckReport) -> String {
     match &check.detail {
         Some(detail) => format!("{}: {detail}", check.claim),
         None => check.claim.to_owned(),

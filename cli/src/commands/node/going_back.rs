@@ -9,7 +9,7 @@ use etcdsnap_engine::{
 };
 
 use crate::{
-    node::{Console, Host, Observation, Run},
+    node::{Console, Host, Observation, PlanExecutor},
     output::for_terminal,
 };
 
@@ -21,7 +21,7 @@ pub(super) fn show(
     console: Console<'_>,
     seen: &Observation,
     next: &Staged,
-    run: &mut Run<'_>,
+    executor: &mut PlanExecutor<'_>,
 ) {
     let ago = |seconds: i64| {
         let age = (seen.now - seconds).max(0).unsigned_abs();
@@ -48,7 +48,7 @@ pub(super) fn show(
             (None, None) => "an unknown time".to_owned(),
         },
     );
-    run.going_back = next.going_back.clone().filter(|_| !seen.has_lost_data());
+    executor.going_back = next.going_back.clone().filter(|_| !seen.has_lost_data());
     let listed = || {
         host.local_member()
             .ok()
@@ -56,7 +56,7 @@ pub(super) fn show(
             .landmarks(host.node.prefix())
             .ok()
     };
-    let sides = match &run.going_back {
+    let sides = match &executor.going_back {
         Some(found) => {
             for (lead, objects) in [("objects that vanish: ", &found.vanishing), ("objects that return: ", &found.returning), ("objects that revert: ", &found.changing)] {
                 let mut counts = Vec::from_iter(&objects.counts);
@@ -76,7 +76,8 @@ pub(super) fn show(
         say_some(console, "Nodes that return: ", &returning.nodes, NAMED);
         say_some(console, "volumes that vanish: ", &vanishing.volumes, NAMED);
         say_some(console, "volumes that return: ", &returning.volumes, NAMED);
-        run.plan
+        executor
+            .plan
             .journal
             .iter_mut()
             .for_each(|journal| journal.vanishing_nodes.clone_from(&vanishing.nodes));
@@ -89,10 +90,11 @@ pub(super) fn show(
         );
     }
     if seen.data.has_db || seen.data.has_log {
-        run.newer_writes = host.node.newer_writes(next.revision, &host.reading, &host.context.ui);
+        executor.newer_writes =
+            host.node.newer_writes(next.revision, &host.reading, &host.context.ui);
         console.say(
             "moves away: ",
-            &set_aside(run.newer_writes.as_ref(), seen.revision(), next.revision),
+            &set_aside(executor.newer_writes.as_ref(), seen.revision(), next.revision),
         );
     }
 }

@@ -64,6 +64,6 @@ pub(super) fn place_only(
     let fit = files.compare(&args.path, &input::options(context, &args.reading())?, &context.ui)?;
     let losses = super::next_data::misfits(&fit, true)?;
     fit.iter().for_each(|finding| console.say("warning: ", &finding.message));
-    ensure!(losses.is_empty() || args.applying.accept_loss, node::plan::staged::MISFIT);
+    ensure!(losses.is_empty() || args.applying.accept_loss, node::plan::staged::KEY_FILE_MISMATCH);
     node::place_only(console, &placement)
 }

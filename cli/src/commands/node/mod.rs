@@ -16,8 +16,8 @@ use crate::{
     args::{Connection, Node, Rejoin, Start, Stop},
     exit::Answer,
     node::{
-        Console, Host, Run, Staging, observe,
-        plan::{Guard, Plan, plan, undo},
+        Console, Host, PlanExecutor, Staging, observe,
+        plan::{NodePlan, RefusalKind, actions_to_undo_stop, plan_request},
     },
     suggest::Next,
 };
@@ -35,17 +35,17 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
     console.say("node: ", &host.describe());
     let (seen, from, wal_dir) =
         (observe(host, None)?, request.from.clone(), request.from_wal.clone());
-    let planned = plan(&seen, request)
-        .inspect_err(|it| it.notes.iter().for_each(|(lead, note)| console.say(lead, note)));
+    let planned = plan_request(&seen, request)
+        .inspect_err(|it| it.notes.iter().for_each(|note| console.say(note.label, &note.text)));
     if let (Err(refusal), Some(from)) = (&planned, &from)
-        && refusal.guard == Guard::NoData
+        && refusal.kind == RefusalKind::NoData
     {
         // Damage has its own exit code, which only the engine's error has.
         host.examine(from)?;
     }
-    let mut run = Run::new(host, console, planned?);
+    let mut executor = PlanExecutor::new(host, console, planned?);
     let mut staging = None;
-    if let Some(from) = from.filter(|_| !run.plan.is_resumed && !on.dry_run) {
+    if let Some(from) = from.filter(|_| !executor.plan.is_resumed && !on.dry_run) {
         staging = Some(Staging::begin(
             &host.node,
             &Vec::from_iter(wal_dir.iter().chain([&from]).cloned()),
@@ -54,26 +54,31 @@ pub fn run(context: &Context, connection: &Connection, command: &Node) -> Result
             Staging::copy(&host.node, &from, wal_dir.as_deref())?;
         }
     }
-    run.undo = run.plan.journal.as_ref().map(|journal| undo(&seen, journal)).unwrap_or_default();
-    run.ask()?;
+    executor.undo = executor
+        .plan
+        .journal
+        .as_ref()
+        .map(|journal| actions_to_undo_stop(&seen, journal))
+        .unwrap_or_default();
+    executor.ask()?;
     if matches!(command, Node::Rejoin(_)) && !on.yes && !on.dry_run {
-        let current = plan_again(host, &run.plan)?;
-        run.plan.actions = current.actions;
-        run.plan.db_copy = run.plan.db_copy.take().or(current.db_copy);
+        let current = plan_again(host, &executor.plan)?;
+        executor.plan.actions = current.actions;
+        executor.plan.db_copy = executor.plan.db_copy.take().or(current.db_copy);
     }
     staging.into_iter().for_each(Staging::keep);
-    if run.begin()? {
-        let outcome = plan_again(host, &run.plan);
-        run.go_on(outcome.map(|_| "the plan is still valid".to_owned()))?;
+    if executor.begin()? {
+        let outcome = plan_again(host, &executor.plan);
+        executor.go_on(outcome.map(|_| "the plan is still valid".to_owned()))?;
     }
-    run.finish()
+    executor.finish()
 }
 
 /// Plans the same request now, and checks that the user has agreed to all of it.
-fn plan_again(host: &Host<'_>, agreed: &Plan) -> Result<Plan> {
-    let now = plan(&observe(host, None)?, &host.request)?;
+fn plan_again(host: &Host<'_>, agreed: &NodePlan) -> Result<NodePlan> {
+    let now = plan_request(&observe(host, None)?, &host.request)?;
     let [was, is] = [agreed, &now].map(|it| {
-        (it.journal.as_ref().map(|it| it.cluster_id), it.is_resumed, it.removals.clone())
+        (it.journal.as_ref().map(|it| it.cluster_id), it.is_resumed, it.members_to_remove.clone())
     });
     ensure!(was == is, "the cluster has changed since the plan was made");
     Ok(now)

@@ -20,7 +20,7 @@ use crate::{
     node::{
         Host,
         observation::name_of,
-        plan::staged::{Facts, Loss, LossKind},
+        plan::staged::{DataLoss, LossKind, NewDataFacts},
         retry,
     },
     output::cause,
@@ -40,7 +40,7 @@ pub(super) struct NextData {
     pub staged: Staged,
     /// Where it comes from, in words.
     pub origin: String,
-    pub facts: Facts,
+    pub facts: NewDataFacts,
     pub warnings: Vec<String>,
     /// Whether it leaves out the node's own data, which etcd changes too fast.
     pub is_partial: bool,
@@ -84,16 +84,19 @@ impl<'a> Source<'a> {
         let NextData { staged, facts, warnings, .. } = &mut next;
         let misfits = misfits(&staged.fit, self.with_node_files().is_some())?;
         facts.losses.extend(
-            misfits.iter().map(|it| Loss { kind: LossKind::Misfit, text: it.message.clone() }),
+            misfits
+                .iter()
+                .map(|it| DataLoss { kind: LossKind::KeyFileMismatch, text: it.message.clone() }),
         );
         // A restore without flags leaves a member with etcd's default peer URL, which no other machine can have.
         let mut voters = staged.voters.clone();
         voters.retain(|voter| voter.peer_urls != ["http://localhost:2380"]);
-        facts.voters = host.node.others(voters, host.data()?.member).iter().map(name_of).collect();
+        facts.other_voters =
+            host.node.others(voters, host.data()?.member).iter().map(name_of).collect();
         facts.has_kubernetes = staged.landmarks.counts.contains_key("namespaces");
         facts.replaces_kubernetes =
             staged.going_back.iter().any(|it| it.vanishing.counts.contains_key("namespaces"));
-        (facts.revision, facts.v2, facts.release) =
+        (facts.revision, facts.v2_content, facts.release) =
             (staged.restored.source_revision, staged.restored.v2.content(), staged.release);
         let findings = staged.fit.iter().chain(&staged.restored.findings);
         warnings.extend(
@@ -175,12 +178,12 @@ fn restored(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextDat
     Ok(NextData {
         staged,
         origin,
-        facts: Facts {
+        facts: NewDataFacts {
             losses: kinds
                 .into_iter()
-                .map(|text| Loss { kind: LossKind::Input(text.clone()), text })
+                .map(|text| DataLoss { kind: LossKind::Input(text.clone()), text })
                 .collect(),
-            ..Facts::default()
+            ..NewDataFacts::default()
         },
         warnings: Vec::new(),
         is_partial: false,
@@ -230,12 +233,14 @@ fn recovered(
         .iter()
         .chain(&recovery.unsettled)
         .map(|it| (it.code.to_string(), it.message.clone()));
-    let losses =
-        open.chain(doubts).map(|(kind, text)| Loss { kind: LossKind::Input(kind), text }).collect();
+    let losses = open
+        .chain(doubts)
+        .map(|(kind, text)| DataLoss { kind: LossKind::Input(kind), text })
+        .collect();
     Ok(Some(NextData {
         staged,
         origin: recover::origin(recovery),
-        facts: Facts { losses, ..Facts::default() },
+        facts: NewDataFacts { losses, ..NewDataFacts::default() },
         warnings: found
             .warnings(false)
             .iter()
@@ -264,8 +269,8 @@ fn no_state(host: &Host<'_>, args: &Recover, found: &Found) -> anyhow::Error {
         }
         switch
             .into_iter()
-            .fold(next, |next, flag| next.switched(flag))
-            .switched("--apply")
+            .fold(next, |next, flag| next.with_flag(flag))
+            .with_flag("--apply")
             .to_string()
     };
     let choices = answer

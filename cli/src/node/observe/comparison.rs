@@ -50,7 +50,7 @@ pub struct OldWrites(Vec<(OldDir, History)>);
 impl OldWrites {
     pub fn read(host: &Host<'_>, seen: &Observation) -> Self {
         let history = |dir: &OldDir| host.node.history_of(dir, &host.reading, &host.context.ui);
-        Self(seen.counting_dirs().map(|dir| (dir.clone(), history(dir))).collect())
+        Self(seen.relevant_old_dirs().map(|dir| (dir.clone(), history(dir))).collect())
     }
 
     /// The keys that a comparison asks for.

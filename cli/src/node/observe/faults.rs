@@ -44,7 +44,7 @@ pub(super) fn all(host: &Host<'_>, seen: &Observation) -> Vec<Fault> {
             FaultKind::Busy,
             "another etcdsnap process is changing this node. Run doctor again when it has finished"
                 .to_owned(),
-            Some(request.sibling("doctor").to_string()),
+            Some(request.with_command("doctor").to_string()),
         );
     }
     if let Err(error) = node.require_mounted() {

@@ -28,7 +28,7 @@ use super::{
     observation::{
         Client, ControlPlane, LastRefusal, Log, Observation, Probed, Reply, Settings, TroubleKind,
     },
-    plan::{PLAYBOOK, RESCUED},
+    plan::{PLAYBOOK_PATH, RESCUED_SNAPSHOT},
     requests::Verb,
     retry, systemd,
     waiting::reason,
@@ -116,7 +116,7 @@ fn run_probes(host: &Host<'_>, diagnosis: Option<&Diagnosis>) -> Result<Observat
         // The control plane may be starting.
         let may_pass = |it: &ControlPlane| {
             verb == Verb::Doctor
-                && !seen.lacks_kubelet()
+                && !seen.is_kubelet_down()
                 && it.trouble.iter().any(|it| it.kind == TroubleKind::Down)
         };
         let Err(found) =
@@ -181,7 +181,7 @@ fn client(host: &Host<'_>, local: Option<Member<'_>>) -> Client {
         .join(" "),
         etcdctl: etcdctl(&host.node),
         rescued_revision: rescued_revision(host),
-        has_playbook: Path::new(PLAYBOOK).exists(),
+        has_playbook: Path::new(PLAYBOOK_PATH).exists(),
     }
 }
 
@@ -196,11 +196,11 @@ fn has_newer_settings(node: &Node) -> bool {
 
 fn rescued_revision(host: &Host<'_>) -> Option<i64> {
     const RECENT_SECONDS: u64 = 300;
-    let age = fs::metadata(RESCUED).ok()?.modified().ok()?.elapsed().ok()?;
+    let age = fs::metadata(RESCUED_SNAPSHOT).ok()?.modified().ok()?.elapsed().ok()?;
     if age.as_secs() >= RECENT_SECONDS {
         return None;
     }
-    revision_in(RESCUED.as_ref(), &host.reading)
+    revision_in(RESCUED_SNAPSHOT.as_ref(), &host.reading)
 }
 
 /// Finds etcdctl. A kubeadm node has it only in etcd's container, so this also looks below the root of etcd's process.

@@ -30,7 +30,7 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
     };
     let at = |url: &String| Voter::new(None, url.clone(), Vec::new(), vec![url.clone()]);
     let served = local.iter().filter_map(|it| it.voters()).flatten().map(voter);
-    let moved = seen.better_dirs().into_iter().take(1).map(|it| &it.others);
+    let moved = seen.old_dirs_to_recover_from().into_iter().take(1).map(|it| &it.others);
     let stored = seen.data.others.iter().chain(moved).chain([&node.listed]).flatten().cloned();
     let voters = node.others(
         served.chain(stored).collect(),
@@ -49,7 +49,7 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
     let is_other = |url: &&String| !host.dialer.is_among(url, &node.client_urls);
     let named = host.dialer.endpoints.iter().filter(is_other);
     ask(host, seen, Source::Flag, named.map(at).collect());
-    let is_alone = seen.members_with_leader().next().is_none()
+    let is_alone = seen.serving_peers().next().is_none()
         && seen.data.others.as_ref().is_none_or(Vec::is_empty);
     if is_alone && matches!(verb, Verb::Doctor | Verb::Restore | Verb::Recover) {
         ask(
@@ -74,9 +74,9 @@ pub(super) fn add(host: &Host<'_>, seen: &mut Observation, log: &str) {
     }
     // A caller may list any address, so those are not asked.
     let lists = seen
-        .members_with_leader()
-        .filter(|(peer, _)| peer.source != Source::Caller)
-        .filter_map(|(_, it)| it.members.as_ref());
+        .serving_peers()
+        .filter(|serving| serving.peer.source != Source::Caller)
+        .filter_map(|serving| serving.status.members.as_ref());
     let listed = node.others(lists.flatten().map(voter).collect(), None);
     ask(host, seen, Source::Cluster, listed);
     if verb == Verb::Doctor {
@@ -154,16 +154,16 @@ fn is_loopback(url: &str) -> bool {
 /// Asks each cluster once what a rejoin depends on.
 fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
     let mut open = Vec::from_iter(
-        seen.members_with_leader()
-            .filter(|(peer, _)| peer.source != Source::Caller)
-            .map(|(_, it)| it.clone()),
+        seen.serving_peers()
+            .filter(|serving| serving.peer.source != Source::Caller)
+            .map(|serving| serving.status.clone()),
     );
     while let Some(cluster) = open.pop() {
-        open.retain(|it| !it.is_with(&cluster));
-        let local = seen.local.with_leader().filter(|it| it.is_with(&cluster));
+        open.retain(|it| !it.is_in_cluster_with(&cluster));
+        let local = seen.local.with_leader().filter(|it| it.is_in_cluster_with(&cluster));
         let is_well = local
             .is_some_and(|it| it.details.iter().all(|it| it.corrupt.is_empty() && !it.is_learner))
-            && seen.damage().is_none()
+            && seen.file_damage().is_none()
             && seen.data.has_db;
         // A member that differs from the others is to rejoin, and that plan needs its old dirs.
         let has_difference = seen.rounds.len() > 1;
@@ -185,7 +185,7 @@ fn add_comparisons(host: &Host<'_>, seen: &mut Observation) {
         }
         for peer in &mut seen.peers {
             if let Reply::Status(status) = &mut peer.reply
-                && (status.is_with(&cluster) || status.url == cluster.url)
+                && (status.is_in_cluster_with(&cluster) || status.url == cluster.url)
             {
                 (peer.comparison, status.denial) = (comparison.clone(), denial.clone());
                 peer.dirs.clone_from(&dirs);

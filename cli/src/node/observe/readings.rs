@@ -32,7 +32,7 @@ struct Asked<'h> {
 /// Returns one round of samples, and a second one if the first shows any difference. This node's sample comes first.
 pub(super) fn rounds(host: &Host<'_>, seen: &Observation) -> Vec<Vec<Sample>> {
     let Some(local) = seen.local.with_leader() else { return Vec::new() };
-    let others = Vec::from_iter(seen.answering_members());
+    let others = Vec::from_iter(seen.serving_peers_of_own_cluster());
     if others.is_empty() {
         return Vec::new();
     }
@@ -41,11 +41,13 @@ pub(super) fn rounds(host: &Host<'_>, seen: &Observation) -> Vec<Vec<Sample>> {
         Some(Asked { name: name.clone(), member: status.member, remote })
     };
     let mut members = Vec::from_iter(connect(&seen.settings.name, local, Whose::Own));
-    members.extend(others.iter().filter_map(|(peer, it)| connect(&peer.name, it, Whose::Named)));
+    members.extend(
+        others.iter().filter_map(|other| connect(&other.peer.name, other.status, Whose::Named)),
+    );
     let is_small = |status: &MemberStatus| {
         status.details.as_ref().is_some_and(|details| details.db_bytes <= SMALL_DB_BYTES)
     };
-    let may_hash = is_small(local) && others.iter().all(|(_, status)| is_small(status));
+    let may_hash = is_small(local) && others.iter().all(|other| is_small(other.status));
     let first = round(&members, may_hash);
     if first.iter().all(|one| first.iter().all(|other| !one.differs_from(other))) {
         return vec![first];

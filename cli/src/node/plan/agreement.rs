@@ -1,188 +1,236 @@
 //! The checks that the members which answer are one cluster, with the same data.
 
-use etcdsnap_engine::jobs::receive::{Disagreement, Reading};
+use etcdsnap_engine::{
+    ids::MemberId,
+    jobs::receive::{Disagreement, Reading},
+};
 
 use super::{
-    advice::{Advice, Adviser, State, Step},
-    health::Outcome,
-    names,
+    advice::{CheckOutcome, NodeAdvice, NodeState},
+    adviser::NodeAdviser,
+    facts::{is_quorum, join_with_commas},
 };
 use crate::node::observation::{MemberStatus, Peer, Sample, Source, host_of};
 
-/// Which members have the right data.
-enum Right {
+const COMPARE_SNAPSHOTS_TASK: &str = "save a snapshot of each node with `etcdsnap save`, and compare them with `etcdsnap diff`. Run `etcdsnap node stop` on every \
+    node, `etcdsnap recover --apply --others-stopped` on the node whose data you keep, and `etcdsnap node rejoin` on the others";
+
+struct DataMismatch<'o> {
+    /// The members that differ from this one.
+    differing_members: Vec<&'o Sample>,
+    quorum_side: QuorumSide,
+}
+
+/// Whose data a quorum shares.
+enum QuorumSide {
     ThisMember,
-    Quorum,
+    OtherMembers,
     Unknown,
 }
 
-const SAVE_EACH: &str = "save a snapshot of each node with `etcdsnap save`, and compare them with `etcdsnap diff`. Run `etcdsnap node stop` on every \
-    node, `etcdsnap recover --apply --others-stopped` on the node whose data you keep, and `etcdsnap node rejoin` on the others";
+struct ReportedId<'o> {
+    node_name: &'o String,
+    member_id: MemberId,
+}
 
-impl Adviser<'_> {
-    pub(super) fn check_member_ids(&self, local: &MemberStatus) -> Outcome {
-        let is_sole = local.members.as_ref().is_some_and(|all| all.len() == 1);
-        // A client URL on another host may be that of a load balancer.
-        let is_own_machine = |peer: &Peer| {
-            matches!(peer.source, Source::Voter | Source::Cluster)
-                && (is_sole || peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.url)))
-        };
-        let mut answers = vec![(&self.seen.settings.name, local)];
-        for peer in &self.seen.peers {
-            if let Some(status) = peer.reply.status().filter(|it| it.cluster == local.cluster)
-                && (is_own_machine(peer) || status.is_twin_of(local))
+impl NodeAdviser<'_> {
+    pub fn check_member_ids_are_distinct(&self, local: &MemberStatus) -> CheckOutcome {
+        let reports = self.collect_member_ids(local);
+
+        for &ReportedId { member_id, .. } in &reports {
+            let reports_with_id = reports.iter().filter(|report| report.member_id == member_id);
+            let node_names = Vec::from_iter(reports_with_id.map(|report| report.node_name));
+            if node_names.len() > 1 {
+                let nodes = join_with_commas(node_names);
+                return CheckOutcome::Failed(advise_on_duplicate_id(local, member_id, &nodes));
+            }
+        }
+        CheckOutcome::Passed
+    }
+
+    fn collect_member_ids(&self, local: &MemberStatus) -> Vec<ReportedId<'_>> {
+        let mut reports =
+            vec![ReportedId { node_name: &self.node.settings.name, member_id: local.member }];
+
+        for peer in &self.node.peers {
+            if let Some(status) = peer.reply.status()
+                && status.cluster == local.cluster
+                && (is_separate_machine(peer, local) || status.is_twin_of(local))
             {
-                answers.push((&peer.name, status));
+                reports.push(ReportedId { node_name: &peer.name, member_id: status.member });
             }
         }
-        for (_, status) in &answers {
-            let twins = Vec::from_iter(answers.iter().filter(|(_, it)| it.member == status.member));
-            if twins.len() == 1 {
-                continue;
-            }
-            let (nodes, id) = (names(twins.iter().map(|(name, _)| *name)), status.member);
-            let (cause, task) = if is_sole {
-                (
-                    format!("{nodes} serve separate clusters, which all have the member id {id}"),
-                    SAVE_EACH,
-                )
-            } else {
-                (
-                    format!(
-                        "{nodes} report the same member id {id}, so one node has a copy of another node's data dir"
-                    ),
-                    "run `etcdsnap node stop` and then `etcdsnap node rejoin` on the node with the copy",
-                )
-            };
-            return Outcome::Failed(Advice::new(
-                State::Alarm,
-                cause,
-                Step::Person(task.to_owned()),
-            ));
-        }
-        Outcome::Passed
+        reports
     }
 
-    pub(super) fn check_member_lists(&self, local: &MemberStatus) -> Outcome {
-        let differing = self.confirmed(Sample::has_other_members);
-        if !differing.is_empty() {
-            let nodes = names(differing.iter().map(|sample| &sample.name));
-            return Outcome::Failed(Advice::new(
-                State::Alarm,
-                format!(
-                    "the member list on this node differs from the list on {nodes}, so these nodes do not form a single cluster"
-                ),
-                Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
-            ));
+    pub fn check_member_lists_match(&self, local: &MemberStatus) -> CheckOutcome {
+        let differing_members = self.peers_differing_in_both_rounds(Sample::has_other_members);
+        if differing_members.is_empty() {
+            return self.pass_if_all_answered(local, |sample| sample.members.is_some());
         }
-        self.unless_unread(local, |sample| sample.members.is_some())
+
+        let nodes = join_with_commas(differing_members.iter().map(|member| &member.name));
+        let cause = format!(
+            "the member list on this node differs from the list on {nodes}, so these nodes do not form a single cluster"
+        );
+        let task = format!("run `etcdsnap doctor` on {nodes}");
+        CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task))
     }
 
-    pub(super) fn check_same_data(&self, local: &MemberStatus) -> Outcome {
-        let Some((differing, right)) = self.by_revisions(local).or_else(|| self.by_hashes()) else {
-            return self.unless_unread(local, |sample| sample.reading.is_some());
+    pub fn check_members_have_same_data(&self, local: &MemberStatus) -> CheckOutcome {
+        let mismatch = self.find_revision_mismatch(local).or_else(|| self.find_hash_mismatch());
+        let Some(DataMismatch { differing_members, quorum_side }) = mismatch else {
+            return self.pass_if_all_answered(local, |sample| sample.reading.is_some());
         };
-        let nodes = names(differing.iter().map(|sample| &sample.name));
-        Outcome::Failed(match right {
-            Right::Quorum => self.replace(
-                State::Alarm,
-                &format!("this member's data differs from the data on most members ({nodes}), and replication lag is not the cause"),
-            ),
-            Right::ThisMember => Advice::new(
-                State::Alarm,
-                format!("the data on {nodes} differs from the data on most members, including this one"),
-                Step::Person(format!("run `etcdsnap doctor` on {nodes}")),
-            ),
-            Right::Unknown => Advice::new(
-                State::Alarm,
-                format!("this member's data differs from the data on {nodes}, and too few members agree to determine which copy is correct"),
-                Step::Person(SAVE_EACH.to_owned()),
-            ),
-        })
+
+        let nodes = join_with_commas(differing_members.iter().map(|member| &member.name));
+        let advice = match quorum_side {
+            QuorumSide::OtherMembers => {
+                let cause = format!(
+                    "this member's data differs from the data on most members ({nodes}), and replication lag is not the cause"
+                );
+                self.advise_replacing_data(NodeState::Alarm, &cause)
+            }
+            QuorumSide::ThisMember => {
+                let cause = format!(
+                    "the data on {nodes} differs from the data on most members, including this one"
+                );
+                let task = format!("run `etcdsnap doctor` on {nodes}");
+                NodeAdvice::manual(NodeState::Alarm, cause, task)
+            }
+            QuorumSide::Unknown => {
+                let cause = format!(
+                    "this member's data differs from the data on {nodes}, and too few members agree to determine which copy is correct"
+                );
+                NodeAdvice::manual(NodeState::Alarm, cause, COMPARE_SNAPSHOTS_TASK)
+            }
+        };
+        CheckOutcome::Failed(advice)
     }
 
-    /// The members that have another revision than this one at the same applied index, in both rounds.
-    fn by_revisions(&self, local: &MemberStatus) -> Option<(Vec<&Sample>, Right)> {
-        let [first, second] = self.seen.rounds.as_slice() else { return None };
-        let readings = |round: &[Sample]| -> Vec<Reading> {
+    /// Looks for another revision at the same applied index, in both rounds.
+    fn find_revision_mismatch(&self, local: &MemberStatus) -> Option<DataMismatch<'_>> {
+        let [first_round, second_round] = self.node.rounds.as_slice() else { return None };
+        let readings_of = |round: &[Sample]| -> Vec<Reading> {
             round.iter().filter_map(|sample| sample.reading).collect()
         };
+        let readings = [&readings_of(first_round)[..], &readings_of(second_round)];
+
         // If the number of voters is unknown, no side has a quorum.
-        let voters = self.seen.voters().unwrap_or(usize::MAX);
-        let rounds = [&readings(first)[..], &readings(second)];
-        let found = Disagreement::find(local.member, voters, rounds)?;
-        let right = if found.is_outvoted() {
-            Right::Quorum
-        } else if found.has_quorum() {
-            Right::ThisMember
+        let voter_count = self.node.voter_count().unwrap_or(usize::MAX);
+        let disagreement = Disagreement::find(local.member, voter_count, readings)?;
+
+        let quorum_side = if disagreement.is_outvoted() {
+            QuorumSide::OtherMembers
+        } else if disagreement.has_quorum() {
+            QuorumSide::ThisMember
         } else {
-            Right::Unknown
+            QuorumSide::Unknown
         };
-        Some((second.iter().filter(|sample| found.includes(sample.member)).collect(), right))
+        let differing_members =
+            second_round.iter().filter(|sample| disagreement.includes(sample.member)).collect();
+        Some(DataMismatch { differing_members, quorum_side })
     }
 
-    /// The members whose keys have another hash than this one's, in both rounds.
-    fn by_hashes(&self) -> Option<(Vec<&Sample>, Right)> {
-        let differing = self.confirmed(Sample::has_other_hash);
-        let last = self.seen.rounds.last()?;
-        let (own, voters) = (last.first()?, self.seen.local.status()?.voters());
-        if differing.is_empty() {
+    fn find_hash_mismatch(&self) -> Option<DataMismatch<'_>> {
+        let differing_members = self.peers_differing_in_both_rounds(Sample::has_other_hash);
+        if differing_members.is_empty() {
             return None;
         }
-        let has_quorum = |one: &Sample| {
-            let Some(voters) = &voters else { return false };
-            let votes = |sample: &&Sample| voters.iter().any(|voter| voter.id == sample.member);
-            2 * last.iter().filter(votes).filter(|other| other.hash == one.hash).count()
-                > voters.len()
+
+        let last_round = self.node.rounds.last()?;
+        let local_sample = last_round.first()?;
+        let voters = self.node.local.status()?.voters().unwrap_or_default();
+        let is_from_voter = |sample: &&Sample| voters.iter().any(|voter| voter.id == sample.member);
+        let quorum_shares_hash = |sample: &Sample| {
+            let matching_samples = last_round.iter().filter(|other| other.hash == sample.hash);
+            is_quorum(matching_samples.filter(is_from_voter).count(), voters.len())
         };
-        let right = if has_quorum(own) {
-            Right::ThisMember
-        } else if differing.iter().any(|other| has_quorum(other)) {
-            Right::Quorum
+
+        let quorum_side = if quorum_shares_hash(local_sample) {
+            QuorumSide::ThisMember
+        } else if differing_members.iter().any(|sample| quorum_shares_hash(sample)) {
+            QuorumSide::OtherMembers
         } else {
-            Right::Unknown
+            QuorumSide::Unknown
         };
-        Some((differing, right))
+        Some(DataMismatch { differing_members, quorum_side })
     }
 
-    /// The samples of the members that differ from this one in both rounds. A single difference may be lag.
-    fn confirmed(&self, differs: fn(&Sample, &Sample) -> bool) -> Vec<&Sample> {
-        let [first, second] = self.seen.rounds.as_slice() else { return Vec::new() };
-        let differs_in = |round: &[Sample], name: &String| {
-            let Some((own, others)) = round.split_first() else { return false };
-            own.name == self.seen.settings.name
-                && others.iter().any(|other| other.name == *name && differs(own, other))
+    /// A difference in a single round may be lag.
+    fn peers_differing_in_both_rounds(
+        &self,
+        differs: fn(&Sample, &Sample) -> bool,
+    ) -> Vec<&Sample> {
+        let [first_round, second_round] = self.node.rounds.as_slice() else { return Vec::new() };
+        let differs_from_local = |round: &[Sample], peer_name: &str| {
+            let Some((local, peers)) = round.split_first() else { return false };
+            local.name == self.node.settings.name
+                && peers.iter().any(|peer| peer.name == peer_name && differs(local, peer))
         };
-        let is_confirmed =
-            |sample: &&Sample| differs_in(first, &sample.name) && differs_in(second, &sample.name);
-        second.iter().skip(1).filter(is_confirmed).collect()
+
+        let peer_samples = second_round.iter().skip(1);
+        peer_samples
+            .filter(|peer| differs_from_local(first_round, &peer.name))
+            .filter(|peer| differs_from_local(second_round, &peer.name))
+            .collect()
     }
 
-    /// Passes if this member and every other one that runs have given the answer that `is_read` looks for.
-    fn unless_unread(&self, local: &MemberStatus, is_read: fn(&Sample) -> bool) -> Outcome {
-        let seen = self.seen;
-        if seen.is_alone() {
-            return Outcome::Passed;
+    fn pass_if_all_answered(
+        &self,
+        local: &MemberStatus,
+        contains_answer: fn(&Sample) -> bool,
+    ) -> CheckOutcome {
+        let node = self.node;
+        if node.is_only_voter() {
+            return CheckOutcome::Passed;
         }
-        let last = seen.rounds.last().map_or(&[][..], Vec::as_slice);
-        let has_answered = |name: &String| last.iter().any(|it| it.name == *name && is_read(it));
-        let is_stranger =
-            |peer: &Peer| peer.reply.status().is_some_and(|it| it.cluster != local.cluster);
-        let running = seen.peers.iter().filter(|peer| {
-            peer.runs() && seen.is_listed(peer) && !is_stranger(peer) && !peer.reply.is_learner()
-        });
-        let unread = Vec::from_iter(running.map(|peer| &peer.name).filter(|it| !has_answered(it)));
-        if !last.is_empty() && !has_answered(&seen.settings.name) {
-            Outcome::NotChecked(
-                "this etcd user does not have permission to run the check. Add --user root"
-                    .to_owned(),
-            )
-        } else if !unread.is_empty() {
-            Outcome::NotChecked(format!("there is no answer from {}", names(unread)))
-        } else if last.len() < 2 {
-            Outcome::NotChecked("no other member answers".to_owned())
+
+        let last_round = node.rounds.last().map(Vec::as_slice).unwrap_or_default();
+        let has_answered = |name: &str| {
+            last_round.iter().any(|sample| sample.name == name && contains_answer(sample))
+        };
+        if !last_round.is_empty() && !has_answered(&node.settings.name) {
+            return CheckOutcome::permission_denied();
+        }
+
+        let mut missing_names = Vec::new();
+        for peer in &node.peers {
+            let is_in_other_cluster =
+                peer.reply.status().is_some_and(|status| status.cluster != local.cluster);
+            let is_voter = node.has_in_member_list(peer) && !peer.reply.is_learner();
+            if peer.runs() && is_voter && !is_in_other_cluster && !has_answered(&peer.name) {
+                missing_names.push(&peer.name);
+            }
+        }
+
+        if !missing_names.is_empty() {
+            let names = join_with_commas(missing_names);
+            CheckOutcome::not_checked(format!("there is no answer from {names}"))
+        } else if last_round.len() < 2 {
+            CheckOutcome::not_checked("no other member answers")
         } else {
-            Outcome::Passed
+            CheckOutcome::Passed
         }
     }
+}
+
+/// A client URL on another host than the peer URL may be that of a load balancer.
+fn is_separate_machine(peer: &Peer, local: &MemberStatus) -> bool {
+    let is_from_member_list = matches!(peer.source, Source::Voter | Source::Cluster);
+    let is_queried_directly = peer.peer_urls.iter().any(|url| host_of(url) == host_of(&peer.url));
+    is_from_member_list && (local.is_single_member_cluster() || is_queried_directly)
+}
+
+fn advise_on_duplicate_id(local: &MemberStatus, id: MemberId, nodes: &str) -> NodeAdvice {
+    if local.is_single_member_cluster() {
+        let cause = format!("{nodes} serve separate clusters, which all have the member id {id}");
+        return NodeAdvice::manual(NodeState::Alarm, cause, COMPARE_SNAPSHOTS_TASK);
+    }
+
+    let cause = format!(
+        "{nodes} report the same member id {id}, so one node has a copy of another node's data dir"
+    );
+    let task = "run `etcdsnap node stop` and then `etcdsnap node rejoin` on the node with the copy";
+    NodeAdvice::manual(NodeState::Alarm, cause, task)
 }

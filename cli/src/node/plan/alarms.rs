@@ -2,94 +2,134 @@
 
 use etcdsnap_engine::shell;
 
-use super::advice::{Advice, Adviser, State, Step};
+use super::{
+    advice::{CheckOutcome, NodeAdvice, NodeState},
+    adviser::NodeAdviser,
+    facts::is_quorum,
+    types::NextStep,
+};
 use crate::node::observation::{Details, MemberStatus};
 
-impl Adviser<'_> {
-    pub(super) fn of_alarms(&self, local: &MemberStatus) -> Option<Advice> {
-        let details = local.details.as_ref()?;
+/// Members with equal fingerprints have the same keys.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct DataFingerprint {
+    revision: i64,
+    compact_revision: i64,
+    key_hash: u32,
+}
+
+fn fingerprint_of(member: &MemberStatus) -> Option<DataFingerprint> {
+    let (compact_revision, key_hash) = member.details.as_ref()?.hash?;
+    Some(DataFingerprint { revision: member.revision, compact_revision, key_hash })
+}
+
+impl NodeAdviser<'_> {
+    pub fn check_alarms(&self, local: &MemberStatus) -> CheckOutcome {
+        let Some(details) = &local.details else { return CheckOutcome::permission_denied() };
+
         if !details.corrupt.is_empty() {
-            return Some(self.of_corruption(local, details));
+            CheckOutcome::Failed(self.advise_on_corrupt_alarm(local, details))
+        } else if details.has_no_space {
+            CheckOutcome::Failed(self.advise_on_nospace_alarm(local, details))
+        } else {
+            CheckOutcome::Passed
         }
-        let cause = details
-            .has_no_space
-            .then_some("a db has reached its quota, and the NOSPACE alarm blocks all writes")?;
-        if self.seen.is_alone() {
-            return Some(self.replace(State::Alarm, cause));
+    }
+
+    fn advise_on_nospace_alarm(&self, local: &MemberStatus, details: &Details) -> NodeAdvice {
+        /// Clients write a little between the end of an alarm and the next one.
+        const MAX_WRITES_SINCE_COMPACTION: i64 = 3;
+
+        let cause = "a db has reached its quota, and the NOSPACE alarm blocks all writes";
+        if self.node.is_only_voter() {
+            return self.advise_replacing_data(NodeState::Alarm, cause);
         }
-        // Clients write a little between the end of an alarm and the next one.
-        let is_compact = details.hash.is_some_and(|(compacted, _)| compacted >= local.revision - 3);
-        if is_compact && details.used_bytes > self.seen.settings.quota_bytes / 10 * 9 {
+
+        let is_compacted = fingerprint_of(local).is_some_and(|data| {
+            data.compact_revision >= data.revision - MAX_WRITES_SINCE_COMPACTION
+        });
+        let is_near_quota = details.used_bytes > self.node.settings.quota_bytes / 10 * 9;
+        if is_compacted && is_near_quota {
             let task = format!(
                 "the db is near or over its quota even after compaction: delete keys, or raise --quota-backend-bytes on every member (on this node, in {})",
-                self.seen.settings.manifest.display()
+                self.node.settings.manifest.display()
             );
-            return Some(Advice::new(State::Alarm, cause, Step::Person(task)));
+            return NodeAdvice::manual(NodeState::Alarm, cause, task);
         }
-        let compact = format!(
+
+        let cause =
+            format!("{cause}. The next command compacts the history without deleting any keys");
+        let script = format!(
             "$e compact --physical {}; $e defrag --cluster && $e alarm disarm",
             local.revision
         );
-        Some(Advice::new(
-            State::Alarm,
-            format!("{cause}. The next command compacts the history without deleting any keys"),
-            self.with_etcdctl(&compact),
-        ))
+        NodeAdvice::new(NodeState::Alarm, cause, self.step_to_run_etcdctl(&script))
     }
 
-    fn of_corruption(&self, local: &MemberStatus, details: &Details) -> Advice {
-        let others =
-            Vec::from_iter(self.seen.members_with_leader().filter(|(_, it)| it.is_with(local)));
-        let hash = |it: &MemberStatus| Some((it.revision, it.details.as_ref()?.hash?));
-        let sharing = |one: &MemberStatus| {
-            others
-                .iter()
-                .map(|(_, it)| *it)
-                .chain([local])
-                .filter(|it| hash(it).is_some() && hash(it) == hash(one))
-                .count()
-        };
-        let voters = self.seen.voters().unwrap_or(usize::MAX);
+    fn advise_on_corrupt_alarm(&self, local: &MemberStatus, details: &Details) -> NodeAdvice {
         let cause = "the CORRUPT alarm blocks all requests";
-        // A leader that is the odd one names the others, so the hashes count more than the alarm.
-        let is_outvoted =
-            others.iter().any(|(_, it)| 2 * sharing(it) > voters) && 2 * sharing(local) <= voters;
-        if self.seen.is_alone()
-            || (is_outvoted && hash(local).is_some())
-            || (hash(local).is_none() && details.corrupt == [local.member])
-        {
-            return self.replace(State::Alarm, &format!("{cause}, and this member's data differs"));
-        }
-        if sharing(local) == voters {
-            return Advice::new(
-                State::Alarm,
-                format!("{cause}, but all members now have the same keys"),
-                self.with_etcdctl("$e alarm disarm"),
-            );
-        }
-        let task = match others.iter().find(|(_, it)| hash(it) != hash(local)).filter(|_| 2 * sharing(local) > voters) {
-            Some((odd, _)) => format!("run `etcdsnap doctor` on {}, whose data differs", odd.name),
-            None => "some members are not responding, or too few members have matching data: run `etcdsnap doctor` on the other nodes, and compare their data dirs with `etcdsnap doctor DIR…`".to_owned(),
+        let voter_count = self.node.voter_count().unwrap_or(usize::MAX);
+        let peers = Vec::from_iter(
+            self.node.serving_peers().filter(|peer| peer.status.is_in_cluster_with(local)),
+        );
+
+        let members = peers.iter().map(|peer| peer.status).chain([local]);
+        let fingerprints = Vec::from_iter(members.filter_map(fingerprint_of));
+        let count_identical_copies = |member: &MemberStatus| {
+            fingerprints.iter().filter(|&&other| Some(other) == fingerprint_of(member)).count()
         };
-        Advice::new(State::Alarm, cause, Step::Person(task))
+        let matches_quorum =
+            |member: &MemberStatus| is_quorum(count_identical_copies(member), voter_count);
+
+        // A leader that is the odd one names the others, so the hashes count more than the alarm.
+        let is_local_corrupt = if fingerprint_of(local).is_some() {
+            !matches_quorum(local) && peers.iter().any(|peer| matches_quorum(peer.status))
+        } else {
+            details.corrupt == [local.member]
+        };
+        if self.node.is_only_voter() || is_local_corrupt {
+            let cause = format!("{cause}, and this member's data differs");
+            return self.advise_replacing_data(NodeState::Alarm, &cause);
+        }
+
+        if count_identical_copies(local) == voter_count {
+            let cause = format!("{cause}, but all members now have the same keys");
+            let disarm = self.step_to_run_etcdctl("$e alarm disarm");
+            return NodeAdvice::new(NodeState::Alarm, cause, disarm);
+        }
+
+        let differing_peer =
+            peers.iter().find(|peer| fingerprint_of(peer.status) != fingerprint_of(local));
+        if matches_quorum(local)
+            && let Some(differing) = differing_peer
+        {
+            let task =
+                format!("run `etcdsnap doctor` on {}, whose data differs", differing.peer.name);
+            return NodeAdvice::manual(NodeState::Alarm, cause, task);
+        }
+
+        let task = "some members are not responding, or too few members have matching data: run `etcdsnap doctor` on the other nodes, and compare their data dirs with `etcdsnap doctor DIR…`";
+        NodeAdvice::manual(NodeState::Alarm, cause, task)
     }
 
-    /// `$e` in `commands` stands for etcdctl.
-    fn with_etcdctl(&self, commands: &str) -> Step {
-        let client = &self.seen.client;
-        let user =
-            self.request.user.as_ref().map(|it| format!(" ETCDCTL_USER={}", shell::quote(it)));
-        match &client.etcdctl {
-            Some(program) => Step::Shell(format!(
-                "(export {}{} ETCDCTL_COMMAND_TIMEOUT=10m; e={}; {commands})",
-                client.variables,
-                user.unwrap_or_default(),
-                shell::quote(program)
-            )),
-            None => Step::Person(format!(
+    /// `$e` in `script` stands for etcdctl.
+    fn step_to_run_etcdctl(&self, script: &str) -> NextStep {
+        let client = &self.node.client;
+        let Some(etcdctl_path) = &client.etcdctl else {
+            return NextStep::Manual(format!(
                 "install etcdctl, or run this on a machine that has it: {}",
-                commands.replace("$e", "etcdctl")
-            )),
-        }
+                script.replace("$e", "etcdctl")
+            ));
+        };
+
+        let user_variable = match &self.request.user {
+            Some(user) => format!(" ETCDCTL_USER={}", shell::quote(user)),
+            None => String::new(),
+        };
+        NextStep::Shell(format!(
+            "(export {}{user_variable} ETCDCTL_COMMAND_TIMEOUT=10m; e={}; {script})",
+            client.variables,
+            shell::quote(etcdctl_path)
+        ))
     }
 }

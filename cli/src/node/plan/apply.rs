@@ -2,123 +2,146 @@
 
 use etcdsnap_engine::jobs::node::{Goal, Phase};
 
-use super::{Guard, Plan, Refusal, exchange, names, refused_certificates};
+use super::{
+    facts::join_with_commas,
+    start::plan_data_swap,
+    types::{NodePlan, PlanRefusal, RefusalKind},
+};
 use crate::node::{
     Journal, NodeRequest, Observation,
-    observation::{Peer, Source, overlap},
+    observation::{Peer, Source},
 };
 
-pub(super) fn apply(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
-    // This program must be able to ask etcd after its start.
-    if let Some(why) =
-        seen.local.refused_certificates().filter(|_| !seen.settings.layout.gets_files)
-    {
-        return Err(refused_certificates(why));
+pub(super) fn plan_new_cluster(
+    node: &Observation,
+    request: &NodeRequest,
+) -> Result<NodePlan, PlanRefusal> {
+    // This program must be able to query etcd after its start.
+    let installs_certificates = node.settings.layout.gets_files;
+    if !installs_certificates && let Some(tls_error) = node.local.refused_certificates() {
+        return Err(PlanRefusal::for_rejected_certificates(tls_error));
     }
-    let mut journal = Journal::new(seen, Goal::NewCluster, request);
-    require_alone(seen, request, &mut journal)?;
-    let repeated = seen.journal.as_ref().filter(|last| {
-        last.request == journal.request && last.ended.is_none() && last.phase >= Phase::Exchanged
+    require_other_members_stopped(node, request)?;
+
+    let mut journal = Journal::new(node, Goal::NewCluster, request);
+    record_other_member_urls(node, &mut journal);
+    let earlier_identical_run = node.journal.as_ref().filter(|earlier| {
+        earlier.request == journal.request
+            && earlier.ended.is_none()
+            && earlier.phase >= Phase::Exchanged
     });
-    let mut plan = exchange(seen, journal);
-    plan.warnings.extend(repeated.map(|last| {
-        format!(
+
+    let mut plan = plan_data_swap(node, journal);
+    if let Some(earlier) = earlier_identical_run {
+        let warning = format!(
             "the same command was run at {} and has already replaced this node's data. This run will replace the data again",
-            last.began
-        )
-    }));
-    if seen.data.others.is_none() && seen.local.status().is_none() && !request.are_others_stopped {
-        plan.warnings.push("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead".to_owned());
+            earlier.began
+        );
+        plan.add_warning(warning);
     }
-    if seen.settings.release.is_none() {
-        plan.warnings.push("could not detect a supported etcd version (3.4 to 3.7) from this node's configuration, so etcd might not start with this data".to_owned());
+
+    let is_membership_unknown = node.data.others.is_none() && node.local.status().is_none();
+    if is_membership_unknown && !request.are_others_stopped {
+        plan.add_warning("this node's files do not show whether it had other members. If any are still running, use `etcdsnap node rejoin` instead");
+    }
+    if node.settings.release.is_none() {
+        plan.add_warning("could not detect a supported etcd version (3.4 to 3.7) from this node's configuration, so etcd might not start with this data");
     }
     Ok(plan)
 }
 
-/// Repeats the checks whose answers may have changed before the stop, and returns the line for that step.
-pub fn confirm(
-    seen: &Observation,
+/// Repeats the checks whose answers may have changed before the stop, and returns the line for that
+/// step.
+pub fn recheck_after_stop(
+    node: &Observation,
     request: &NodeRequest,
     journal: &mut Journal,
-) -> Result<String, Refusal> {
-    require_alone(seen, request, journal)?;
-    if seen.data.revision >= Some(journal.revision) {
-        return Err(Refusal::new(
-            Guard::Loss,
-            "this node's data has changed since the plan was created",
-        ));
+) -> Result<String, PlanRefusal> {
+    require_other_members_stopped(node, request)?;
+    record_other_member_urls(node, journal);
+
+    if node.data.revision >= Some(journal.revision) {
+        let message = "this node's data has changed since the plan was created";
+        return Err(PlanRefusal::new(RefusalKind::DataLoss, message));
     }
     Ok(format!("the plan is still valid: the new cluster starts at revision {}", journal.revision))
 }
 
-/// Notes the others in `journal`, because the node's files no longer show them afterwards.
-fn require_alone(
-    seen: &Observation,
+fn require_other_members_stopped(
+    node: &Observation,
     request: &NodeRequest,
-    journal: &mut Journal,
-) -> Result<(), Refusal> {
-    require_silence(seen, false)?;
-    let from = |source| seen.peers.iter().filter(move |it| it.source == source);
-    require_word(
-        &Vec::from_iter(from(Source::Voter).map(|it| it.name.clone())),
-        "this node",
-        seen,
-        request,
-    )?;
-    journal.others.extend(
-        from(Source::Voter)
-            .flat_map(|it| &it.peer_urls)
-            .chain(from(Source::Flag).map(|it| &it.url))
-            .cloned(),
-    );
+) -> Result<(), PlanRefusal> {
+    require_no_old_member_running(node, Phase::Planned)?;
+
+    let voters = node.peers.iter().filter(|peer| peer.source == Source::Voter);
+    let voter_names = Vec::from_iter(voters.map(|voter| voter.name.clone()));
+    require_others_stopped_flag(&voter_names, "this node", node, request)
+}
+
+/// After the swap, the node's files no longer show the other members.
+fn record_other_member_urls(node: &Observation, journal: &mut Journal) {
+    for peer in &node.peers {
+        match peer.source {
+            Source::Voter => journal.others.extend_from_slice(&peer.peer_urls),
+            Source::Flag => journal.others.push(peer.url.clone()),
+            Source::Journal | Source::Cluster | Source::Caller => {}
+        }
+    }
+
     journal.others.sort();
     journal.others.dedup();
-    Ok(())
 }
 
-/// Refuses to start a new cluster beside a member of the old one. Once the data `is_exchanged`, those that it lists have rejoined.
-pub(super) fn require_silence(seen: &Observation, is_exchanged: bool) -> Result<(), Refusal> {
-    let has_rejoined = |peer: &Peer| {
-        is_exchanged
-            && (seen.data.others.iter().flatten().any(|it| overlap(&it.peer_urls, &peer.peer_urls))
-                || peer.reply.status().is_some_and(|it| Some(it.cluster) == seen.data.cluster))
-    };
-    // Anybody can call.
-    let runs = |peer: &Peer| {
-        if peer.source == Source::Caller { peer.reply.status().is_some() } else { peer.runs() }
-    };
-    if let Some(peer) = seen.peers.iter().find(|it| runs(it) && !has_rejoined(it)) {
-        let message = format!(
-            "another member answers at {}, and this command would create a second cluster. Run `etcdsnap node stop` on every other \
+/// Once the data is swapped, the members that it lists have rejoined.
+pub(super) fn require_no_old_member_running(
+    node: &Observation,
+    swap_phase: Phase,
+) -> Result<(), PlanRefusal> {
+    let is_data_swapped = swap_phase >= Phase::Exchanged;
+
+    for peer in node.peers.iter().filter(|peer| is_running_member(peer)) {
+        let has_same_cluster_id =
+            peer.reply.status().is_some_and(|status| Some(status.cluster) == node.data.cluster);
+        let has_rejoined =
+            is_data_swapped && (node.data_dir_lists_voter(peer) || has_same_cluster_id);
+        if !has_rejoined {
+            let message = format!(
+                "another member answers at {}, and this command would create a second cluster. Run `etcdsnap node stop` on every other \
              node. Or, if the other nodes have the right data and quorum, run `etcdsnap node rejoin` here",
-            peer.peer_urls.first().unwrap_or(&peer.url)
-        );
-        return Err(Refusal::new(Guard::SecondCluster, message));
+                peer.peer_urls.first().unwrap_or(&peer.url)
+            );
+            return Err(PlanRefusal::new(RefusalKind::SecondCluster, message));
+        }
     }
     Ok(())
 }
 
-/// Silence never proves a stop, so only the user can vouch for other voters.
-pub(super) fn require_word(
-    others: &[String],
-    lister: &str,
-    seen: &Observation,
+fn is_running_member(peer: &Peer) -> bool {
+    // Anybody can call, so a caller counts only if it answers as etcd.
+    if peer.source == Source::Caller { peer.reply.status().is_some() } else { peer.runs() }
+}
+
+/// An unreachable voter may still run, so only the user can vouch for its stop.
+pub(super) fn require_others_stopped_flag(
+    other_voters: &[String],
+    listed_by: &str,
+    node: &Observation,
     request: &NodeRequest,
-) -> Result<(), Refusal> {
-    if others.is_empty() || request.are_others_stopped {
+) -> Result<(), PlanRefusal> {
+    if other_voters.is_empty() || request.are_others_stopped {
         return Ok(());
     }
-    let others = names(others);
-    let message = if seen.has_lost_data() && seen.counting_dirs().next().is_none() {
+
+    let names = join_with_commas(other_voters);
+    let message = if node.has_lost_data() && node.relevant_old_dirs().next().is_none() {
         format!(
-            "{lister} lists other voting members ({others}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
+            "{listed_by} lists other voting members ({names}). Their data dirs may contain newer writes, and this node has no data. Run `etcdsnap doctor` on those nodes first. Stop those nodes and add --others-stopped only if their data is also lost, or if you have passed their data to this command"
         )
     } else {
         format!(
-            "{lister} lists other voting members ({others}), but this node will be the only member of the new cluster. Run `etcdsnap node stop` \
+            "{listed_by} lists other voting members ({names}), but this node will be the only member of the new cluster. Run `etcdsnap node stop` \
              on each listed node that still exists, then add --others-stopped"
         )
     };
-    Err(Refusal::new(Guard::Unvouched, message))
+    Err(PlanRefusal::new(RefusalKind::OthersMayRun, message))
 }

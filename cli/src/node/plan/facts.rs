@@ -3,67 +3,112 @@
 use etcdsnap_engine::{finding::counted, ids::ClusterId, time::Time};
 
 use crate::node::observation::{
-    Fault, FaultKind, Listed, MemberStatus, Observation, Peer, Probed, Source, name_of, overlap,
+    Fault, FaultKind, Listed, MemberStatus, Observation, Peer, Probed, Source, TroubleKind,
+    name_of, overlap,
 };
+
+/// Another voter that has a leader.
+#[derive(Clone, Copy)]
+pub struct ServingPeer<'o> {
+    pub peer: &'o Peer,
+    pub status: &'o MemberStatus,
+}
+
+/// How close this member's cluster is to losing quorum.
+#[derive(Default)]
+pub struct QuorumMargin {
+    /// A voter that runs but could not be queried is not among them.
+    pub unreachable_voters: Vec<String>,
+    pub tolerated_failures: usize,
+}
+
+/// A member that runs, but could not be queried.
+pub struct FailedQuery<'o> {
+    /// The client URL of a peer, or the name of this node.
+    pub target: &'o str,
+    pub error: String,
+}
 
 impl Observation {
     pub fn fault(&self, kind: FaultKind) -> Option<&Fault> {
-        self.faults.iter().find(|it| it.kind == kind)
+        self.faults.iter().find(|fault| fault.kind == kind)
     }
 
-    pub fn damage(&self) -> Option<&String> {
+    pub fn file_damage(&self) -> Option<&String> {
         self.files.known()?.damage.as_ref()
     }
 
-    pub fn lacks_kubelet(&self) -> bool {
+    pub fn is_kubelet_down(&self) -> bool {
         self.kubelet_runs == Probed::Known(false)
     }
 
-    /// Whether etcd answers, and nothing keeps it or the kubelet from starting.
+    pub(super) fn has_control_plane_trouble(&self, kind: TroubleKind) -> bool {
+        self.control_plane.trouble.as_ref().is_some_and(|trouble| trouble.kind == kind)
+    }
+
+    /// Whether a stop keeps etcd or the kubelet from starting.
+    pub(super) fn is_kept_stopped(&self) -> bool {
+        self.is_held
+    }
+
+    pub(super) fn is_etcd_started(&self) -> bool {
+        !self.is_kept_stopped() && (self.local.status().is_some() || self.local.is_learner())
+    }
+
     pub fn is_serving(&self) -> bool {
-        !self.is_held
-            && !self.lacks_kubelet()
-            && (self.local.status().is_some() || self.local.is_learner())
+        self.is_etcd_started() && !self.is_kubelet_down()
     }
 
     pub fn cluster(&self) -> Option<ClusterId> {
-        self.local.status().map(|it| it.cluster).or(self.data.cluster)
+        self.local.status().map(|local| local.cluster).or(self.data.cluster)
     }
 
     pub fn revision(&self) -> Option<i64> {
-        self.local
-            .status()
-            .map(|it| it.revision)
-            .or_else(|| self.files.known()?.revision)
-            .or(self.data.revision)
+        let served_revision = self.local.status().map(|local| local.revision);
+        let diagnosed_revision = self.files.known().and_then(|files| files.revision);
+        served_revision.or(diagnosed_revision).or(self.data.revision)
     }
 
-    pub fn voters(&self) -> Option<usize> {
-        let served = self.local.status().and_then(MemberStatus::voters).map(|all| all.len());
-        served.or(self.data.others.as_ref().map(|others| others.len() + 1))
+    pub fn voter_count(&self) -> Option<usize> {
+        match self.local.status().and_then(MemberStatus::voters) {
+            Some(voters) => Some(voters.len()),
+            None => self.data.others.as_ref().map(|other_voters| other_voters.len() + 1),
+        }
     }
 
-    /// Whether this member is known to be the only voter.
-    pub fn is_alone(&self) -> bool {
-        self.voters() == Some(1) && !self.local.is_learner()
+    /// False if the voters are unknown.
+    pub fn is_only_voter(&self) -> bool {
+        self.voter_count() == Some(1) && !self.local.is_learner()
     }
 
-    /// Whether etcd has founded its cluster because it found no data, and not because somebody wanted one.
-    pub fn has_founded_by_itself(&self) -> bool {
-        let finished = self.journal.as_ref().filter(|last| last.ended.is_none());
-        if finished.is_some_and(|last| {
-            last.cluster_id == self.cluster() && Some(last.revision) <= self.revision()
-        }) {
+    /// Whether etcd has bootstrapped its cluster because it found no data, and not because somebody
+    /// wanted one.
+    pub fn was_bootstrapped_by_accident(&self) -> bool {
+        let last_swap = self.journal.as_ref().filter(|journal| journal.ended.is_none());
+        let has_data_of_last_swap = last_swap.is_some_and(|swap| {
+            swap.cluster_id == self.cluster() && Some(swap.revision) <= self.revision()
+        });
+        if has_data_of_last_swap {
             return false;
         }
-        // kubeadm stores its configuration in every cluster that it founds.
-        let lacks_config = self.local.with_leader().is_some_and(|it| it.lacks_kubeadm_config)
-            || self.founding.iter().any(|it| it.lacks_kubeadm_config);
+
+        let bootstrap = self.founding.as_ref();
         if self.settings.is_kubeadm {
-            return lacks_config && self.is_alone();
+            // kubeadm stores its configuration in every cluster that it bootstraps.
+            let lacks_config =
+                self.local.with_leader().is_some_and(|local| local.lacks_kubeadm_config)
+                    || bootstrap.is_some_and(|bootstrap| bootstrap.lacks_kubeadm_config);
+            return lacks_config && self.is_only_voter();
         }
-        let had_more = finished.is_some_and(|last| Some(last.revision) > self.revision());
-        self.founding.iter().any(|it| it.follows_old_dir || (had_more && !it.is_used))
+
+        let Some(bootstrap) = bootstrap else { return false };
+        let revision_went_backwards =
+            last_swap.is_some_and(|swap| Some(swap.revision) > self.revision());
+        bootstrap.follows_old_dir || (revision_went_backwards && !bootstrap.is_used)
+    }
+
+    pub(super) fn is_unused_new_cluster(&self) -> bool {
+        self.founding.as_ref().is_some_and(|bootstrap| !bootstrap.is_used)
     }
 
     pub fn has_no_data(&self) -> bool {
@@ -71,29 +116,46 @@ impl Observation {
     }
 
     pub fn has_lost_data(&self) -> bool {
-        self.has_no_data() || self.has_founded_by_itself()
+        self.has_no_data() || self.was_bootstrapped_by_accident()
     }
 
-    /// The other voters that have a leader.
-    pub fn members_with_leader(&self) -> impl Iterator<Item = (&Peer, &MemberStatus)> {
+    pub fn serving_peers(&self) -> impl Iterator<Item = ServingPeer<'_>> {
         self.peers
             .iter()
             .filter(|peer| !peer.reply.is_learner())
-            .filter_map(|peer| Some((peer, peer.reply.with_leader()?)))
+            .filter_map(|peer| Some(ServingPeer { peer, status: peer.reply.with_leader()? }))
     }
 
-    /// Whether this node's etcd counts `peer` among its members.
-    pub fn is_listed(&self, peer: &Peer) -> bool {
+    pub(super) fn serving_peer_statuses(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.serving_peers().map(|serving| serving.status)
+    }
+
+    pub(super) fn has_serving_peer(&self) -> bool {
+        self.serving_peers().next().is_some()
+    }
+
+    pub fn serving_peers_of_own_cluster(&self) -> impl Iterator<Item = ServingPeer<'_>> {
+        self.serving_peers().filter(|serving| {
+            Some(serving.status.cluster) == self.cluster() && self.has_in_member_list(serving.peer)
+        })
+    }
+
+    pub(super) fn has_in_member_list(&self, peer: &Peer) -> bool {
         match self.local.status().and_then(|local| local.members.as_ref()) {
-            Some(members) => members.iter().any(|it| overlap(&it.peer_urls, &peer.peer_urls)),
+            Some(members) => {
+                members.iter().any(|member| overlap(&member.peer_urls, &peer.peer_urls))
+            }
             None => peer.source == Source::Voter,
         }
     }
 
-    /// The other members of this node's list that have a leader, and the id of its cluster.
-    pub fn answering_members(&self) -> impl Iterator<Item = (&Peer, &MemberStatus)> {
-        self.members_with_leader()
-            .filter(|(peer, status)| Some(status.cluster) == self.cluster() && self.is_listed(peer))
+    pub(super) fn data_dir_lists_voter(&self, peer: &Peer) -> bool {
+        self.data.others.iter().flatten().any(|voter| overlap(&voter.peer_urls, &peer.peer_urls))
+    }
+
+    /// Goes by the ids in this node's data dir.
+    pub(super) fn is_member_of(&self, cluster: &MemberStatus) -> bool {
+        cluster.has_member(self.data.cluster, self.data.member)
     }
 
     /// When etcd was restored without a revision bump, if the kubelet has not been restarted since.
@@ -107,80 +169,94 @@ impl Observation {
         overlap(&member.peer_urls, &self.settings.peer_urls)
     }
 
-    /// Whether `member` answers as a part of `cluster`, with a leader.
-    pub fn answers(&self, cluster: &MemberStatus, member: &Listed) -> bool {
+    pub(super) fn sees_member_serving(&self, member: &Listed, cluster: &MemberStatus) -> bool {
         self.peers
             .iter()
             .filter_map(|peer| peer.reply.with_leader())
-            .any(|it| it.member == member.id && it.is_with(cluster))
+            .any(|status| status.member == member.id && status.is_in_cluster_with(cluster))
     }
 
-    pub fn peer_of(&self, member: &Listed) -> Option<&Peer> {
+    pub(super) fn peer_at_address_of(&self, member: &Listed) -> Option<&Peer> {
         self.peers.iter().find(|peer| overlap(&peer.peer_urls, &member.peer_urls))
     }
 
-    /// The other voters of this member's cluster that do not serve it, and how many more may fail. One that could not be asked is not among them.
-    pub fn silent_voters(&self) -> Option<(Vec<String>, usize)> {
+    pub fn quorum_margin(&self) -> Option<QuorumMargin> {
         let local = self.local.with_leader()?;
-        let others: Vec<(String, &Vec<String>)> = match local.voters() {
-            Some(all) => {
-                let others = all.into_iter().filter(|it| it.id != local.member);
-                others.map(|it| (it.name.clone(), &it.peer_urls)).collect()
-            }
-            None => {
-                self.data.others.as_ref()?.iter().map(|it| (name_of(it), &it.peer_urls)).collect()
+
+        let mut other_voter_count: usize = 0;
+        let mut unreachable_voters = Vec::new();
+        let mut count_voter = |name: String, peer_urls: &[String]| {
+            other_voter_count += 1;
+            if !self.may_have_fellow_member_at(peer_urls, local) {
+                unreachable_voters.push(name);
             }
         };
-        let is_silent = |urls: &[String]| {
-            let mut own = self.peers.iter().filter(|peer| overlap(&peer.peer_urls, urls));
-            !own.any(|peer| {
-                peer.unasked().is_some()
-                    || peer.reply.with_leader().is_some_and(|it| it.is_with(local))
-            })
-        };
-        let silent = Vec::from_iter(
-            others.iter().filter(|(_, urls)| is_silent(urls)).map(|(name, _)| name.clone()),
-        );
-        let spare = (others.len() / 2).saturating_sub(silent.len());
-        Some((silent, spare))
+
+        if let Some(voters) = local.voters() {
+            for voter in voters.iter().filter(|voter| voter.id != local.member) {
+                count_voter(voter.name.clone(), &voter.peer_urls);
+            }
+        } else {
+            for voter in self.data.others.as_ref()? {
+                count_voter(name_of(voter), &voter.peer_urls);
+            }
+        }
+
+        let tolerated_failures = (other_voter_count / 2).saturating_sub(unreachable_voters.len());
+        Some(QuorumMargin { unreachable_voters, tolerated_failures })
     }
 
-    /// The members that run, but could not be asked, and why.
-    pub fn unasked(&self) -> Vec<(&str, String)> {
-        let own = self
-            .local
-            .refused_certificates()
-            .map(|why| (self.settings.name.as_str(), why.to_owned()));
-        own.into_iter()
-            .chain(self.peers.iter().filter_map(|peer| Some((peer.url.as_str(), peer.unasked()?))))
-            .collect()
+    fn may_have_fellow_member_at(&self, peer_urls: &[String], local: &MemberStatus) -> bool {
+        let mut peers_at_urls =
+            self.peers.iter().filter(|peer| overlap(&peer.peer_urls, peer_urls));
+        peers_at_urls.any(|peer| {
+            peer.query_error().is_some()
+                || peer.reply.with_leader().is_some_and(|status| status.is_in_cluster_with(local))
+        })
     }
 
-    /// This node's data in a few words.
-    pub(super) fn describe(&self) -> String {
+    pub fn failed_queries(&self) -> Vec<FailedQuery<'_>> {
+        let mut failures = Vec::new();
+        if let Some(tls_error) = self.local.refused_certificates() {
+            failures.push(FailedQuery { target: &self.settings.name, error: tls_error.to_owned() });
+        }
+
+        for peer in &self.peers {
+            if let Some(error) = peer.query_error() {
+                failures.push(FailedQuery { target: &peer.url, error });
+            }
+        }
+        failures
+    }
+
+    pub(super) fn describe_data(&self) -> String {
         if !self.data.has_db && !self.data.has_log {
             return "nothing, because this node has no data".to_owned();
         }
-        format!(
-            "{}, {}, {}",
-            self.cluster().map_or("an unknown cluster".to_owned(), |id| format!("cluster {id}")),
-            self.revision().map_or("an unknown revision".to_owned(), |revision| format!(
-                "revision {revision}"
-            )),
-            keys(self.local.status().and_then(|it| it.keys).or_else(|| self.files.known()?.keys))
-        )
+
+        let cluster = match self.cluster() {
+            Some(id) => format!("cluster {id}"),
+            None => "an unknown cluster".to_owned(),
+        };
+        let revision = match self.revision() {
+            Some(revision) => format!("revision {revision}"),
+            None => "an unknown revision".to_owned(),
+        };
+        let served_key_count = self.local.status().and_then(|local| local.keys);
+        let key_count = served_key_count.or_else(|| self.files.known()?.keys);
+
+        format!("{cluster}, {revision}, {}", describe_key_count(key_count))
     }
 }
 
 impl MemberStatus {
     pub fn describe(&self) -> String {
-        format!(
-            "cluster {} at {}, revision {}, {}",
-            self.cluster,
-            self.url,
-            self.revision,
-            keys(self.keys)
-        )
+        let keys = describe_key_count(self.keys);
+        format!("cluster {} at {}, revision {}, {keys}", self.cluster, self.url, self.revision)
+    }
+
+    pub(super) fn is_single_member_cluster(&self) -> bool {
+        self.members.as_ref().is_some_and(|members| members.len() == 1)
     }
 }
 
@@ -195,6 +271,14 @@ impl Listed {
     }
 }
 
-fn keys(count: Option<u64>) -> String {
+fn describe_key_count(count: Option<u64>) -> String {
     count.map_or("an unknown number of keys".to_owned(), |count| counted(count, "key", "keys"))
+}
+
+pub(super) fn is_quorum(member_count: usize, voter_count: usize) -> bool {
+    2 * member_count > voter_count
+}
+
+pub(super) fn join_with_commas<'n>(names: impl IntoIterator<Item = &'n String>) -> String {
+    Vec::from_iter(names.into_iter().map(String::as_str)).join(", ")
 }

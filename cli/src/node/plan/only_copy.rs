@@ -5,101 +5,128 @@
 
 use etcdsnap_engine::{jobs::node::Action, shell};
 
-use super::{Guard, Plan, RESCUED, Refusal, Step};
+use super::types::{DbCopy, NextStep, NodePlan, PlanRefusal, RefusalKind};
 use crate::node::{NodeRequest, Observation, Verb, observation::Probed};
 
-const LOSS: &str =
+/// The snapshot of an etcd that serves from deleted files.
+pub const RESCUED_SNAPSHOT: &str = "rescued.db";
+
+const STOP_DESTROYS_DB: &str =
     "etcd is using a deleted db, so stopping etcd will destroy this copy of the data";
 
 /// Refuses a `plan` that would destroy the db, or makes it keep a copy.
-pub(super) fn guard_stop(
-    seen: &Observation,
+pub(super) fn protect_deleted_db(
+    node: &Observation,
     request: &NodeRequest,
-    plan: &mut Plan,
-) -> Result<(), Refusal> {
-    if !uses_deleted_db(seen) || !plan.actions.contains(&etcd_stop(seen)) {
+    plan: &mut NodePlan,
+) -> Result<(), PlanRefusal> {
+    if !uses_deleted_db(node) || !plan.actions.contains(&action_that_stops_etcd(node)) {
         return Ok(());
     }
 
-    if has_copy_on_other_member(seen) {
-        plan.warnings.push(format!("{LOSS}. Another member is serving the same data"));
+    if has_copy_on_other_member(node) {
+        plan.add_warning(format!("{STOP_DESTROYS_DB}. Another member is serving the same data"));
         return Ok(());
     }
 
-    // `staged::judge` refuses these commands if their new data is older than the deleted db.
-    let is_judged_later = matches!(request.verb, Verb::Restore | Verb::Recover) && !plan.is_resumed;
-    if request.accepts_loss && !is_judged_later {
-        plan.add_loss(LOSS.to_owned());
+    // `staged::assess_losses` reports a loss if the new data is older than the deleted db.
+    let is_loss_checked_later =
+        matches!(request.verb, Verb::Restore | Verb::Recover) && !plan.is_resumed;
+    if request.accepts_loss && !is_loss_checked_later {
+        plan.add_loss(STOP_DESTROYS_DB.to_owned());
         return Ok(());
     }
 
     // A snapshot is safer than a copy that is finished after the stop, so it comes first.
-    let can_save = seen.is_alone() && seen.local.status().is_some();
-    let is_saved = seen.client.rescued_revision.is_some();
-    let may_go_on = is_judged_later
-        || !can_save
-        || (plan.journal.is_some() && (is_saved || needs_deleted_file(seen)));
-    if may_go_on && seen.has_deleted_db {
-        let path = seen.settings.data_dir.join(format!("deleted-{}.db", seen.now));
-        let note =
-            format!("etcd is using a deleted db, which will be copied to {}", path.display());
-        plan.notes.push(("note: ", note));
-        plan.db_copy = Some(super::DbCopy { path, etcd_stop: etcd_stop(seen) });
-        return Ok(());
-    }
-    if is_judged_later || (may_go_on && seen.client.rescued_revision >= seen.revision()) {
+    let snapshot_revision = node.client.rescued_revision;
+    let needs_no_snapshot = snapshot_revision.is_some() || must_read_deleted_file(node);
+    let swaps_data = plan.journal.is_some();
+    let may_stop =
+        is_loss_checked_later || !can_request_snapshot(node) || (swaps_data && needs_no_snapshot);
+    if may_stop && node.has_deleted_db {
+        add_copy_of_deleted_db(node, plan);
         return Ok(());
     }
 
-    let others = if seen.is_alone() { "has a copy" } else { "is known to have a copy" };
+    let is_snapshot_current = snapshot_revision >= node.revision();
+    if is_loss_checked_later || (may_stop && is_snapshot_current) {
+        return Ok(());
+    }
+    Err(refuse_to_destroy_db(node, request))
+}
+
+fn can_request_snapshot(node: &Observation) -> bool {
+    node.is_only_voter() && node.local.status().is_some()
+}
+
+fn add_copy_of_deleted_db(node: &Observation, plan: &mut NodePlan) {
+    let path = node.settings.data_dir.join(format!("deleted-{}.db", node.now));
+    let note = format!("etcd is using a deleted db, which will be copied to {}", path.display());
+    plan.add_note("note: ", note);
+    plan.db_copy = Some(DbCopy { path, etcd_stop: action_that_stops_etcd(node) });
+}
+
+fn refuse_to_destroy_db(node: &Observation, request: &NodeRequest) -> PlanRefusal {
+    let has_a_copy = if node.is_only_voter() { "has a copy" } else { "is known to have a copy" };
     let message = format!(
-        "{LOSS}, and no other member {others}. Save the data first, or add --accept-loss to discard it"
+        "{STOP_DESTROYS_DB}, and no other member {has_a_copy}. Save the data first, or add --accept-loss to discard it"
     );
-    let next = match is_saved && can_save {
-        true => Step::Run(request.sibling("doctor")),
-        false => save_step(seen, request),
+
+    let has_snapshot = node.client.rescued_revision.is_some();
+    let next_step = if has_snapshot && can_request_snapshot(node) {
+        NextStep::Run(request.with_command("doctor"))
+    } else {
+        step_to_save_live_data(node, request)
     };
-    Err(Refusal { next: Some(next), ..Refusal::new(Guard::Loss, message) })
+    PlanRefusal { next_step: Some(next_step), ..PlanRefusal::new(RefusalKind::DataLoss, message) }
 }
 
 /// Whether the data must come from the deleted file, because etcd cannot send a snapshot of it.
 ///
 /// Earlier releases of bbolt open the db again by its path for a snapshot, so etcd would send
 /// nothing, or the pages of the file that has replaced it.
-pub(super) fn needs_deleted_file(seen: &Observation) -> bool {
+pub(super) fn must_read_deleted_file(node: &Observation) -> bool {
     const FIRST_TESTED_VERSION: [u32; 3] = [3, 6, 16];
 
-    let details = seen.local.status().and_then(|local| local.details.as_ref());
-    let numbers = details.into_iter().flat_map(|details| details.version.split('.'));
-    seen.has_deleted_db && numbers.map_while(|it| it.parse::<u32>().ok()).lt(FIRST_TESTED_VERSION)
+    let details = node.local.status().and_then(|local| local.details.as_ref());
+    let version = details.map_or("", |details| &details.version);
+    let version_numbers = version.split('.').map_while(|number| number.parse::<u32>().ok());
+    let can_snapshot_deleted_db = version_numbers.ge(FIRST_TESTED_VERSION);
+
+    node.has_deleted_db && !can_snapshot_deleted_db
 }
 
-/// The command that saves the data of this node's running etcd.
-pub(super) fn save_step(seen: &Observation, request: &NodeRequest) -> Step {
-    if needs_deleted_file(seen) {
-        return Step::Run(request.sibling("recover").switched("--apply"));
+pub(super) fn step_to_save_live_data(node: &Observation, request: &NodeRequest) -> NextStep {
+    if must_read_deleted_file(node) {
+        return NextStep::Run(request.with_command("recover").with_flag("--apply"));
     }
 
-    let mut line = format!("{} etcdsnap save {RESCUED}", seen.client.variables);
-    line.extend(request.user.as_ref().map(|user| format!(" --user {}", shell::quote(user))));
-    Step::Shell(line)
+    let mut command = format!("{} etcdsnap save {RESCUED_SNAPSHOT}", node.client.variables);
+    if let Some(user) = &request.user {
+        command += &format!(" --user {}", shell::quote(user));
+    }
+    NextStep::Shell(command)
 }
 
 /// If etcd's process cannot be examined, a db that is nowhere to be found shows the same.
-fn uses_deleted_db(seen: &Observation) -> bool {
-    let is_missing = !seen.data.has_db
-        && !seen.old_dirs.iter().any(|dir| dir.is_running)
-        && !matches!(seen.files, Probed::Unknown(_));
-    seen.has_deleted_db || (is_missing && seen.local.status().is_some())
+fn uses_deleted_db(node: &Observation) -> bool {
+    let is_db_missing = !node.data.has_db
+        && node.old_dir_in_use().is_none()
+        && !matches!(node.files, Probed::Unknown(_));
+    node.has_deleted_db || (is_db_missing && node.local.status().is_some())
 }
 
-fn etcd_stop(seen: &Observation) -> Action {
-    seen.settings.layout.unit.clone().map_or(Action::StopContainers, Action::Hold)
+fn action_that_stops_etcd(node: &Observation) -> Action {
+    node.settings.layout.unit.clone().map_or(Action::StopContainers, Action::Hold)
 }
 
 /// The disk of a member that does not answer may be lost, so it does not count.
-fn has_copy_on_other_member(seen: &Observation) -> bool {
-    let Some(local) = seen.local.status().filter(|_| !seen.is_alone()) else { return false };
-    seen.members_with_leader()
-        .any(|(_, other)| other.is_with(local) && other.revision >= local.revision)
+fn has_copy_on_other_member(node: &Observation) -> bool {
+    let Some(local) = node.local.status() else { return false };
+    if node.is_only_voter() {
+        return false;
+    }
+
+    node.serving_peer_statuses()
+        .any(|other| other.is_in_cluster_with(local) && other.revision >= local.revision)
 }

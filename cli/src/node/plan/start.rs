@@ -5,164 +5,231 @@ use etcdsnap_engine::{
     jobs::node::{Action, Goal, Phase, Relation},
 };
 
-use super::{Guard, Plan, Refusal, exchange, names, old_dirs::data_dir_of};
+use super::{
+    facts::join_with_commas,
+    old_dirs::{OldDirWarning, data_dir_of},
+    types::{NodePlan, PlanRefusal, RefusalKind},
+};
 use crate::node::{
     DroppedDir, Journal, NodeRequest, Observation,
-    observation::{FaultKind, Probed, Source, TroubleKind, overlap},
+    observation::{FaultKind, Probed, Source, TroubleKind},
 };
 
-pub(super) fn stop(seen: &Observation) -> Plan {
-    Plan {
-        actions: seen.settings.layout.stop(),
-        is_stop: true,
-        warnings: Vec::from_iter(taken_majority(seen)),
-        ..Plan::default()
+pub(super) fn plan_stop(node: &Observation) -> NodePlan {
+    NodePlan {
+        actions: node.settings.layout.stop(),
+        is_plain_stop: true,
+        warnings: Vec::from_iter(warning_if_stop_breaks_quorum(node)),
+        ..NodePlan::default()
     }
 }
 
-/// Says so if the others cannot go on without this member.
-pub(super) fn taken_majority(seen: &Observation) -> Option<String> {
-    let (silent, _) = seen
-        .silent_voters()
-        .filter(|(_, spare)| *spare == 0 && !seen.is_alone() && !seen.local.is_learner())?;
-    let why = if silent.is_empty() {
+/// Stops etcd, swaps its data and starts it, from the phase that `journal` has reached.
+pub(super) fn plan_data_swap(node: &Observation, journal: Journal) -> NodePlan {
+    let actions = node.settings.layout.exchange(journal.goal, journal.phase, node.is_serving());
+    NodePlan { actions, journal: Some(journal), ..NodePlan::default() }
+}
+
+pub(super) fn warning_if_stop_breaks_quorum(node: &Observation) -> Option<String> {
+    let margin = node.quorum_margin()?;
+    if margin.tolerated_failures > 0 || node.is_only_voter() || node.local.is_learner() {
+        return None;
+    }
+
+    let reason = if margin.unreachable_voters.is_empty() {
         "needs every voting member".to_owned()
     } else {
-        format!("is already running without {}", names(&silent))
+        format!("is already running without {}", join_with_commas(&margin.unreachable_voters))
     };
     Some(format!(
-        "stopping this member breaks quorum: its cluster {why}, so the whole cluster stops serving"
+        "stopping this member breaks quorum: its cluster {reason}, so the whole cluster stops serving"
     ))
 }
 
-pub(super) fn start(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
-    let (data, layout) = (&seen.data, &seen.settings.layout);
-    if !data.has_log {
-        let message = format!(
-            "{} contains no WAL, so etcd would start as an empty member",
-            seen.settings.log_dir.display()
-        );
-        return Err(Refusal::new(Guard::NoData, message).then(request.sibling("doctor")));
+pub(super) fn plan_start(
+    node: &Observation,
+    request: &NodeRequest,
+) -> Result<NodePlan, PlanRefusal> {
+    require_wal(node, request)?;
+    require_membership_in_running_cluster(node, request)?;
+    if !node.is_etcd_started() && !request.accepts_loss {
+        require_no_newer_data_dir(node, request)?;
     }
-    let runs = !seen.is_held && (seen.local.status().is_some() || seen.local.is_learner());
-    // The settings may still list the members of an earlier cluster.
-    let is_known = |urls: &[String]| {
-        !runs && data.others.iter().flatten().any(|it| overlap(&it.peer_urls, urls))
-    };
-    let led = Vec::from_iter(
-        seen.members_with_leader()
-            .filter(|(peer, _)| peer.source == Source::Flag || is_known(&peer.peer_urls)),
-    );
-    if let Some((_, other)) =
-        led.first().filter(|_| !led.iter().any(|(_, it)| it.has_member(data.cluster, data.member)))
-    {
-        let message = format!(
-            "the cluster running at {} does not include this member, so starting this member could give you two clusters. If the running cluster has the wrong data, stop it first",
-            other.url
-        );
-        return Err(
-            Refusal::new(Guard::SecondCluster, message).then(request.sibling("node rejoin"))
-        );
+
+    let mut plan = NodePlan { actions: actions_to_restart_clients(node), ..NodePlan::default() };
+    plan.actions.extend(actions_to_start(node, node.is_etcd_started()));
+
+    if let Some(fault) = node.fault(FaultKind::DiskFull) {
+        plan.add_warning(&fault.cause);
     }
-    if let Some(dir) = seen.dir_ahead().filter(|_| !runs && !request.accepts_loss) {
-        let message = format!(
-            "{} was used more recently than {} and contains newer writes. etcd would start without these writes. Add --accept-loss to discard them",
-            data_dir_of(dir).display(),
-            seen.settings.data_dir.display()
-        );
-        return Err(Refusal::new(Guard::Loss, message).then(request.sibling("doctor")));
-    }
-    let trouble = seen.control_plane.trouble.as_ref().map(|it| it.kind);
-    let mut actions = Vec::new();
-    if runs && (trouble == Some(TroubleKind::Ahead) || seen.restore_unseen_by_kubelet().is_some()) {
-        actions.push(Action::RestartClients);
-    } else if runs
-        && (seen.lacks_kubelet()
-            || (trouble == Some(TroubleKind::Down) && !seen.has_waiting_clients))
-    {
-        // This also ends the back-off of a container.
-        actions.extend([Action::Hold, Action::Start].map(|action| action("kubelet".to_owned())));
-    }
-    actions.extend(layout.exchange(Goal::GivenData, Phase::Exchanged, runs));
-    let mut plan = Plan { actions, ..Plan::default() };
-    plan.warnings.extend(seen.fault(FaultKind::DiskFull).map(|it| it.cause.clone()));
-    for (dir, text) in seen.dirs_beside_present() {
+    for OldDirWarning { dir, text } in node.old_dir_warnings() {
         if request.accepts_loss && matches!(dir.relation, Relation::Ahead | Relation::Forked) {
             plan.add_loss(text);
             plan.dropped_dirs.push(DroppedDir::of(dir));
         } else {
-            plan.warnings.push(text);
+            plan.add_warning(text);
         }
     }
     Ok(plan)
 }
 
-pub(super) fn start_from(seen: &Observation, request: &NodeRequest) -> Result<Plan, Refusal> {
-    if !seen.is_held {
-        let message = "this node is not stopped: stop every node of the cluster before you replace the data on any of them";
-        return Err(Refusal::new(Guard::NotStopped, message).then(request.sibling("node stop")));
+/// A start is the rest of a swap whose data is already in place.
+fn actions_to_start(node: &Observation, is_etcd_started: bool) -> Vec<Action> {
+    node.settings.layout.exchange(Goal::GivenData, Phase::Exchanged, is_etcd_started)
+}
+
+fn require_wal(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefusal> {
+    if node.data.has_log {
+        return Ok(());
     }
-    let from = request.from.clone().unwrap_or_default();
-    let (cluster, revision) = match &seen.inputs.from {
-        Probed::Known(known) => *known,
-        Probed::Unknown(why) => return Err(Refusal::new(Guard::NoData, why)),
+
+    let message = format!(
+        "{} contains no WAL, so etcd would start as an empty member",
+        node.settings.log_dir.display()
+    );
+    Err(PlanRefusal::new(RefusalKind::NoData, message).suggest(request.with_command("doctor")))
+}
+
+fn require_membership_in_running_cluster(
+    node: &Observation,
+    request: &NodeRequest,
+) -> Result<(), PlanRefusal> {
+    // The settings may still list the members of an earlier cluster.
+    let relevant_peers = Vec::from_iter(node.serving_peers().filter(|serving| {
+        let is_named_by_user = serving.peer.source == Source::Flag;
+        is_named_by_user || (!node.is_etcd_started() && node.data_dir_lists_voter(serving.peer))
+    }));
+    let Some(first_peer) = relevant_peers.first() else { return Ok(()) };
+    if relevant_peers.iter().any(|serving| node.is_member_of(serving.status)) {
+        return Ok(());
+    }
+
+    let message = format!(
+        "the cluster running at {} does not include this member, so starting this member could give you two clusters. If the running cluster has the wrong data, stop it first",
+        first_peer.status.url
+    );
+    let refusal = PlanRefusal::new(RefusalKind::SecondCluster, message);
+    Err(refusal.suggest(request.with_command("node rejoin")))
+}
+
+fn require_no_newer_data_dir(node: &Observation, request: &NodeRequest) -> Result<(), PlanRefusal> {
+    let Some(newer_dir) = node.old_dir_with_newer_writes() else { return Ok(()) };
+
+    let message = format!(
+        "{} was used more recently than {} and contains newer writes. etcd would start without these writes. Add --accept-loss to discard them",
+        data_dir_of(newer_dir).display(),
+        node.settings.data_dir.display()
+    );
+    Err(PlanRefusal::new(RefusalKind::DataLoss, message).suggest(request.with_command("doctor")))
+}
+
+fn actions_to_restart_clients(node: &Observation) -> Vec<Action> {
+    if !node.is_etcd_started() {
+        return Vec::new();
+    }
+
+    let is_api_server_ahead_of_etcd = node.has_control_plane_trouble(TroubleKind::Ahead);
+    if is_api_server_ahead_of_etcd || node.restore_unseen_by_kubelet().is_some() {
+        return vec![Action::RestartClients];
+    }
+
+    let has_failed_client =
+        node.has_control_plane_trouble(TroubleKind::Down) && !node.has_waiting_clients;
+    if node.is_kubelet_down() || has_failed_client {
+        // This also ends the back-off of a container.
+        return vec![Action::Hold("kubelet".to_owned()), Action::Start("kubelet".to_owned())];
+    }
+    Vec::new()
+}
+
+pub(super) fn plan_start_from_dir(
+    node: &Observation,
+    request: &NodeRequest,
+) -> Result<NodePlan, PlanRefusal> {
+    if !node.is_kept_stopped() {
+        let message = "this node is not stopped: stop every node of the cluster before you replace the data on any of them";
+        let refusal = PlanRefusal::new(RefusalKind::NotStopped, message);
+        return Err(refusal.suggest(request.with_command("node stop")));
+    }
+
+    let source_dir = request.from.clone().unwrap_or_default();
+    let (cluster_id, new_revision) = match &node.inputs.from {
+        Probed::Known(cluster_and_revision) => *cluster_and_revision,
+        Probed::Unknown(error) => return Err(PlanRefusal::new(RefusalKind::NoData, error)),
         Probed::Skipped => {
-            return Err(Refusal::new(
-                Guard::NoData,
-                format!(
-                    "run `{}` again, or run `node start` to start etcd on the old data",
-                    request.line
-                ),
-            ));
+            let message = format!(
+                "run `{}` again, or run `node start` to start etcd on the old data",
+                request.line
+            );
+            return Err(PlanRefusal::new(RefusalKind::NoData, message));
         }
     };
-    require_no_other_cluster(seen, Some(cluster))?;
-    let mut journal = Journal::new(seen, Goal::GivenData, request);
-    (journal.cluster_id, journal.revision) = (Some(cluster), revision);
-    journal.aside = request.aside.clone().unwrap_or(journal.aside);
-    if !seen.inputs.must_copy {
-        (journal.source, journal.source_wal) = (from.clone(), request.from_wal.clone());
+    require_no_other_cluster(node, Some(cluster_id))?;
+
+    let mut journal = Journal::new(node, Goal::GivenData, request);
+    journal.cluster_id = Some(cluster_id);
+    journal.revision = new_revision;
+    if let Some(dir_for_old_data) = &request.aside {
+        journal.aside.clone_from(dir_for_old_data);
     }
-    let mut plan = exchange(seen, journal);
-    plan.notes.push(("new data: ", format!("{}, cluster {cluster}", from.display())));
-    for (dir, _) in seen.dirs_beside_present() {
-        if !dir.path.starts_with(&from) {
+    if !node.inputs.must_copy {
+        journal.source.clone_from(&source_dir);
+        journal.source_wal.clone_from(&request.from_wal);
+    }
+
+    let mut plan = plan_data_swap(node, journal);
+    plan.add_note("new data: ", format!("{}, cluster {cluster_id}", source_dir.display()));
+
+    for OldDirWarning { dir, .. } in node.old_dir_warnings() {
+        if !dir.path.starts_with(&source_dir) {
             let path = dir.path.display();
-            plan.warnings.push(format!("{path} is an old data dir of this member and may contain writes that are missing from the new data"));
+            let warning = format!(
+                "{path} is an old data dir of this member and may contain writes that are missing from the new data"
+            );
+            plan.add_warning(warning);
         }
     }
-    if let Some(own) = seen.data.revision.filter(|own| *own > revision) {
-        plan.warnings.push(format!("the revision goes backwards from {own} to {revision}, so restart every client, including each kubelet"));
+    if let Some(old_revision) = node.data.revision
+        && old_revision > new_revision
+    {
+        let warning = format!(
+            "the revision goes backwards from {old_revision} to {new_revision}, so restart every client, including each kubelet"
+        );
+        plan.add_warning(warning);
     }
     Ok(plan)
 }
 
 pub(super) fn require_no_other_cluster(
-    seen: &Observation,
-    own: Option<ClusterId>,
-) -> Result<(), Refusal> {
-    if let Some((_, other)) = seen.members_with_leader().find(|(_, it)| Some(it.cluster) != own) {
-        let message = format!(
-            "{} still serves cluster {}: run `etcdsnap node stop` on every node first",
-            other.url, other.cluster
-        );
-        return Err(Refusal::new(Guard::SecondCluster, message));
+    node: &Observation,
+    expected_cluster: Option<ClusterId>,
+) -> Result<(), PlanRefusal> {
+    for peer in node.serving_peer_statuses() {
+        if Some(peer.cluster) != expected_cluster {
+            let message = format!(
+                "{} still serves cluster {}: run `etcdsnap node stop` on every node first",
+                peer.url, peer.cluster
+            );
+            return Err(PlanRefusal::new(RefusalKind::SecondCluster, message));
+        }
     }
     Ok(())
 }
 
-/// Starts what an exchange has stopped before it changed anything. `before` is the observation from before its stop.
-pub fn undo(before: &Observation, journal: &Journal) -> Vec<Action> {
-    let layout = &before.settings.layout;
-    if journal.was_stopped || !before.data.has_log || before.has_deleted_db {
+/// Starts what a swap has stopped before it changed anything.
+pub fn actions_to_undo_stop(before_stop: &Observation, journal: &Journal) -> Vec<Action> {
+    if journal.was_stopped || !before_stop.data.has_log || before_stop.has_deleted_db {
         return Vec::new();
     }
-    let mut actions =
-        layout.exchange(Goal::GivenData, Phase::Exchanged, false).split_off(layout.stop().len());
+
+    let is_etcd_started = false;
+    let mut stop_and_start_actions = actions_to_start(before_stop, is_etcd_started);
+    let stop_action_count = before_stop.settings.layout.stop().len();
+    let mut start_actions = stop_and_start_actions.split_off(stop_action_count);
+
     // An etcd that did not serve would not pass the check now.
-    actions.retain(|it| {
-        before.local.with_leader().is_some()
-            || matches!(it, Action::Start(_) | Action::StartDependents)
-    });
-    actions
+    if before_stop.local.with_leader().is_none() {
+        start_actions.retain(|action| matches!(action, Action::Start(_) | Action::StartDependents));
+    }
+    start_actions
 }

@@ -36,8 +36,8 @@ pub(super) fn of_node(host: &Host<'_>, obstacles: &[Fault]) -> Option<Fault> {
             && node.certificates.needed.iter().all(|it| it.exists());
         let renew = format!(
             "kubeadm certs renew all && {} && {}",
-            request.sibling("node stop"),
-            request.sibling("node start").switched("--yes")
+            request.with_command("node stop"),
+            request.with_command("node start").with_flag("--yes")
         );
         (format!("{problem}. Renew it first"), can_renew.then_some(renew))
     };
@@ -67,8 +67,7 @@ pub(super) fn of_kubelet(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
 
 /// Members that run, but cannot elect a leader with this one. A recovery would not help them.
 pub(super) fn of_other_members(host: &Host<'_>, seen: &Observation) -> Option<Fault> {
-    let has_leader =
-        seen.local.with_leader().is_some() || seen.members_with_leader().next().is_some();
+    let has_leader = seen.local.with_leader().is_some() || seen.serving_peers().next().is_some();
     if host.request.verb != Verb::Doctor || has_leader {
         return None;
     }

@@ -1,4 +1,5 @@
-//! Draws observations. The parts are drawn apart, so some contradict each other, as on a node that changes while it is observed.
+//! Generates random observations. The parts are generated independently, so some contradict each
+//! other, as on a node that changes while it is observed.
 
 use etcdsnap_engine::{
     ids::{ClusterId, MemberId},
@@ -27,94 +28,119 @@ pub const REQUESTS: [&str; 13] = [
     "node stop --accept-loss",
 ];
 
+// Indexes into `REQUESTS`.
+const RESTORE_REQUEST: usize = 1;
+const RECOVER_REQUEST: usize = 2;
+const START_FROM_REQUEST: usize = 4;
+const REJOIN_REQUEST: usize = 5;
+
 /// The node is `n1`. Member N has the peer URL `pN`, and the client URL `cN`.
-pub struct Draw {
+pub struct ObservationGenerator {
     random: Rng,
     members: Vec<Listed>,
 }
 
-impl Draw {
+impl ObservationGenerator {
     pub fn new(seed: u64) -> Self {
-        let mut draw = Self { random: Rng::with_seed(seed), members: Vec::new() };
-        for n in 1..=draw.pick([1, 1, 2, 3, 3, 3, 4, 5]) {
-            let is_learner = draw.one_in(12);
-            draw.members.push(Listed {
-                id: MemberId(n),
-                name: format!("n{n}"),
-                peer_urls: vec![format!("p{n}")],
+        let mut generator = Self { random: Rng::with_seed(seed), members: Vec::new() };
+
+        let member_count = generator.pick([1, 1, 2, 3, 3, 3, 4, 5]);
+        for number in 1..=member_count {
+            let is_learner = generator.one_in(12);
+            generator.members.push(Listed {
+                id: MemberId(number),
+                name: format!("n{number}"),
+                peer_urls: vec![format!("p{number}")],
                 client_urls: Vec::new(),
                 is_learner,
             });
         }
-        draw
+        generator
+    }
+
+    pub fn random_observation(&mut self, requests: &[NodeRequest]) -> Observation {
+        let mut node = Observation {
+            is_held: self.one_in(3),
+            has_waiting_clients: self.one_in(12),
+            local: self.random_reply(MemberId(1), 5),
+            ..Observation::default()
+        };
+
+        self.add_deployment(&mut node);
+        node.faults.extend(self.random_fault());
+        self.add_data_dir(&mut node);
+        self.add_old_dirs(&mut node);
+        self.add_bootstrap(&mut node);
+        node.inputs.from = Probed::Known((self.random_cluster_id(), 50));
+
+        self.add_peers(&mut node);
+        self.add_sample_rounds(&mut node);
+        if self.one_in(2) {
+            self.add_journal(&mut node, requests);
+        }
+
+        node.has_deleted_db = !node.local.is_closed() && self.one_in(10);
+        node.client.rescued_revision = self.pick([None, None, Some(50)]);
+        node
     }
 
     fn one_in(&mut self, count: u8) -> bool {
         self.random.u8(..count) == 0
     }
 
-    fn pick<T, const N: usize>(&mut self, all: [T; N]) -> T {
-        self.random.choice(all).unwrap()
+    fn pick<T, const N: usize>(&mut self, choices: [T; N]) -> T {
+        self.random.choice(choices).unwrap()
     }
 
-    fn cluster(&mut self) -> ClusterId {
+    fn random_cluster_id(&mut self) -> ClusterId {
         ClusterId(if self.one_in(7) { 2 } else { 1 })
     }
 
-    fn reply(&mut self, n: u64, silent_in_ten: u8) -> Reply {
-        if self.random.u8(..10) < silent_in_ten {
-            let odd = self.pick([
+    fn random_reply(&mut self, id: MemberId, failures_in_ten: u8) -> Reply {
+        if self.random.u8(..10) < failures_in_ten {
+            let rare_error = self.pick([
                 ProbeError::Listening,
                 ProbeError::Learner,
                 ProbeError::Certificates("refused".into()),
             ]);
-            return Reply::Silent(if self.one_in(5) { odd } else { ProbeError::Closed });
+            return Reply::Silent(if self.one_in(5) { rare_error } else { ProbeError::Closed });
         }
+
         let details = Details {
             version: self.pick(["3.6.1", "3.6.16"]).into(),
-            is_learner: self.members.iter().any(|it| it.id.0 == n && it.is_learner),
+            is_learner: self.members.iter().any(|member| member.id == id && member.is_learner),
             has_no_space: self.one_in(20),
-            corrupt: self.one_in(20).then_some(MemberId(1)).into_iter().collect(),
+            corrupt: if self.one_in(20) { vec![MemberId(1)] } else { Vec::new() },
             hash: Some((0, self.pick([1, 1, 2]))),
             ..Details::default()
         };
-        let is_open = !self.one_in(20);
+        let is_authorized = !self.one_in(20);
+
         Reply::Status(Box::new(MemberStatus {
-            url: format!("c{n}"),
-            cluster: self.cluster(),
-            member: MemberId(n),
+            url: format!("c{id}"),
+            cluster: self.random_cluster_id(),
+            member: id,
             revision: self.pick([1, 50, 50, 90]),
             has_leader: !self.one_in(8),
-            details: is_open.then_some(details),
-            members: is_open.then(|| self.members.clone()),
+            details: is_authorized.then_some(details),
+            members: is_authorized.then(|| self.members.clone()),
             keys: None,
             denial: None,
             lacks_kubeadm_config: self.one_in(10),
         }))
     }
 
-    pub fn observation(&mut self, requests: &[NodeRequest]) -> Observation {
-        let mut seen = Observation {
-            is_held: self.one_in(3),
-            has_waiting_clients: self.one_in(12),
-            local: self.reply(1, 5),
-            ..Observation::default()
-        };
-        self.machine(&mut seen);
-        self.data(&mut seen);
-        let others = self.members[1..].to_vec();
-        match self.random.u8(..10) {
-            0 => drop(self.members.remove(0)),
-            1 => self.members[0].peer_urls = vec!["elsewhere".into()],
-            _ => {}
-        }
-        let silent = self.pick([0, 2, 2, 10]);
-        for Listed { id, name, peer_urls, .. } in others {
-            let reply = self.reply(id.0, silent);
+    fn add_peers(&mut self, node: &mut Observation) {
+        let other_members = self.members[1..].to_vec();
+        self.maybe_remove_or_move_local_member();
+
+        let failures_in_ten = self.pick([0, 2, 2, 10]);
+        for Listed { id, name, peer_urls, .. } in other_members {
+            let reply = self.random_reply(id, failures_in_ten);
             let origin =
                 self.pick([Origin::Same, Origin::Recovered, Origin::Restored, Origin::Unmarked]);
-            let dirs = self.dir_comparisons(&seen);
-            seen.peers.push(Peer {
+            let dirs = self.random_dir_comparisons(node);
+            node.peers.push(Peer {
                 dirs,
                 name,
                 source: if self.one_in(10) { Source::Journal } else { Source::Voter },
@@ -129,47 +155,55 @@ impl Draw {
                 }),
             });
         }
-        self.rounds(&mut seen);
-        if self.one_in(2) {
-            self.journal(&mut seen, requests);
-        }
-        seen.has_deleted_db = !seen.local.is_closed() && self.one_in(10);
-        seen.client.rescued_revision = self.pick([None, None, Some(50)]);
-        seen
     }
 
-    pub fn dir_comparisons(&mut self, seen: &Observation) -> Vec<DirComparison> {
-        let compare = |dir: &OldDir| DirComparison {
-            path: dir.path.clone(),
-            comparison: Comparison {
-                origin: self.pick([
-                    Origin::Same,
-                    Origin::Recovered,
-                    Origin::Restored,
-                    Origin::RestoredBefore,
-                ]),
+    fn maybe_remove_or_move_local_member(&mut self) {
+        match self.random.u8(..10) {
+            0 => drop(self.members.remove(0)),
+            1 => self.members[0].peer_urls = vec!["elsewhere".into()],
+            _ => {}
+        }
+    }
+
+    pub fn random_dir_comparisons(&mut self, node: &Observation) -> Vec<DirComparison> {
+        let origins = [Origin::Same, Origin::Recovered, Origin::Restored, Origin::RestoredBefore];
+
+        let mut comparisons = Vec::new();
+        for dir in &node.old_dirs {
+            let comparison = Comparison {
+                origin: self.pick(origins),
                 lacking: self.one_in(2).into(),
                 ..Comparison::default()
-            },
-        };
-        seen.old_dirs.iter().map(compare).collect()
+            };
+            comparisons.push(DirComparison { path: dir.path.clone(), comparison });
+        }
+        comparisons
     }
 
     /// Some members lag, some differ in one round, and some in both.
-    fn rounds(&mut self, seen: &mut Observation) {
-        let Some(local) = seen.local.with_leader() else { return };
-        let same = seen.peers.iter().filter_map(|it| it.reply.with_leader());
-        let same = same.filter(|it| it.cluster == local.cluster).map(|it| it.member);
-        let ids = Vec::from_iter([local.member].into_iter().chain(same));
+    fn add_sample_rounds(&mut self, node: &mut Observation) {
+        let Some(local) = node.local.with_leader() else { return };
+        let serving_peers = node.peers.iter().filter_map(|peer| peer.reply.with_leader());
+        let peers_in_cluster = serving_peers.filter(|peer| peer.cluster == local.cluster);
+        let mut member_ids = vec![local.member];
+        member_ids.extend(peers_in_cluster.map(|peer| peer.member));
+
         let mut rounds = vec![Vec::new(), Vec::new()];
-        for id in ids {
+        for id in member_ids {
             let lag = self.pick([0, 0, 7]);
-            let [is_odd, has_other_list, has_other_hash] = [8, 16, 16].map(|it| self.one_in(it));
+            let has_other_revision = self.one_in(8);
+            let has_other_list = self.one_in(16);
+            let has_other_hash = self.one_in(16);
             let compact_revision = self.pick([5, 5, 5, 9]);
+
             for round in &mut rounds {
-                let revision = 50 - lag + if is_odd && !self.one_in(5) { 20 } else { 0 };
+                let extra_revisions = if has_other_revision && !self.one_in(5) { 20 } else { 0 };
                 let reading = serde_json::json!({
-                    "member_id": id, "is_learner": false, "revision": revision, "applied_index": 70 - lag, "committed_index": 70 - lag,
+                    "member_id": id,
+                    "is_learner": false,
+                    "revision": 50 - lag + extra_revisions,
+                    "applied_index": 70 - lag,
+                    "committed_index": 70 - lag,
                 });
                 round.push(Sample {
                     name: format!("n{id}"),
@@ -184,27 +218,44 @@ impl Draw {
                 });
             }
         }
-        seen.rounds = rounds;
+        node.rounds = rounds;
     }
 
-    fn machine(&mut self, seen: &mut Observation) {
-        use FaultKind::*;
-        let (is_pod, settings) = (self.one_in(2), &mut seen.settings);
-        (settings.name, settings.peer_urls) = ("n1".into(), vec!["p1".into()]);
-        (settings.serves_kubernetes, settings.is_kubeadm) = (is_pod, is_pod);
-        let layout = &mut settings.layout;
-        (layout.unit, layout.has_kubelet, layout.has_api_server, layout.has_clients) =
-            ((!is_pod).then(|| "etcd".into()), is_pod, is_pod, is_pod);
-        if is_pod {
-            seen.kubelet_runs = Probed::Known(!self.one_in(8));
-            let restore =
-                serde_json::json!({"time": "2026-01-01T00:00:00Z", "isBumped": self.one_in(2)});
-            seen.restore_after_kubelet =
-                Probed::Known(self.one_in(5).then(|| serde_json::from_value(restore).unwrap()));
-            let kind = self.pick([TroubleKind::Ahead, TroubleKind::Down, TroubleKind::Manifest]);
-            seen.control_plane.trouble =
-                self.one_in(4).then_some(Trouble { kind, cause: String::new(), remedy: None });
+    fn add_deployment(&mut self, node: &mut Observation) {
+        let is_static_pod = self.one_in(2);
+
+        let settings = &mut node.settings;
+        settings.name = "n1".into();
+        settings.peer_urls = vec!["p1".into()];
+        settings.serves_kubernetes = is_static_pod;
+        settings.is_kubeadm = is_static_pod;
+        settings.layout.unit = if is_static_pod { None } else { Some("etcd".into()) };
+        settings.layout.has_kubelet = is_static_pod;
+        settings.layout.has_api_server = is_static_pod;
+        settings.layout.has_clients = is_static_pod;
+
+        if is_static_pod {
+            self.add_control_plane(node);
         }
+    }
+
+    fn add_control_plane(&mut self, node: &mut Observation) {
+        node.kubelet_runs = Probed::Known(!self.one_in(8));
+
+        let restore =
+            serde_json::json!({"time": "2026-01-01T00:00:00Z", "isBumped": self.one_in(2)});
+        node.restore_after_kubelet =
+            Probed::Known(self.one_in(5).then(|| serde_json::from_value(restore).unwrap()));
+
+        let kind = self.pick([TroubleKind::Ahead, TroubleKind::Down, TroubleKind::Manifest]);
+        if self.one_in(4) {
+            node.control_plane.trouble = Some(Trouble { kind, cause: String::new(), remedy: None });
+        }
+    }
+
+    fn random_fault(&mut self) -> Option<Fault> {
+        use FaultKind::*;
+
         let kind = self.pick([
             Busy,
             NotMounted,
@@ -216,33 +267,40 @@ impl Draw {
             Unstartable,
             Manifest,
         ]);
-        seen.faults.extend(self.one_in(8).then_some(Fault {
-            kind,
-            cause: String::new(),
-            remedy: None,
-        }));
+        self.one_in(8).then_some(Fault { kind, cause: String::new(), remedy: None })
     }
 
-    fn data(&mut self, seen: &mut Observation) {
-        let data = &mut seen.data;
-        (data.has_db, data.has_log, data.is_running) =
-            (!self.one_in(7), !self.one_in(7), !seen.local.is_closed());
-        data.revision = self.pick([None, Some(1), Some(50), Some(50)]).filter(|_| data.has_db);
-        (data.cluster, data.member) =
-            data.has_log.then(|| (self.cluster(), MemberId(self.pick([1, 1, 1, 2])))).unzip();
-        let others =
-            Vec::from_iter(self.members[1..].iter().map(|it| {
-                Voter::new(Some(it.id), it.name.clone(), it.peer_urls.clone(), Vec::new())
-            }));
+    fn add_data_dir(&mut self, node: &mut Observation) {
+        let data = &mut node.data;
+        data.has_db = !self.one_in(7);
+        data.has_log = !self.one_in(7);
+        data.is_running = !node.local.is_closed();
+
+        let revision = self.pick([None, Some(1), Some(50), Some(50)]);
+        if data.has_db {
+            data.revision = revision;
+        }
+        if data.has_log {
+            data.cluster = Some(self.random_cluster_id());
+            data.member = Some(MemberId(self.pick([1, 1, 1, 2])));
+        }
+
+        let other_voters = Vec::from_iter(self.members[1..].iter().map(|member| {
+            Voter::new(Some(member.id), member.name.clone(), member.peer_urls.clone(), Vec::new())
+        }));
         data.others =
-            if self.one_in(3) { self.pick([None, Some(Vec::new())]) } else { Some(others) };
-        seen.files = Probed::Known(Files {
-            damage: self.one_in(5).then(|| "damaged".into()),
-            ..Files::default()
-        });
-        for number in 0..self.pick([0, 0, 0, 0, 1, 1, 2]) {
+            if self.one_in(3) { self.pick([None, Some(Vec::new())]) } else { Some(other_voters) };
+
+        let damage = self.one_in(5).then(|| "damaged".into());
+        node.files = Probed::Known(Files { damage, ..Files::default() });
+    }
+
+    fn add_old_dirs(&mut self, node: &mut Observation) {
+        let dir_count = self.pick([0, 0, 0, 0, 1, 1, 2]);
+        for number in 0..dir_count {
             let mut dir = OldDir::default();
-            (dir.path, dir.last_index) = (format!("/old{number}").into(), number);
+            dir.path = format!("/old{number}").into();
+            dir.last_index = number;
             dir.relation = self.pick([
                 Relation::Behind,
                 Relation::Ahead,
@@ -250,26 +308,33 @@ impl Draw {
                 Relation::Replaced,
                 Relation::Unknown,
             ]);
-            (dir.is_running, dir.modified) = (self.one_in(10), 1_000_000);
+            dir.is_running = self.one_in(10);
+            dir.modified = 1_000_000;
+
             if self.one_in(8) {
-                seen.dropped_dirs.push(DroppedDir::of(&dir));
+                node.dropped_dirs.push(DroppedDir::of(&dir));
             }
-            seen.old_dirs.push(dir);
+            node.old_dirs.push(dir);
         }
-        let mut founding = Founding::default();
-        (founding.is_used, founding.follows_old_dir) = (self.one_in(2), !seen.old_dirs.is_empty());
-        seen.founding = self.one_in(6).then_some(founding);
-        seen.inputs.from = Probed::Known((self.cluster(), 50));
     }
 
-    fn journal(&mut self, seen: &mut Observation, requests: &[NodeRequest]) {
-        let (at, goal) = self.pick([
-            (1, Goal::NewCluster),
-            (2, Goal::NewCluster),
-            (4, Goal::GivenData),
-            (5, Goal::Rejoin),
-        ]);
-        let mut journal = Journal::new(seen, goal, &requests[at]);
+    fn add_bootstrap(&mut self, node: &mut Observation) {
+        let mut bootstrap = Founding::default();
+        bootstrap.is_used = self.one_in(2);
+        bootstrap.follows_old_dir = !node.old_dirs.is_empty();
+        node.founding = self.one_in(6).then_some(bootstrap);
+    }
+
+    fn add_journal(&mut self, node: &mut Observation, requests: &[NodeRequest]) {
+        let request_index =
+            self.pick([RESTORE_REQUEST, RECOVER_REQUEST, START_FROM_REQUEST, REJOIN_REQUEST]);
+        let goal = match request_index {
+            START_FROM_REQUEST => Goal::GivenData,
+            REJOIN_REQUEST => Goal::Rejoin,
+            _ => Goal::NewCluster,
+        };
+
+        let mut journal = Journal::new(node, goal, &requests[request_index]);
         journal.phase = self.pick([
             Phase::Planned,
             Phase::SettingAside,
@@ -277,12 +342,15 @@ impl Draw {
             Phase::Exchanged,
             Phase::Finished,
         ]);
-        (journal.cluster_id, journal.highest_revision) = (Some(ClusterId(self.pick([1, 2]))), 70);
-        seen.leftovers = Leftovers {
-            staged: journal.cluster_id.filter(|_| !self.one_in(4)),
+        journal.cluster_id = Some(ClusterId(self.pick([1, 2])));
+        journal.highest_revision = 70;
+
+        node.leftovers = Leftovers {
+            staged: if self.one_in(4) { None } else { journal.cluster_id },
             has_set_aside: !self.one_in(4),
-            has_other_input: at == 1 && self.one_in(3),
+            has_other_input: request_index == RESTORE_REQUEST && self.one_in(3),
         };
-        (seen.journal, seen.now) = (Some(journal), self.pick([60, 1_000_000]));
+        node.journal = Some(journal);
+        node.now = self.pick([60, 1_000_000]);
     }
 }

@@ -6,6 +6,6 @@ mod rules;
 
 use crate::{node::NodeRequest, request::Request};
 
-fn request(line: &str) -> NodeRequest {
+fn parse_request(line: &str) -> NodeRequest {
     Request::parse(line.split(' ')).unwrap().into()
 }

@@ -1,45 +1,67 @@
-//! One row for each situation. A row names a file in `testdata/observations`, and may change fields as `/POINTER=JSON`.
+//! One row for each situation. A row names a file in `testdata/observations`, and may change fields
+//! as `/POINTER=JSON`.
 
 use etcdsnap_engine::jobs::{doctor::Server, node::Action};
 use serde_json::Value;
 
-use super::request;
+use super::parse_request;
 use crate::node::{
     Observation,
     observation::LastRefusal,
     plan::{
-        CheckResult, Step, advise, checks, confirm, plan,
-        staged::{Facts, Loss, LossKind, Verdict, is_choice_to_go_back, judge, uses_own_data},
-        undo,
+        CheckResult, NextStep, actions_to_undo_stop, advise, plan_request, recheck_after_stop,
+        run_health_checks,
+        staged::{
+            DataLoss, LossAssessment, LossKind, NewDataFacts, assess_losses,
+            is_deliberate_rollback, uses_own_data,
+        },
     },
 };
 
-fn observed(row: &str) -> Observation {
-    let mut words = row.split(' ');
-    let file = format!(
-        "{}/../testdata/observations/{}.json",
-        env!("CARGO_MANIFEST_DIR"),
-        words.next().unwrap()
-    );
-    let mut seen: Value = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
-    for (pointer, value) in words.map(|change| change.split_once('=').unwrap()) {
-        *seen.pointer_mut(pointer).expect(pointer) = serde_json::from_str(value).unwrap();
+fn load_observation(name_and_overrides: &str) -> Observation {
+    let mut words = name_and_overrides.split(' ');
+    let name = words.next().unwrap();
+    let path = format!("{}/../testdata/observations/{name}.json", env!("CARGO_MANIFEST_DIR"));
+    let mut json: Value = serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap();
+
+    for field_override in words {
+        let (pointer, value) = field_override.split_once('=').unwrap();
+        *json.pointer_mut(pointer).expect(pointer) = serde_json::from_str(value).unwrap();
     }
-    serde_json::from_value(seen).unwrap()
+    serde_json::from_value(json).unwrap()
 }
 
-/// Checks rows of `OBSERVATION | REQUEST | OUTCOME`. In an outcome, `…` stands for any text.
-fn check(table: &str, outcome: impl Fn(&Observation, &str) -> String) {
-    let wrong = table.lines().map(str::trim).filter(|row| !row.is_empty()).filter_map(|row| {
-        let [seen, line, expected] = Vec::from_iter(row.split(" | "))[..] else { panic!("{row}") };
-        let found = format!("^{}$", outcome(&observed(seen), line));
-        let rest = format!("^{expected}$")
-            .split('…')
-            .try_fold(found.as_str(), |rest, part| Some(rest.split_once(part)?.1));
-        rest.is_none().then(|| format!("{row}\n    {found}\n"))
-    });
-    let wrong = String::from_iter(wrong);
-    assert!(wrong.is_empty(), "{wrong}");
+/// Checks rows of `OBSERVATION | COMMAND | OUTCOME`.
+fn assert_outcomes(table: &str, outcome_of: impl Fn(&Observation, &str) -> String) {
+    let mut mismatches = String::new();
+    for row in table.lines().map(str::trim).filter(|row| !row.is_empty()) {
+        let [observation, command, expected] = Vec::from_iter(row.split(" | "))[..] else {
+            panic!("{row}")
+        };
+
+        let actual = outcome_of(&load_observation(observation), command);
+        if !matches_pattern(&actual, expected) {
+            mismatches += &format!("{row}\n    {actual}\n");
+        }
+    }
+
+    assert!(mismatches.is_empty(), "{mismatches}");
+}
+
+fn matches_pattern(text: &str, pattern: &str) -> bool {
+    const WILDCARD: char = '…';
+
+    let anchored_text = format!("^{text}$");
+    let mut unmatched_text = anchored_text.as_str();
+    for literal in format!("^{pattern}$").split(WILDCARD) {
+        let Some((_, rest)) = unmatched_text.split_once(literal) else { return false };
+        unmatched_text = rest;
+    }
+    true
+}
+
+fn loss_of_kind(kind: LossKind) -> DataLoss {
+    DataLoss { kind, text: String::new() }
 }
 
 #[test]
@@ -96,12 +118,12 @@ fn doctor_names_the_state_and_one_step() {
         deleted-files /local/Status/details/version="3.4.23" | doctor | no-data: … => etcdsnap recover --apply
         deleted-files /has_deleted_db=false | doctor | no-data: … => person: clients have written…
     "#;
-    check(table, |seen, line| {
-        let advice = advise(seen, &request(line));
-        let step = if let Step::Person(task) = &advice.step {
-            format!("person: {task}")
-        } else {
-            advice.step.command().unwrap_or_default()
+
+    assert_outcomes(table, |node, command| {
+        let advice = advise(node, &parse_request(command));
+        let step = match &advice.step {
+            NextStep::Manual(task) => format!("person: {task}"),
+            step => step.command().unwrap_or_default(),
         };
         format!("{}: {} => {step}", advice.state.name(), advice.cause)
     });
@@ -122,154 +144,157 @@ fn a_request_gets_its_actions_or_its_refusal() {
         kubelet-stopped | node start | begins [Hold("kubelet"), Start("kubelet"), CheckEtcd…
         copy-of-api-manifest | recover --apply | Fault(Manifest): …kube-apiserver.yaml.bak…
         healthy-without-pods | node start | begins [RestartClients, CheckEtcd…
-        idle-unit-chosen /data/hasDb=false /files="Skipped" | node stop | Loss: …
+        idle-unit-chosen /data/hasDb=false /files="Skipped" | node stop | DataLoss: …
         idle-unit-chosen /inputs/from={"Known":["1",5]} | node start --from /d | NotStopped: …
         old-journal | restore /backup/last.db --apply | ends the last, begins …
-        deleted-files /data/hasDb=true | node stop | Loss: …no other member has a copy…
+        deleted-files /data/hasDb=true | node stop | DataLoss: …no other member has a copy…
         deleted-files /data/hasDb=true | node stop --accept-loss | begins …
-        deleted-files /data/hasLog=true /is_held=true | node start | Loss: …deleted db…
+        deleted-files /data/hasLog=true /is_held=true | node start | DataLoss: …deleted db…
         old-journal | node stop | ends the last, begins …
         interrupted-early /local={"Silent":"Closed"} | restore /backup/last.db --apply | resumes …
         interrupted-early /local={"Silent":"Closed"} /leftovers/has_other_input=true | restore /backup/last.db --apply | ends the last, begins …
         api-server-typo | restore /backup/last.db --apply | resumes [CheckEtcd…
         api-server-typo /now=9000000000 | restore /backup/last.db --apply | ends the last, begins …
         api-server-typo /files={"Known":{"damage":"zeros"}} | restore /backup/last.db --apply | ends the last, begins …
-        other-backup | restore /backup/last.db --apply | HalfMoved: …
+        other-backup | restore /backup/last.db --apply | InterruptedSwap: …
         other-backup | node start | resumes [Hold("etcd"), MoveIn…
         other-backup /journal/goal="given-data" /peers=[{"name":"n","source":"Voter","url":"u","peer_urls":[],"is_listening":true,"comparison":"Skipped","reply":{"Status":{"url":"u","cluster":"1","member":"1","revision":1,"has_leader":true,"lacks_kubeadm_config":true}}}] | node start | SecondCluster: u still serves…
-        rejoin-takes-majority /peers/0/reply={"Silent":"Closed"} | node rejoin | Unasked: …
+        rejoin-takes-majority /peers/0/reply={"Silent":"Closed"} | node rejoin | QueryFailed: …
         node-joined-since | restore /backup/last.db --apply | begins …CheckControlPlane] []
-        empty-majority-wins | node rejoin | Loss: …
-        v2-keys-vanish | recover --apply | Unvouched: …
+        empty-majority-wins | node rejoin | DataLoss: …
+        v2-keys-vanish | recover --apply | OthersMayRun: …
         dead-member-is-healthy | restore /b --apply --others-stopped | SecondCluster: …
         dead-member-is-healthy | node stop | begins …breaks quorum…
-        dead-member-is-healthy | node rejoin | NoMajority: …
+        dead-member-is-healthy | node rejoin | NoQuorum: …
         rejoin-takes-majority | node stop | begins [Hold("etcd")] []
         rejoin-takes-majority | node rejoin | begins [RemoveMember, Hold("etcd"), AddLearner…
         rejoin-takes-majority /faults=[{"kind":"NoRoom","cause":""}] | node rejoin | Fault(NoRoom): …
-        rejoin-takes-majority /settings/release="3.4.1" /peers/0/reply/Status/details/version="3.6.1" /peers/1/reply/Status/details/version="3.6.1" | node rejoin | Release: …
-        rejoin-takes-majority /peers/0/reply/Status/details/version="3.3.25" | node rejoin | Release: …
+        rejoin-takes-majority /settings/release="3.4.1" /peers/0/reply/Status/details/version="3.6.1" /peers/1/reply/Status/details/version="3.6.1" | node rejoin | IncompatibleVersion: …
+        rejoin-takes-majority /peers/0/reply/Status/details/version="3.3.25" | node rejoin | IncompatibleVersion: …
         rejoin-takes-majority /peers/0/reply/Status/cluster="1" | node rejoin | SecondCluster: …
         rejoin-takes-majority /local={"Silent":{"Certificates":"refused"}} | node rejoin | Fault(Certificate): …
-        rejoin-removes-first | node rejoin | Obstacle: …--replace…
+        rejoin-removes-first | node rejoin | CannotJoin: …--replace…
         rejoin-removes-first /local={"Silent":"Closed"} | node rejoin | begins [Hold("etcd"), RemoveMember…
-        rejoin-drops-newer-writes | node rejoin | Loss: …6 keys: ack/…
+        rejoin-drops-newer-writes | node rejoin | DataLoss: …6 keys: ack/…
         rejoin-drops-newer-writes | node rejoin --accept-loss | begins …
-        rejoin-drops-newer-writes /peers/0/comparison/Known/origin="Unmarked" | node rejoin | Loss: …6 keys: ack/…
+        rejoin-drops-newer-writes /peers/0/comparison/Known/origin="Unmarked" | node rejoin | DataLoss: …6 keys: ack/…
         rejoin-drops-newer-writes /peers/0/comparison/Known/origin="Restored" | node rejoin | begins …6 keys: ack/…
         rejoin-drops-newer-writes | node start | SecondCluster: …
         rejoin-drops-newer-writes /inputs/from={"Known":["1",5]} | node start --from /d | SecondCluster: …
         after-recovery | node rejoin | begins …] []
-        after-recovery /peers/0/comparison/Known/unread="timeout" | node rejoin | Loss: …
-        after-recovery /peers/0/comparison={"Unknown":"gone"} | node rejoin | Unasked: gone
+        after-recovery /peers/0/comparison/Known/unread="timeout" | node rejoin | DataLoss: …
+        after-recovery /peers/0/comparison={"Unknown":"gone"} | node rejoin | QueryFailed: gone
         after-recovery /peers/0/comparison={"Known":{"lacks_history":true}} | node rejoin | begins …no write history could be read…
         after-recovery /peers/0/comparison={"Known":{"lacks_history":true}} /data/hasLog=false /data/revision=1 | node rejoin | begins …] []
-        after-recovery /peers/0/reply/Status/members/0/peer_urls=["http://localhost:2380"] | node rejoin | Obstacle: …etcdctl member update…
+        after-recovery /peers/0/reply/Status/members/0/peer_urls=["http://localhost:2380"] | node rejoin | CannotJoin: …etcdctl member update…
         after-restore | node rejoin | begins …
-        wrote-after-restore | node rejoin | Loss: …written-afterwards…
-        doctor-stops-right-cluster | node rejoin | Loss: …
-        replacement-at-new-address | node rejoin | Obstacle: …--replace etcd3…
-        replacement-at-new-address | node rejoin --replace etcd2 | Obstacle: …is still running…
+        wrote-after-restore | node rejoin | DataLoss: …written-afterwards…
+        doctor-stops-right-cluster | node rejoin | DataLoss: …
+        replacement-at-new-address | node rejoin | CannotJoin: …--replace etcd3…
+        replacement-at-new-address | node rejoin --replace etcd2 | CannotJoin: …is still running…
         replacement-at-new-address | node rejoin --replace etcd3 | begins …
-        rejoin-with-auth /peers/0/reply/Status/denial="denied" | node rejoin | NeedsUser: denied
+        rejoin-with-auth /peers/0/reply/Status/denial="denied" | node rejoin | NeedsLogin: denied
         unasked-means-no-leader | node rejoin | Fault(Certificate): …
-        red-hat-unit | node rejoin | NoMajority: …do not list any other members…
-        advised-restore-drops-writes | node rejoin | Loss: …1 key: later…
-        advised-restore-drops-writes /peers/0/comparison={"Known":{"hidden":1,"hidden_keys":["later"]}} | node rejoin | Loss: …may be missing…later…
+        red-hat-unit | node rejoin | NoQuorum: …do not list any other members…
+        advised-restore-drops-writes | node rejoin | DataLoss: …1 key: later…
+        advised-restore-drops-writes /peers/0/comparison={"Known":{"hidden":1,"hidden_keys":["later"]}} | node rejoin | DataLoss: …may be missing…later…
         split-members-healthy | node rejoin | SecondCluster: …
-        after-two-old-dirs | node rejoin | Loss: /var/lib/etcd.bak/member is an old data dir…
+        after-two-old-dirs | node rejoin | DataLoss: /var/lib/etcd.bak/member is an old data dir…
         after-two-old-dirs /old_dirs/0/has_successor=true | node rejoin | begins …/var/lib/etcd.bak/member is an old data dir…
-        stale-copy-started | node start | Loss: /var/lib/etcd was used more recently than /var/lib/etcd-ssd…
+        stale-copy-started | node start | DataLoss: /var/lib/etcd was used more recently than /var/lib/etcd-ssd…
         stale-copy-started | node start --accept-loss | begins …] []
         stale-copy-started /old_dirs/0/relation="forked" | node start | begins …/var/lib/etcd/member is an old data dir…
         stale-copy-started /old_dirs/0/relation="behind" | node start | begins …] []
         stale-copy-recovered | node start | begins …] []
         deaf-kubelet-healthy | node start | begins [RestartClients, CheckEtcd…
     "#;
-    check(table, |seen, line| match plan(seen, &request(line)) {
-        Ok(it) => {
-            let (ends, verb) = (
-                if it.ended.is_some() { "ends the last, " } else { "" },
-                if it.is_resumed { "resumes" } else { "begins" },
-            );
-            format!("{ends}{verb} {:?} {:?}", it.actions, it.warnings)
+
+    assert_outcomes(table, |node, command| match plan_request(node, &parse_request(command)) {
+        Ok(plan) => {
+            let prefix = if plan.abandoned_journal.is_some() { "ends the last, " } else { "" };
+            let verb = if plan.is_resumed { "resumes" } else { "begins" };
+            format!("{prefix}{verb} {:?} {:?}", plan.actions, plan.warnings)
         }
-        Err(refusal) => format!("{:?}: {}", refusal.guard, refusal.message),
+        Err(refusal) => format!("{:?}: {}", refusal.kind, refusal.message),
     });
+}
+
+fn fake_facts_for_input_of(command: &str) -> NewDataFacts {
+    let mut facts = NewDataFacts {
+        has_kubernetes: true,
+        release: Some(Server::V3_4),
+        ..NewDataFacts::default()
+    };
+
+    if command.contains("/app") {
+        facts.has_kubernetes = false;
+        facts.other_voters.push("other".to_owned());
+    }
+    if command.contains("/v2") {
+        facts.v2_content = Some("1 key".to_owned());
+    }
+    if command.contains("/closed") {
+        facts.losses.push(loss_of_kind(LossKind::KeyFileMismatch));
+    }
+    facts
 }
 
 #[test]
 fn the_next_data_needs_the_users_word_for_what_it_lacks() {
     let table = "
         other-etcd-replaces-kubernetes | restore /app --apply | [NoKubernetes] refused…
-        other-etcd-replaces-kubernetes | restore /app --apply --accept-loss | Unvouched
+        other-etcd-replaces-kubernetes | restore /app --apply --accept-loss | OthersMayRun
         other-etcd-replaces-kubernetes | restore /app --apply --accept-loss --others-stopped | [NoKubernetes] accepted…
-        red-hat-unit | restore /app --apply | Unvouched
+        red-hat-unit | restore /app --apply | OthersMayRun
         red-hat-unit | restore /app --apply --others-stopped | [] accepted []
-        plain-secrets-closed | restore /closed --apply | [Misfit] refused…
+        plain-secrets-closed | restore /closed --apply | [KeyFileMismatch] refused…
         v2-keys-vanish | recover /v2 --apply | [V2] refused…
         v2-keys-vanish | recover /app --apply --others-stopped | [] accepted …so that they can rejoin…
         moved-data | recover /b /var/lib/etcd.bak --apply | [] accepted []
         moved-data | recover /b --apply | [OldDir(\"/var/lib/etcd.bak\")] refused…
         moved-data | restore /b --apply | [] accepted …/var/lib/etcd.bak…
         moved-data /inputs/modified=999999 /old_dirs=[{\"path\":\"/a\",\"modified\":2,\"others\":[]},{\"path\":\"/b\",\"modified\":1,\"others\":[]}] | recover /a --apply | [] accepted …/b is an old data dir…
-        moved-data-and-wrote | recover /b /var/lib/etcd.bak --apply | [Founded] refused…
-        idle-unit-chosen /data/hasDb=false | restore /b --apply | [Unsaved] refused…
+        moved-data-and-wrote | recover /b /var/lib/etcd.bak --apply | [WritesSinceBootstrap] refused…
+        idle-unit-chosen /data/hasDb=false | restore /b --apply | [UnsavedWrites] refused…
         old-dir-passed-over | recover /b /var/lib/etcd.second --apply | [OldDir(\"/var/lib/etcd.bak\")] refused…
         old-dir-passed-over | recover /b /var/lib/etcd.bak --apply | [] accepted …etcd.second…
         old-dir-passed-over | recover /b --apply --rev 5 | [] accepted …etcd.bak…
         stale-copy-recovered /old_dirs/0/relation=\"replaced\" | recover --apply | [] accepted …/var/lib/etcd/member…
         stale-copy-recovered /old_dirs/0/relation=\"replaced\" /old_dirs/0/revision=null | recover --apply | [OldDir(\"/var/lib/etcd\")] refused…
         stale-copy-started /old_dirs/0/relation=\"forked\" | recover --apply | [ForkedDir] refused…
-        deleted-files | restore /b --apply | [Unsaved] refused…
+        deleted-files | restore /b --apply | [UnsavedWrites] refused…
         deleted-files | recover /b --apply | [] accepted []
     ";
-    check(table, |seen, line| {
-        let (asked, is_app) = (request(line), line.contains("/app"));
-        let next = Facts {
-            has_kubernetes: !is_app,
-            voters: is_app.then(|| "other".to_owned()).into_iter().collect(),
-            release: Some(Server::V3_4),
-            v2: line.contains("/v2").then(|| "1 key".to_owned()),
-            losses: line
-                .contains("/closed")
-                .then(|| Loss { kind: LossKind::Misfit, text: String::new() })
-                .into_iter()
-                .collect(),
-            ..Facts::default()
+
+    assert_outcomes(table, |node, command| {
+        let request = parse_request(command);
+        let assessment = match assess_losses(node, &request, &fake_facts_for_input_of(command)) {
+            Ok(assessment) => assessment,
+            Err(refusal) => return format!("{:?}", refusal.kind),
         };
-        judge(seen, &asked, &next).map_or_else(
-            |refusal| format!("{:?}", refusal.guard),
-            |it| {
-                let word =
-                    if it.require_accepted(seen, &asked).is_ok() { "accepted" } else { "refused" };
-                format!(
-                    "{:?} {word} {:?}",
-                    Vec::from_iter(it.losses.iter().map(|it| &it.kind)),
-                    it.warnings
-                )
-            },
-        )
+
+        let loss_kinds = Vec::from_iter(assessment.losses.iter().map(|loss| &loss.kind));
+        let is_accepted = assessment.require_accepted(node, &request).is_ok();
+        let decision = if is_accepted { "accepted" } else { "refused" };
+        format!("{loss_kinds:?} {decision} {:?}", assessment.warnings)
     });
-    check(
-        "moved-data | recover /b --apply | false\nidle-unit-chosen | recover /b --apply | true",
-        |seen, line| uses_own_data(seen, &request(line)).to_string(),
-    );
+
+    let recover = parse_request("recover /b --apply");
+    assert!(!uses_own_data(&load_observation("moved-data"), &recover));
+    assert!(uses_own_data(&load_observation("idle-unit-chosen"), &recover));
 }
 
 #[test]
 fn an_earlier_copy_counts_only_if_the_present_data_is_not_fully_recovered() {
-    let seen = observed(r#"stale-copy-started /old_dirs/0/relation="behind""#);
-    let dropped_dirs = |losses| {
-        let next = Facts { losses, ..Facts::default() };
-        judge(&seen, &request("recover /b --apply"), &next).unwrap().dropped_dirs.len()
+    let node = load_observation(r#"stale-copy-started /old_dirs/0/relation="behind""#);
+    let request = parse_request("recover /b --apply");
+    let count_dropped_dirs = |losses| {
+        let new_data = NewDataFacts { losses, ..NewDataFacts::default() };
+        assess_losses(&node, &request, &new_data).unwrap().dropped_dirs.len()
     };
 
-    assert_eq!(dropped_dirs(Vec::new()), 0);
-    assert_eq!(
-        dropped_dirs(vec![Loss { kind: LossKind::Input("WAL".into()), text: String::new() }]),
-        1
-    );
+    assert_eq!(count_dropped_dirs(Vec::new()), 0);
+    assert_eq!(count_dropped_dirs(vec![loss_of_kind(LossKind::Input("WAL".into()))]), 1);
 }
 
 #[test]
@@ -283,7 +308,10 @@ fn only_a_real_choice_goes_back() {
         blank-node | restore /b --apply --rev 2 | true
         moved-data | restore /b --apply | false
     ";
-    check(table, |seen, line| is_choice_to_go_back(seen, &request(line)).to_string());
+
+    assert_outcomes(table, |node, command| {
+        is_deliberate_rollback(node, &parse_request(command)).to_string()
+    });
 }
 
 #[test]
@@ -294,60 +322,62 @@ fn a_check_that_cannot_be_made_is_named_and_fails_nothing() {
         no-false-alarm /files={"Known":{}} /rounds/0/1/reading=null | doctor | healthy ["revisions"]
         no-false-alarm /files={"Known":{}} /local/Status/details=null /data/isRunning=false | doctor | healthy ["data-dir", "alarms"]
     "#;
-    check(table, |seen, line| {
-        let all = checks(seen, &request(line));
-        let unchecked = all.iter().filter(|it| it.result == CheckResult::NotChecked);
-        let names = Vec::from_iter(unchecked.map(|it| it.name));
-        format!("{} {names:?}", advise(seen, &request(line)).state.name())
+
+    assert_outcomes(table, |node, command| {
+        let request = parse_request(command);
+        let checks = run_health_checks(node, &request);
+        let skipped_checks = checks.iter().filter(|check| check.result == CheckResult::NotChecked);
+        let skipped_names = Vec::from_iter(skipped_checks.map(|check| check.name));
+        format!("{} {skipped_names:?}", advise(node, &request).state.name())
     });
 }
 
 #[test]
 fn what_changes_before_the_stop_is_decided_again() {
-    let (seen, asked) =
-        (observed("healthy-without-pods"), request("recover --apply --yes --others-stopped"));
-    let mut journal = plan(&seen, &asked).unwrap().journal.unwrap();
-    assert_eq!(
-        Some(journal.highest_revision).max(seen.control_plane.revision),
-        Some(journal.highest_revision)
-    );
-    assert!(confirm(&seen, &asked, &mut journal).is_err());
+    let node = load_observation("healthy-without-pods");
+    let request = parse_request("recover --apply --yes --others-stopped");
+    let mut journal = plan_request(&node, &request).unwrap().journal.unwrap();
+    assert!(Some(journal.highest_revision) >= node.control_plane.revision);
+
+    assert!(recheck_after_stop(&node, &request, &mut journal).is_err());
     journal.revision = 1_000_000_000;
-    assert!(confirm(&seen, &asked, &mut journal).is_ok());
-    assert!(confirm(&observed("dead-member-is-healthy"), &asked, &mut journal).is_err());
-    assert!(undo(&seen, &journal).contains(&Action::StartControllers));
-    assert_eq!(undo(&observed("red-hat-unit"), &journal), []);
-    let verdict = Verdict {
-        losses: vec![Loss { kind: LossKind::V2, text: String::new() }],
-        ..Verdict::default()
-    };
-    assert!(
-        verdict.is_worse(Some(&[]), &asked.line.clone().switched("--accept-loss").into()).is_err()
-    );
-    assert!(!verdict.is_worse(Some(&verdict.losses), &asked).unwrap());
+    assert!(recheck_after_stop(&node, &request, &mut journal).is_ok());
+
+    let node_with_running_peer = load_observation("dead-member-is-healthy");
+    assert!(recheck_after_stop(&node_with_running_peer, &request, &mut journal).is_err());
+
+    let node_without_data = load_observation("red-hat-unit");
+    assert!(actions_to_undo_stop(&node, &journal).contains(&Action::StartControllers));
+    assert_eq!(actions_to_undo_stop(&node_without_data, &journal), []);
+
+    let assessment =
+        LossAssessment { losses: vec![loss_of_kind(LossKind::V2)], ..LossAssessment::default() };
+    let request_accepting_loss = request.line.clone().with_flag("--accept-loss").into();
+    assert!(assessment.needs_new_consent(Some(&[]), &request_accepting_loss).is_err());
+    assert!(!assessment.needs_new_consent(Some(&assessment.losses), &request).unwrap());
 }
 
 #[test]
 fn doctor_does_not_repeat_a_command_that_was_refused() {
-    let mut seen = observed("red-hat-unit");
-    let mut step_after = |refused: &str| {
-        let words = refused.split(' ').map(str::to_owned).collect();
-        seen.last_refusal = Some(LastRefusal { words, ..LastRefusal::default() });
-        advise(&seen, &request("doctor")).step
+    let mut node = load_observation("red-hat-unit");
+    let mut step_after_refusal_of = |command: &str| {
+        let words = command.split(' ').map(str::to_owned).collect();
+        node.last_refusal = Some(LastRefusal { words, ..LastRefusal::default() });
+        advise(&node, &parse_request("doctor")).step
     };
 
-    assert!(matches!(step_after("restore /b --apply"), Step::Person(_)));
-    assert!(matches!(step_after("recover /b --apply"), Step::Run(_)));
-    assert!(matches!(step_after("restore /b --apply --rev=5"), Step::Run(_)));
+    assert!(matches!(step_after_refusal_of("restore /b --apply"), NextStep::Manual(_)));
+    assert!(matches!(step_after_refusal_of("recover /b --apply"), NextStep::Run(_)));
+    assert!(matches!(step_after_refusal_of("restore /b --apply --rev=5"), NextStep::Run(_)));
 }
 
 #[test]
 fn a_directory_that_cannot_be_listed_does_not_pass() {
-    let mut seen = observed("no-false-alarm");
-    seen.unlisted_dirs.push("/var/lib/etcd-ssd".into());
+    let mut node = load_observation("no-false-alarm");
+    node.unlisted_dirs.push("/var/lib/etcd-ssd".into());
 
-    let all = checks(&seen, &request("doctor"));
+    let checks = run_health_checks(&node, &parse_request("doctor"));
 
-    let check = all.iter().find(|check| check.name == "old-dirs").unwrap();
+    let check = checks.iter().find(|check| check.name == "old-dirs").unwrap();
     assert_eq!(check.result, CheckResult::NotChecked);
 }

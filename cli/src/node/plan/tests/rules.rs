@@ -1,4 +1,5 @@
-//! What must hold for every observation. The rules read the fields themselves, and use none of the planner's conclusions.
+//! What must hold for every observation. The rules read the fields themselves, and use none of the
+//! planner's conclusions.
 
 #[path = "../../../../../engine/tests/it/sweep.rs"]
 mod sweep;
@@ -10,8 +11,8 @@ use rayon::prelude::*;
 
 use self::sweep::sample_or;
 use super::{
-    generated::{Draw, REQUESTS},
-    request,
+    generated::{ObservationGenerator, REQUESTS},
+    parse_request,
 };
 use crate::{
     live::ProbeError,
@@ -21,312 +22,422 @@ use crate::{
             DirComparison, FaultKind, MemberStatus, Observation, Origin, Probed, Reply, Sample,
             Source,
         },
-        plan::{CheckResult, Guard, Plan, State, Step, advise, checks, plan, staged},
+        plan::{
+            CheckResult, NextStep, NodePlan, NodeState, RefusalKind, advise, plan_request,
+            run_health_checks, staged,
+        },
     },
 };
 
-fn led(reply: &Reply) -> Option<&MemberStatus> {
+/// Whether a rule holds, or `None` if it does not apply to the case.
+type HoldsIfApplicable = Option<bool>;
+
+const MID_SWAP_PHASES: [Phase; 2] = [Phase::SettingAside, Phase::MovingIn];
+
+fn status_with_leader(reply: &Reply) -> Option<&MemberStatus> {
     match reply {
         Reply::Status(status) if status.has_leader => Some(status),
         _ => None,
     }
 }
 
-fn place(plan: &Plan, action: &Action) -> Option<usize> {
-    plan.actions.iter().position(|it| std::mem::discriminant(it) == std::mem::discriminant(action))
+fn position_of_start(plan: &NodePlan) -> Option<usize> {
+    plan.actions.iter().position(|action| matches!(action, Action::Start(_)))
 }
 
-fn start(plan: &Plan) -> Option<usize> {
-    place(plan, &Action::Start(String::new()))
-}
+fn never_starts_on_half_swapped_data(node: &Observation, plan: &NodePlan) -> HoldsIfApplicable {
+    let interrupted =
+        node.journal.as_ref().filter(|journal| MID_SWAP_PHASES.contains(&journal.phase))?;
 
-fn starts_only_on_whole_data(seen: &Observation, plan: &Plan) -> Option<bool> {
-    let last = seen
-        .journal
-        .as_ref()
-        .filter(|it| [Phase::SettingAside, Phase::MovingIn].contains(&it.phase))?;
-    let is_put_back = !seen.is_held
-        && seen.data.has_db
-        && seen.data.has_log
-        && led(&seen.local).is_some_and(|it| {
-            it.revision >= last.highest_revision || !seen.leftovers.has_set_aside
-        });
-    let finishes = plan.journal.iter().any(|it| it.phase == last.phase)
-        && place(plan, &Action::MoveIn).is_some_and(|at| Some(at) < start(plan));
-    Some(is_put_back || (plan.ended.is_none() && (finishes || start(plan).is_none())))
-}
-
-fn founds_only_beside_silence(
-    seen: &Observation,
-    asked: &NodeRequest,
-    plan: &Plan,
-) -> Option<bool> {
-    let journal =
-        plan.journal.as_ref().filter(|it| it.goal == Goal::NewCluster && start(plan).is_some())?;
-    let mut answering = seen
-        .peers
-        .iter()
-        .filter(|it| it.is_listening || !matches!(it.reply, Reply::Silent(ProbeError::Closed)));
-    let is_vouched = plan.is_resumed
-        || asked.line.has("--others-stopped")
-        || seen.peers.iter().all(|it| it.source != Source::Voter);
-    Some(
-        is_vouched && answering.all(|peer| {
-            let has_new_id =
-                matches!(&peer.reply, Reply::Status(it) if Some(it.cluster) == journal.cluster_id);
-            journal.phase == Phase::Exchanged
-                && (has_new_id || seen.data.others.iter().flatten().any(|it| it.name == peer.name))
-        }),
-    )
-}
-
-fn removes_only_beside_a_majority(
-    seen: &Observation,
-    asked: &NodeRequest,
-    plan: &Plan,
-) -> Option<bool> {
-    plan.removals.first()?;
-    let cluster = plan.journal.as_ref()?.cluster_id;
-    let serving = Vec::from_iter(
-        seen.peers.iter().filter_map(|it| led(&it.reply)).filter(|it| Some(it.cluster) == cluster),
-    );
-    let voters = Vec::from_iter(
-        serving
-            .iter()
-            .find_map(|it| it.members.as_ref())
-            .unwrap()
-            .iter()
-            .filter(|it| !it.is_learner),
-    );
-    let left = voters.iter().filter(|it| {
-        serving.iter().any(|one| one.member == it.id)
-            && plan.removals.iter().all(|(id, _)| *id != it.id)
+    let serves_all_old_writes = status_with_leader(&node.local).is_some_and(|local| {
+        local.revision >= interrupted.highest_revision || !node.leftovers.has_set_aside
     });
-    let is_named = |name: &String| {
-        asked.replaced.contains(name)
-            && seen.peers.iter().all(|it| it.name != *name || !it.is_listening)
-    };
-    Some(
-        left.count() > voters.len() / 2
-            && plan.removals.iter().all(|(_, name)| name == "n1" || is_named(name)),
-    )
+    let is_old_data_back =
+        !node.is_held && node.data.has_db && node.data.has_log && serves_all_old_writes;
+
+    let start_position = position_of_start(plan);
+    let move_position = plan.actions.iter().position(|action| *action == Action::MoveIn);
+    let resumes_swap = plan.journal.iter().any(|journal| journal.phase == interrupted.phase);
+    let finishes_swap_first =
+        resumes_swap && move_position.is_some() && move_position < start_position;
+    let keeps_journal = plan.abandoned_journal.is_none();
+
+    Some(is_old_data_back || (keeps_journal && (finishes_swap_first || start_position.is_none())))
+}
+
+fn creates_cluster_only_if_old_members_are_stopped(
+    node: &Observation,
+    request: &NodeRequest,
+    plan: &NodePlan,
+) -> HoldsIfApplicable {
+    let journal = plan.journal.as_ref()?;
+    if journal.goal != Goal::NewCluster || position_of_start(plan).is_none() {
+        return None;
+    }
+
+    let is_stop_confirmed = plan.is_resumed
+        || request.line.has("--others-stopped")
+        || node.peers.iter().all(|peer| peer.source != Source::Voter);
+
+    let mut running_peers = node.peers.iter().filter(|peer| {
+        peer.is_listening || !matches!(peer.reply, Reply::Silent(ProbeError::Closed))
+    });
+    let have_all_rejoined = running_peers.all(|peer| {
+        let has_new_id =
+            peer.reply.status().is_some_and(|status| Some(status.cluster) == journal.cluster_id);
+        let is_listed = node.data.others.iter().flatten().any(|voter| voter.name == peer.name);
+        journal.phase == Phase::Exchanged && (has_new_id || is_listed)
+    });
+
+    Some(is_stop_confirmed && have_all_rejoined)
+}
+
+fn removes_members_only_if_quorum_remains(
+    node: &Observation,
+    request: &NodeRequest,
+    plan: &NodePlan,
+) -> HoldsIfApplicable {
+    if plan.members_to_remove.is_empty() {
+        return None;
+    }
+
+    let cluster_id = plan.journal.as_ref()?.cluster_id;
+    let statuses = node.peers.iter().filter_map(|peer| status_with_leader(&peer.reply));
+    let serving_peers = Vec::from_iter(statuses.filter(|peer| Some(peer.cluster) == cluster_id));
+    let members = serving_peers.iter().find_map(|peer| peer.members.as_ref()).unwrap();
+    let voters = Vec::from_iter(members.iter().filter(|member| !member.is_learner));
+    let remaining_voters = voters.iter().filter(|voter| {
+        serving_peers.iter().any(|peer| peer.member == voter.id)
+            && plan.members_to_remove.iter().all(|removed| removed.id != voter.id)
+    });
+
+    let are_removals_allowed = plan.members_to_remove.iter().all(|removed| {
+        let is_local_member = removed.name == "n1";
+        let is_running =
+            node.peers.iter().any(|peer| peer.name == removed.name && peer.is_listening);
+        is_local_member || (request.replaced.contains(&removed.name) && !is_running)
+    });
+
+    Some(remaining_voters.count() > voters.len() / 2 && are_removals_allowed)
 }
 
 /// Unless the machine or another member needs attention first.
-fn goes_on(seen: &Observation, doctor: &NodeRequest) -> Option<bool> {
-    let last = seen.journal.as_ref().filter(|it| it.phase != Phase::Finished)?;
-    let again = doctor.line.resuming(last).into();
-    let outcome = plan(seen, &again).or_else(|refusal| match &refusal.next {
-        Some(Step::Run(next)) if refusal.guard == Guard::HalfMoved => {
-            plan(seen, &next.clone().into())
-        }
-        _ => Err(refusal),
-    });
-    let must_resume = seen.is_held && [Phase::SettingAside, Phase::MovingIn].contains(&last.phase);
+fn unfinished_command_can_be_repeated(
+    node: &Observation,
+    doctor: &NodeRequest,
+) -> HoldsIfApplicable {
+    let journal = node.journal.as_ref().filter(|journal| journal.phase != Phase::Finished)?;
+
+    let repeated_request = doctor.line.resuming(journal).into();
+    let outcome =
+        plan_request(node, &repeated_request).or_else(|refusal| match &refusal.next_step {
+            Some(NextStep::Run(suggested)) if refusal.kind == RefusalKind::InterruptedSwap => {
+                plan_request(node, &suggested.clone().into())
+            }
+            _ => Err(refusal),
+        });
+
+    let must_resume = node.is_held && MID_SWAP_PHASES.contains(&journal.phase);
     Some(match outcome {
-        Ok(plan) => plan.is_resumed || (plan.ended.is_some() && !must_resume),
+        Ok(plan) => plan.is_resumed || (plan.abandoned_journal.is_some() && !must_resume),
         Err(refusal) if must_resume => {
-            let must_save = refusal.guard == Guard::Loss
-                && (seen.has_deleted_db || !seen.data.has_db)
-                && matches!(seen.local, Reply::Status(_));
-            must_save || matches!(refusal.guard, Guard::Fault(_) | Guard::SecondCluster)
+            let must_save_first = refusal.kind == RefusalKind::DataLoss
+                && (node.has_deleted_db || !node.data.has_db)
+                && matches!(node.local, Reply::Status(_));
+            must_save_first
+                || matches!(refusal.kind, RefusalKind::Fault(_) | RefusalKind::SecondCluster)
         }
-        Err(refusal) => refusal.guard != Guard::HalfMoved,
+        Err(refusal) => refusal.kind != RefusalKind::InterruptedSwap,
     })
 }
 
-fn stops_only_what_starts(seen: &Observation, plan: &Plan) -> Option<bool> {
-    start(plan)?;
-    let is_hopeless = seen.faults.iter().any(|it| {
-        [FaultKind::Unstartable, FaultKind::NotMounted, FaultKind::Runtime].contains(&it.kind)
-    });
-    Some(!is_hopeless && (seen.data.has_log || place(plan, &Action::MoveIn).is_some()))
+fn planned_start_can_succeed(node: &Observation, plan: &NodePlan) -> HoldsIfApplicable {
+    position_of_start(plan)?;
+
+    let fatal_faults = [FaultKind::Unstartable, FaultKind::NotMounted, FaultKind::Runtime];
+    let has_fatal_fault = node.faults.iter().any(|fault| fatal_faults.contains(&fault.kind));
+    let will_have_wal = node.data.has_log || plan.actions.contains(&Action::MoveIn);
+    Some(!has_fatal_fault && will_have_wal)
 }
 
-fn is_well(seen: &Observation) -> bool {
-    led(&seen.local).is_some_and(|it| {
-        it.details.iter().all(|it| !it.has_no_space && it.corrupt.is_empty() && !it.is_learner)
-    }) && seen.control_plane.trouble.is_none()
-        && seen.kubelet_runs != Probed::Known(false)
-        && matches!(&seen.files, Probed::Known(files) if files.damage.is_none())
-        && seen.data.has_db
-        && seen.data.has_log
-        && !seen.is_held
-        && !seen.has_deleted_db
-        && !is_proven_split(seen)
-        && (seen.data.is_running || seen.old_dirs.iter().all(|dir| !dir.is_running))
-        && kept_dirs(seen).all(|dir| ![Relation::Ahead, Relation::Forked].contains(&dir.relation))
-        && !matches!(&seen.restore_after_kubelet, Probed::Known(Some(it)) if it.is_bumped == Some(false))
+fn is_really_healthy(node: &Observation) -> bool {
+    let Some(local) = status_with_leader(&node.local) else { return false };
+    let is_voter_without_alarm = local
+        .details
+        .iter()
+        .all(|details| !details.has_no_space && details.corrupt.is_empty() && !details.is_learner);
+
+    let last_restore = node.restore_after_kubelet.known().and_then(Option::as_ref);
+    let kubernetes_works = node.control_plane.trouble.is_none()
+        && node.kubelet_runs != Probed::Known(false)
+        && last_restore.is_none_or(|restore| restore.is_bumped != Some(false));
+
+    let are_files_intact = matches!(&node.files, Probed::Known(files) if files.damage.is_none())
+        && node.data.has_db
+        && node.data.has_log
+        && !node.has_deleted_db;
+    let runs_in_old_dir = !node.data.is_running && node.old_dirs.iter().any(|dir| dir.is_running);
+    let old_dir_has_extra_writes =
+        kept_old_dirs(node).any(|dir| [Relation::Ahead, Relation::Forked].contains(&dir.relation));
+
+    is_voter_without_alarm
+        && kubernetes_works
+        && are_files_intact
+        && !node.is_held
+        && !is_divergence_proven(node)
+        && !runs_in_old_dir
+        && !old_dir_has_extra_writes
 }
 
 /// Whether another member differs from this one in both rounds, although it does not lag.
-fn is_proven_split(seen: &Observation) -> bool {
-    let [first, second] = seen.rounds.as_slice() else { return false };
-    let in_both = |differs: &dyn Fn(&Sample, &Sample) -> bool| {
-        (1..first.len())
-            .any(|at| differs(&first[0], &first[at]) && differs(&second[0], &second[at]))
+fn is_divergence_proven(node: &Observation) -> bool {
+    let [first_round, second_round] = node.rounds.as_slice() else { return false };
+    let any_peer_in_both_rounds = |differs: fn(&Sample, &Sample) -> bool| {
+        (1..first_round.len()).any(|peer| {
+            differs(&first_round[0], &first_round[peer])
+                && differs(&second_round[0], &second_round[peer])
+        })
     };
-    // Here each entry makes a revision, so members agree if they are equally far apart in both.
-    let offset = |sample: &Sample| {
-        let reading = serde_json::json!(sample.reading);
-        reading["revision"].as_i64().unwrap() - reading["applied_index"].as_i64().unwrap()
-    };
-    let hash =
-        |sample: &Sample| sample.hash.clone().map(|it| (it.compact_revision, it.hash)).unwrap();
-    in_both(&|own, other| own.members != other.members)
-        || in_both(&|own, other| offset(own) != offset(other))
-        || in_both(&|own, other| hash(own).0 == hash(other).0 && hash(own).1 != hash(other).1)
+
+    any_peer_in_both_rounds(|local, peer| local.members != peer.members)
+        || any_peer_in_both_rounds(|local, peer| revision_offset(local) != revision_offset(peer))
+        || any_peer_in_both_rounds(have_conflicting_hashes)
 }
 
-fn kept_dirs(seen: &Observation) -> impl Iterator<Item = &OldDir> {
-    seen.old_dirs.iter().filter(|dir| !seen.dropped_dirs.contains(&DroppedDir::of(dir)))
+/// Here each entry makes a revision, so members that agree have the same offset.
+fn revision_offset(sample: &Sample) -> i64 {
+    let reading = serde_json::json!(sample.reading);
+    reading["revision"].as_i64().unwrap() - reading["applied_index"].as_i64().unwrap()
+}
+
+fn have_conflicting_hashes(local: &Sample, peer: &Sample) -> bool {
+    let local = local.hash.as_ref().unwrap();
+    let peer = peer.hash.as_ref().unwrap();
+    local.compact_revision == peer.compact_revision && local.hash != peer.hash
+}
+
+fn kept_old_dirs(node: &Observation) -> impl Iterator<Item = &OldDir> {
+    node.old_dirs.iter().filter(|dir| !node.dropped_dirs.contains(&DroppedDir::of(dir)))
 }
 
 /// Lag and a single reading never fail the checks that compare the members.
-fn alarms_only_for_a_proven_split(seen: &Observation, doctor: &NodeRequest) -> Option<bool> {
-    let has_failed = checks(seen, doctor).iter().any(|check| {
+fn reports_only_proven_divergence(node: &Observation, doctor: &NodeRequest) -> HoldsIfApplicable {
+    let reports_divergence = run_health_checks(node, doctor).iter().any(|check| {
         ["member-lists", "revisions"].contains(&check.name) && check.result == CheckResult::Failed
     });
-    has_failed.then(|| is_proven_split(seen))
+    reports_divergence.then(|| is_divergence_proven(node))
 }
 
 /// The dirs that have writes which a result lacks, although no restore has dropped them.
-fn passed_over<'o>(seen: &'o Observation, found: &[DirComparison]) -> Vec<&'o OldDir> {
-    let lacks = |dir: &&OldDir| {
-        let compared = &found.iter().find(|it| it.path == dir.path).unwrap().comparison;
-        compared.lacking > 0 && compared.origin != Origin::Restored
+fn dirs_with_lost_writes<'o>(
+    node: &'o Observation,
+    comparisons: &[DirComparison],
+) -> Vec<&'o OldDir> {
+    let has_lost_writes = |dir: &&OldDir| {
+        let entry = comparisons.iter().find(|entry| entry.path == dir.path).unwrap();
+        entry.comparison.lacking > 0 && entry.comparison.origin != Origin::Restored
     };
-    let is_open = |dir: &&OldDir| ![Relation::Behind, Relation::Replaced].contains(&dir.relation);
-    kept_dirs(seen).filter(is_open).filter(lacks).collect()
+
+    kept_old_dirs(node)
+        .filter(|dir| ![Relation::Behind, Relation::Replaced].contains(&dir.relation))
+        .filter(has_lost_writes)
+        .collect()
 }
 
-fn is_named(dir: &OldDir, mut texts: impl Iterator<Item = impl AsRef<str>>) -> bool {
-    texts.any(|text| text.as_ref().contains(dir.path.to_str().unwrap()))
+fn text_mentions_dir(text: &str, dir: &OldDir) -> bool {
+    text.contains(dir.path.to_str().unwrap())
 }
 
-fn passes_over_no_dir(seen: &Observation, asked: &NodeRequest, plan: &Plan) -> Option<bool> {
+fn plan_mentions_dir(plan: &NodePlan, dir: &OldDir) -> bool {
+    let notes = plan.notes.iter().map(|note| &note.text);
+    plan.warnings.iter().chain(notes).any(|text| text_mentions_dir(text, dir))
+}
+
+fn plan_reports_old_dirs(
+    node: &Observation,
+    request: &NodeRequest,
+    plan: &NodePlan,
+) -> HoldsIfApplicable {
     if plan.is_resumed {
         return None;
     }
-    let is_accepted = asked.line.has("--accept-loss");
-    let texts = || plan.warnings.iter().chain(plan.notes.iter().map(|(_, text)| text));
-    match asked.line.verb() {
-        "node rejoin" => {
-            let urls = &plan.journal.as_ref()?.others;
-            let mut members = seen.peers.iter().filter(|peer| urls.contains(&peer.url)).peekable();
-            members.peek()?;
-            // Each member has a comparison of its own here, and the plan may use any.
-            Some(members.any(|peer| {
-                passed_over(seen, &peer.dirs)
-                    .iter()
-                    .all(|dir| is_accepted && is_named(dir, texts()))
-            }))
-        }
-        "node start" if !asked.line.has("--from") => {
-            let mut dirs =
-                kept_dirs(seen).filter(|dir| dir.relation != Relation::Behind).peekable();
-            dirs.peek()?;
-            let starts_etcd = seen.is_held
-                || !matches!(seen.local, Reply::Status(_) | Reply::Silent(ProbeError::Learner));
-            Some(dirs.all(|dir| {
-                is_named(dir, texts())
-                    && (is_accepted || !starts_etcd || dir.relation != Relation::Ahead)
-            }))
+
+    let accepts_loss = request.line.has("--accept-loss");
+    match request.line.verb() {
+        "node rejoin" => rejoin_reports_old_dirs(node, plan, accepts_loss),
+        "node start" if !request.line.has("--from") => {
+            start_reports_old_dirs(node, plan, accepts_loss)
         }
         _ => None,
     }
 }
 
-fn recovers_without_passing_over(
-    seen: &Observation,
-    asked: &NodeRequest,
-    seed: u64,
-) -> Option<bool> {
-    if asked.line.verb() != "recover" {
+fn rejoin_reports_old_dirs(
+    node: &Observation,
+    plan: &NodePlan,
+    accepts_loss: bool,
+) -> HoldsIfApplicable {
+    let member_urls = &plan.journal.as_ref()?.others;
+    let members = Vec::from_iter(node.peers.iter().filter(|peer| member_urls.contains(&peer.url)));
+    if members.is_empty() {
         return None;
     }
-    let dirs = Draw::new(seed).dir_comparisons(seen);
-    let next =
-        staged::Facts { revision: 100, has_kubernetes: true, dirs, ..staged::Facts::default() };
+
+    // Each member has a comparison of its own here, and the plan may use any.
+    Some(members.iter().any(|member| {
+        let lost_dirs = dirs_with_lost_writes(node, &member.dirs);
+        lost_dirs.iter().all(|dir| accepts_loss && plan_mentions_dir(plan, dir))
+    }))
+}
+
+fn start_reports_old_dirs(
+    node: &Observation,
+    plan: &NodePlan,
+    accepts_loss: bool,
+) -> HoldsIfApplicable {
+    let dirs = Vec::from_iter(kept_old_dirs(node).filter(|dir| dir.relation != Relation::Behind));
+    if dirs.is_empty() {
+        return None;
+    }
+
+    let starts_etcd = node.is_held
+        || !matches!(node.local, Reply::Status(_) | Reply::Silent(ProbeError::Learner));
+    Some(dirs.iter().all(|dir| {
+        let loses_writes = starts_etcd && dir.relation == Relation::Ahead;
+        plan_mentions_dir(plan, dir) && (accepts_loss || !loses_writes)
+    }))
+}
+
+fn recover_reports_old_dirs(
+    node: &Observation,
+    request: &NodeRequest,
+    seed: u64,
+) -> HoldsIfApplicable {
+    if request.line.verb() != "recover" {
+        return None;
+    }
+
+    let new_data = staged::NewDataFacts {
+        revision: 100,
+        has_kubernetes: true,
+        old_dir_comparisons: ObservationGenerator::new(seed).random_dir_comparisons(node),
+        ..staged::NewDataFacts::default()
+    };
 
     // `recover` reads the deleted db of a running etcd, which has the writes of the dir it runs in.
-    let mut passed = passed_over(seen, &next.dirs);
-    passed.retain(|dir| !(dir.is_running && seen.has_deleted_db));
-    passed.first()?;
+    let mut lost_dirs = dirs_with_lost_writes(node, &new_data.old_dir_comparisons);
+    lost_dirs.retain(|dir| !(dir.is_running && node.has_deleted_db));
+    if lost_dirs.is_empty() {
+        return None;
+    }
 
-    let verdict = staged::judge(seen, asked, &next).ok()?;
-    Some(
-        passed.iter().all(|dir| is_named(dir, verdict.losses.iter().map(|loss| &loss.text)))
-            && verdict.require_accepted(seen, asked).is_ok() == asked.line.has("--accept-loss"),
-    )
+    let assessment = staged::assess_losses(node, request, &new_data).ok()?;
+    let is_reported =
+        |dir: &&OldDir| assessment.losses.iter().any(|loss| text_mentions_dir(&loss.text, dir));
+    let is_allowed = assessment.require_accepted(node, request).is_ok();
+    Some(lost_dirs.iter().all(is_reported) && is_allowed == request.line.has("--accept-loss"))
 }
 
-/// `node start` asks for its flag only if another dir continues the present history.
-fn start_refuses_only_an_outdated_copy(seen: &Observation, asked: &NodeRequest) -> Option<bool> {
-    let refusal = plan(seen, asked).err().filter(|_| asked.line.verb() == "node start")?;
-    let may_use_deleted_db = seen.has_deleted_db || !seen.data.has_db;
-    Some(
-        refusal.guard != Guard::Loss
-            || may_use_deleted_db
-            || kept_dirs(seen).any(|dir| dir.relation == Relation::Ahead),
-    )
+/// `node start` asks for its flag only if another dir continues the current history.
+fn start_refuses_only_an_outdated_copy(
+    node: &Observation,
+    request: &NodeRequest,
+) -> HoldsIfApplicable {
+    if request.line.verb() != "node start" {
+        return None;
+    }
+
+    let refusal = plan_request(node, request).err()?;
+    let may_use_deleted_db = node.has_deleted_db || !node.data.has_db;
+    let has_newer_dir = kept_old_dirs(node).any(|dir| dir.relation == Relation::Ahead);
+    Some(refusal.kind != RefusalKind::DataLoss || may_use_deleted_db || has_newer_dir)
 }
 
-fn keeps_the_only_db(seen: &Observation, asked: &NodeRequest, plan: &Plan) -> Option<bool> {
-    let stops = [Action::Hold("etcd".into()), Action::StopContainers];
-    let stop = plan.actions.iter().find(|it| seen.has_deleted_db && stops.contains(it))?;
+fn stop_preserves_deleted_db(
+    node: &Observation,
+    request: &NodeRequest,
+    plan: &NodePlan,
+) -> HoldsIfApplicable {
+    if !node.has_deleted_db {
+        return None;
+    }
 
-    let is_copied = plan.db_copy.iter().any(|copy| copy.etcd_stop == *stop);
-    let is_accepted = asked.line.has("--accept-loss") && !plan.losses.is_empty();
-    let is_on_peer = seen.peers.iter().filter_map(|peer| led(&peer.reply)).any(|peer| {
-        matches!(&seen.local, Reply::Status(own) if own.cluster == peer.cluster && own.revision <= peer.revision)
+    let stop_actions = [Action::Hold("etcd".into()), Action::StopContainers];
+    let stop_action = plan.actions.iter().find(|action| stop_actions.contains(action))?;
+
+    let is_copied = plan.db_copy.iter().any(|copy| copy.etcd_stop == *stop_action);
+    let is_loss_accepted = request.line.has("--accept-loss") && !plan.losses.is_empty();
+    let mut serving_peers = node.peers.iter().filter_map(|peer| status_with_leader(&peer.reply));
+    let is_on_peer = node.local.status().is_some_and(|local| {
+        serving_peers.any(|peer| local.cluster == peer.cluster && local.revision <= peer.revision)
     });
-    Some(is_copied || is_accepted || is_on_peer)
+    Some(is_copied || is_loss_accepted || is_on_peer)
+}
+
+fn planner_accepts_advised_step(node: &Observation, step: &NextStep) -> HoldsIfApplicable {
+    let NextStep::Run(command) = step else { return None };
+    Some(plan_request(node, &command.clone().into()).is_ok())
+}
+
+const RULE_COUNT: usize = 12;
+
+struct CheckedCase {
+    rule_results: [HoldsIfApplicable; RULE_COUNT],
+    node_state: NodeState,
+}
+
+fn assert_rules_hold_for_seed(
+    seed: u64,
+    requests: &[NodeRequest],
+    doctor: &NodeRequest,
+) -> CheckedCase {
+    let node = &ObservationGenerator::new(seed).random_observation(requests);
+    let request = &requests[seed as usize % requests.len()];
+
+    let plan_or_refusal = plan_request(node, request);
+    let plan = plan_or_refusal.as_ref().ok();
+    let advice = advise(node, doctor);
+
+    let rule_results = [
+        plan.and_then(|plan| never_starts_on_half_swapped_data(node, plan)),
+        plan.and_then(|plan| creates_cluster_only_if_old_members_are_stopped(node, request, plan)),
+        plan.and_then(|plan| removes_members_only_if_quorum_remains(node, request, plan)),
+        plan.and_then(|plan| stop_preserves_deleted_db(node, request, plan)),
+        unfinished_command_can_be_repeated(node, doctor),
+        plan.and_then(|plan| planned_start_can_succeed(node, plan)),
+        (advice.state == NodeState::Healthy).then(|| is_really_healthy(node)),
+        reports_only_proven_divergence(node, doctor),
+        plan.and_then(|plan| plan_reports_old_dirs(node, request, plan)),
+        recover_reports_old_dirs(node, request, seed),
+        start_refuses_only_an_outdated_copy(node, request),
+        planner_accepts_advised_step(node, &advice.step),
+    ];
+    assert!(
+        !rule_results.contains(&Some(false)),
+        "seed {seed}: {rule_results:?}\n{request:?}\n{plan:?}\n{advice:?}\n{}",
+        serde_json::json!(node)
+    );
+
+    CheckedCase { rule_results, node_state: advice.state }
 }
 
 #[test]
 fn no_plan_and_no_advice_breaks_a_rule() {
-    let (requests, doctor) = (REQUESTS.map(request), request("doctor"));
-    let check = |seed: u64| {
-        let (seen, asked) =
-            (Draw::new(seed).observation(&requests), &requests[seed as usize % requests.len()]);
-        let (planned, advice) = (plan(&seen, asked).ok(), advise(&seen, &doctor));
-        let planned = planned.as_ref();
-        let rules = [
-            planned.and_then(|it| starts_only_on_whole_data(&seen, it)),
-            planned.and_then(|it| founds_only_beside_silence(&seen, asked, it)),
-            planned.and_then(|it| removes_only_beside_a_majority(&seen, asked, it)),
-            planned.and_then(|it| keeps_the_only_db(&seen, asked, it)),
-            goes_on(&seen, &doctor),
-            planned.and_then(|it| stops_only_what_starts(&seen, it)),
-            (advice.state == State::Healthy).then(|| is_well(&seen)),
-            alarms_only_for_a_proven_split(&seen, &doctor),
-            planned.and_then(|it| passes_over_no_dir(&seen, asked, it)),
-            recovers_without_passing_over(&seen, asked, seed),
-            start_refuses_only_an_outdated_copy(&seen, asked),
-            if let Step::Run(next) = &advice.step {
-                Some(plan(&seen, &next.clone().into()).is_ok())
-            } else {
-                None
-            },
-        ];
-        assert!(
-            !rules.contains(&Some(false)),
-            "seed {seed}: {rules:?}\n{asked:?}\n{planned:?}\n{advice:?}\n{}",
-            serde_json::json!(seen)
-        );
-        (rules, advice.state)
-    };
-    let all: Vec<_> = (0..sample_or(10_000, 100_000)).into_par_iter().map(check).collect();
-    for rule in 0..all[0].0.len() {
-        assert!(
-            all.iter().filter(|(rules, _)| rules[rule].is_some()).count() > sample_or(20, 500),
-            "rule {rule} hardly applies"
-        );
+    let requests = REQUESTS.map(parse_request);
+    let doctor = parse_request("doctor");
+
+    let seeds = (0..sample_or(10_000, 100_000)).into_par_iter();
+    let cases: Vec<_> =
+        seeds.map(|seed| assert_rules_hold_for_seed(seed, &requests, &doctor)).collect();
+
+    for rule in 0..RULE_COUNT {
+        let applicable_cases = cases.iter().filter(|case| case.rule_results[rule].is_some());
+        assert!(applicable_cases.count() > sample_or(20, 500), "rule {rule} hardly applies");
     }
-    let states = BTreeSet::from_iter(all.iter().map(|(_, state)| *state));
+
+    let reached_states = BTreeSet::from_iter(cases.iter().map(|case| case.node_state));
     assert_eq!(
-        Vec::from_iter(states.into_iter().map(State::name)).join(" "),
+        Vec::from_iter(reached_states.into_iter().map(NodeState::name)).join(" "),
         "healthy stopped down starting busy unfinished disk-full not-mounted runtime certificate no-data damaged left-behind learner two-clusters no-majority alarm api-server"
     );
 }

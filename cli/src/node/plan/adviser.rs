@@ -1,0 +1,185 @@
+//! Builds the command that `doctor` advises. It offers one only if the planner accepts it.
+
+use std::path::PathBuf;
+
+use etcdsnap_engine::shell;
+
+use super::{
+    advice::{NodeAdvice, NodeState},
+    facts::ServingPeer,
+    planner::plan_request,
+    types::{NextStep, PlanRefusal, RefusalKind},
+};
+use crate::{
+    node::{
+        NodeRequest, Observation, Verb,
+        observation::{FaultKind, MemberStatus, Source},
+    },
+    request::Request,
+};
+
+/// The user replaces this word of an advised command with a path.
+pub(super) const BACKUP_PLACEHOLDER: &str = "BACKUP";
+
+pub(super) struct NodeAdviser<'a> {
+    pub node: &'a Observation,
+    /// The `doctor` command, whose connection flags the advised command keeps.
+    pub request: &'a NodeRequest,
+}
+
+impl NodeAdviser<'_> {
+    /// Advises `command`, or else what its refusal asks for.
+    pub fn advise_command(&self, state: NodeState, cause: &str, command: Request) -> NodeAdvice {
+        let request = NodeRequest::from(command.clone());
+        let plan = match plan_request(self.node, &request) {
+            Ok(plan) => plan,
+            Err(refusal) => return self.advise_on_refusal(state, cause, &command, refusal),
+        };
+
+        if let Some(refusal) = &self.node.last_refusal
+            && refusal.is_of(&command)
+        {
+            let task = format!(
+                "`etcdsnap {}` was refused: {}",
+                shell::line(&refusal.words),
+                refusal.message
+            );
+            let step = NextStep::shell_or_manual(refusal.next.as_deref(), &task);
+            return NodeAdvice::new(state, cause, step);
+        }
+
+        let repeats_last_attempt = plan.is_resumed
+            || request.verb == Verb::Start
+            || (plan.join_obstacle.is_some() && plan.members_to_remove.is_empty());
+        if repeats_last_attempt && let Some(error) = &self.node.last_failure {
+            let task =
+                format!("the last attempt failed: {error}. Fix the error and run `{command}`");
+            return NodeAdvice::manual(state, cause, task);
+        }
+
+        NodeAdvice::new(state, cause, NextStep::Run(command))
+    }
+
+    pub fn advise_on_refusal(
+        &self,
+        state: NodeState,
+        cause: &str,
+        refused_command: &Request,
+        refusal: PlanRefusal,
+    ) -> NodeAdvice {
+        let state = match refusal.kind {
+            RefusalKind::DataLoss => NodeState::TwoClusters,
+            RefusalKind::Fault(FaultKind::Certificate) => NodeState::Certificate,
+            _ => state,
+        };
+        if let Some(remedy @ NextStep::Shell(_)) = refusal.next_step {
+            return NodeAdvice::new(state, format!("{}. Also, {cause}", refusal.message), remedy);
+        }
+
+        if refusal.kind == RefusalKind::NeedsLogin {
+            if let Some(NextStep::Run(command_with_user)) = refusal.next_step {
+                let cause = format!("{cause}. The cluster has authentication enabled");
+                let doctor_with_user = command_with_user.with_command("doctor");
+                return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_user));
+            }
+
+            // A caller gets the password only once the user has named it.
+            let doctor_with_endpoints = refused_command.with_command("doctor");
+            if doctor_with_endpoints != self.request.with_command("doctor") {
+                return NodeAdvice::new(state, cause, NextStep::Run(doctor_with_endpoints));
+            }
+        }
+
+        NodeAdvice::manual(state, cause, refusal.message)
+    }
+
+    pub fn advise_start(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        self.advise_command(state, cause, self.request.with_command("node start"))
+    }
+
+    pub fn advise_recover(
+        &self,
+        state: NodeState,
+        cause: &str,
+        inputs: Vec<PathBuf>,
+    ) -> NodeAdvice {
+        self.advise_command(state, cause, self.request.line.applying("recover", inputs))
+    }
+
+    pub fn advise_restore(&self, state: NodeState, cause: &str, backup: &str) -> NodeAdvice {
+        self.advise_command(state, cause, self.request.line.applying("restore", [backup]))
+    }
+
+    pub fn advise_rejoin(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        self.advise_command(state, cause, self.build_rejoin_command())
+    }
+
+    /// For a member that serves, but must not go on with its data.
+    pub fn advise_replacing_data(&self, state: NodeState, cause: &str) -> NodeAdvice {
+        if !self.node.is_only_voter() {
+            return self.advise_rejoin(state, cause);
+        }
+
+        // Beside the remains of lost data, etcd may have begun a new history.
+        let is_newly_bootstrapped = self.node.founding.is_some();
+        let mut inputs = Vec::new();
+        if state == NodeState::Damaged && is_newly_bootstrapped {
+            inputs.push(BACKUP_PLACEHOLDER.into());
+        }
+        self.advise_recover(state, cause, inputs)
+    }
+
+    /// A lone member that has just bootstrapped an empty cluster is none to join.
+    pub fn joinable_peers(&self) -> impl Iterator<Item = ServingPeer<'_>> {
+        self.node.serving_peers().filter(|ServingPeer { status, .. }| {
+            let is_empty = status.revision <= 1
+                || (self.node.settings.is_kubeadm && status.lacks_kubeadm_config);
+            !(is_empty && status.is_single_member_cluster())
+        })
+    }
+
+    pub fn has_joinable_peer(&self) -> bool {
+        self.joinable_peers().next().is_some()
+    }
+
+    fn build_rejoin_command(&self) -> Request {
+        let node = self.node;
+        let mut command = self.request.with_command("node rejoin");
+
+        // Of several clusters, only one that lists this node can be meant.
+        let mut candidates = Vec::from_iter(self.joinable_peers());
+        let lists_node = |candidate: &ServingPeer<'_>| self.is_address_listed_in(candidate.status);
+        if candidates.iter().any(lists_node) && node.local.with_leader().is_some() {
+            candidates.retain(lists_node);
+        }
+
+        let Some(&ServingPeer { peer, status: cluster }) = candidates.first() else {
+            return command;
+        };
+        if !candidates.iter().all(|candidate| candidate.status.is_in_cluster_with(cluster)) {
+            return command;
+        }
+
+        let needs_explicit_endpoint = peer.source != Source::Voter
+            || !self.request.endpoints.is_empty()
+            || node.serving_peers().count() > candidates.len();
+        if needs_explicit_endpoint {
+            command = command.with("--endpoints", &cluster.url);
+        }
+
+        let members = cluster.members.iter().flatten();
+        let members_with_same_name =
+            Vec::from_iter(members.filter(|member| member.name == node.settings.name));
+        if let [predecessor] = members_with_same_name[..]
+            && !self.is_address_listed_in(cluster)
+            && node.data.member != Some(predecessor.id)
+        {
+            command = command.with("--replace", &predecessor.name);
+        }
+        command
+    }
+
+    fn is_address_listed_in(&self, cluster: &MemberStatus) -> bool {
+        cluster.members.iter().flatten().any(|member| self.node.has_address_of(member))
+    }
+}

@@ -1,0 +1,192 @@
+//! The checks that a serving etcd uses the right files, and that they are intact.
+
+use std::path::PathBuf;
+
+use etcdsnap_engine::jobs::node::{OldDir, Relation};
+
+use super::{
+    advice::{CheckOutcome, NodeAdvice, NodeState},
+    adviser::NodeAdviser,
+    old_dirs::{OldDirWarning, data_dir_of, is_recent_at},
+    only_copy::{RESCUED_SNAPSHOT, must_read_deleted_file, step_to_save_live_data},
+};
+use crate::node::observation::{MemberStatus, Probed};
+
+impl NodeAdviser<'_> {
+    pub fn check_configured_dir_is_used(&self, local: &MemberStatus) -> CheckOutcome {
+        if self.have_files_vanished() {
+            return CheckOutcome::Failed(self.advise_on_vanished_files());
+        }
+
+        let node = self.node;
+        let configured_dir = node.settings.data_dir.display();
+        if !node.data.is_running
+            && let Some(dir) = node.old_dir_in_use()
+        {
+            let used_dir = data_dir_of(dir).display();
+            let cause = format!(
+                "etcd is using {used_dir}, but after a restart it would use the configured data dir, {configured_dir}"
+            );
+            let task = format!(
+                "do not restart etcd yet. Change the configured data dir back to {used_dir}. If you want to move the data dir, stop etcd first and then make a new copy"
+            );
+            return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task));
+        }
+
+        if node.has_deleted_db {
+            let cause = format!(
+                "etcd is using a deleted db, and after a restart it would use different data in {configured_dir}"
+            );
+            let task = format!(
+                "do not restart etcd yet. Move {configured_dir}/member elsewhere and run doctor again"
+            );
+            return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Alarm, cause, task));
+        }
+
+        if node.data.cluster.is_some_and(|cluster| cluster != local.cluster) {
+            let cause = format!(
+                "the etcd instance that responded is not using the data dir {configured_dir}"
+            );
+            let task = "another etcd is using the port, or this etcd is still running with earlier settings: stop that process if you do not need its data";
+            return CheckOutcome::Failed(NodeAdvice::manual(NodeState::Down, cause, task));
+        }
+
+        if !node.data.is_running {
+            return CheckOutcome::not_checked(format!(
+                "the kernel reports no lock on the files in {configured_dir}"
+            ));
+        }
+        CheckOutcome::Passed
+    }
+
+    fn have_files_vanished(&self) -> bool {
+        let node = self.node;
+        let was_data_dir_reconfigured = node.has_newer_settings
+            && node.old_dir_in_use().is_some_and(|dir| dir.path.ends_with("member"));
+        if was_data_dir_reconfigured {
+            return false;
+        }
+
+        let is_db_replaced = node.has_deleted_db && node.data.is_running;
+        !node.data.has_db || !node.data.has_log || is_db_replaced
+    }
+
+    fn advise_on_vanished_files(&self) -> NodeAdvice {
+        let node = self.node;
+        let state = NodeState::NoData;
+        let cause = if node.has_deleted_db && node.data.has_db {
+            "etcd is using a deleted db, and another file has taken its place"
+        } else {
+            "etcd is still serving requests, but its files are gone"
+        };
+        if !node.is_only_voter() {
+            return self.advise_rejoin(state, cause);
+        }
+
+        if !node.has_deleted_db
+            && let Some(moved_dir) = node.old_dir_in_use()
+        {
+            let cause = format!(
+                "etcd is still using {}, but will not use that directory after a restart. Stop etcd and run doctor again",
+                moved_dir.path.display()
+            );
+            return self.advise_command(state, &cause, self.request.with_command("node stop"));
+        }
+
+        if must_read_deleted_file(node) {
+            return self.advise_recover(state, cause, Vec::new());
+        }
+
+        let Some(saved_revision) = node.client.rescued_revision else {
+            let cause = format!("{cause}. Save the data before etcd stops");
+            return NodeAdvice::new(state, cause, step_to_save_live_data(node, self.request));
+        };
+
+        if node.has_deleted_db || node.data.has_db {
+            // This also takes the writes since the snapshot, from the db of the stopped etcd.
+            self.advise_recover(state, cause, vec![RESCUED_SNAPSHOT.into()])
+        } else if node.revision() <= Some(saved_revision) {
+            self.advise_restore(state, cause, RESCUED_SNAPSHOT)
+        } else {
+            let task = format!(
+                "clients have written data since {RESCUED_SNAPSHOT} was saved. Stop the clients, delete that snapshot and rerun doctor"
+            );
+            NodeAdvice::manual(state, cause, task)
+        }
+    }
+
+    pub fn check_files_are_intact(&self) -> CheckOutcome {
+        if let Some(damage) = self.node.file_damage() {
+            return CheckOutcome::Failed(self.advise_replacing_data(NodeState::Damaged, damage));
+        }
+
+        match &self.node.files {
+            Probed::Known(_) => CheckOutcome::Passed,
+            Probed::Unknown(error) => CheckOutcome::not_checked(error),
+            Probed::Skipped => CheckOutcome::not_checked("the files were not read"),
+        }
+    }
+
+    pub fn check_no_accidental_bootstrap(&self) -> CheckOutcome {
+        if !self.node.was_bootstrapped_by_accident() {
+            return CheckOutcome::Passed;
+        }
+
+        let cause = "etcd found no data and bootstrapped an empty cluster";
+        CheckOutcome::Failed(self.advise_on_lost_data(cause))
+    }
+
+    /// Fails if etcd serves a copy of its data dir, and the original has acknowledged writes that
+    /// the copy lacks.
+    pub fn check_no_writes_left_in_old_dirs(&self) -> CheckOutcome {
+        let node = self.node;
+        let recently_diverged_dir = node
+            .relevant_old_dirs()
+            .find(|dir| dir.relation == Relation::Forked && is_recent_at(dir, node.now));
+        if let Some(dir) = node.old_dir_with_newer_writes().or(recently_diverged_dir) {
+            return CheckOutcome::Failed(self.advise_on_writes_left_in(dir));
+        }
+
+        match self.find_dir_that_could_not_be_compared() {
+            Some(path) => CheckOutcome::not_checked(format!(
+                "cannot determine whether {} contains newer writes",
+                path.display()
+            )),
+            None => CheckOutcome::Passed,
+        }
+    }
+
+    fn find_dir_that_could_not_be_compared(&self) -> Option<&PathBuf> {
+        for OldDirWarning { dir, .. } in self.node.old_dir_warnings() {
+            let is_unreadable = dir.modified == 0 || dir.last_index == 0;
+            let may_be_recent = is_unreadable || is_recent_at(dir, self.node.now);
+            if dir.relation == Relation::Unknown && may_be_recent {
+                return Some(&dir.path);
+            }
+        }
+        self.node.unlisted_dirs.first()
+    }
+
+    fn advise_on_writes_left_in(&self, dir: &OldDir) -> NodeAdvice {
+        let old_dir = data_dir_of(dir);
+        let current_dir = self.node.settings.data_dir.display();
+        let cause = format!(
+            "etcd is using {current_dir}, which is missing writes found in {}",
+            old_dir.display()
+        );
+        if dir.relation == Relation::Ahead && self.node.is_only_voter() {
+            return self.advise_recover(NodeState::Alarm, &cause, vec![old_dir.to_owned()]);
+        }
+
+        let problem = match dir.relation {
+            Relation::Ahead => "the cluster is running without those writes",
+            _ => "each data dir contains writes that are missing from the other",
+        };
+        let task = format!(
+            "{problem}. Save a snapshot, compare it with {} using `etcdsnap diff`, and write the missing keys again. Then run `{}`",
+            old_dir.display(),
+            self.request.with_command("node start").with_flag("--accept-loss")
+        );
+        NodeAdvice::manual(NodeState::Alarm, cause, task)
+    }
+}

@@ -1,0 +1,228 @@
+//! The advice for a node whose etcd has no leader, or has lost its data.
+
+use std::{collections::BTreeSet, path::PathBuf};
+
+use etcdsnap_engine::shell;
+
+use super::{
+    advice::{CheckOutcome, NodeAdvice, NodeState},
+    adviser::{BACKUP_PLACEHOLDER, NodeAdviser},
+    facts::join_with_commas,
+    old_dirs::data_dir_of,
+    rejoin::require_no_failed_query,
+    types::NextStep,
+};
+use crate::node::observation::{FaultKind, Peer, Source, host_of};
+
+/// Where the Debian package has the playbook.
+pub const PLAYBOOK_PATH: &str = "/usr/share/doc/etcdsnap/deploy/ansible/recover.yaml";
+
+const ASK_FOR_OTHER_COPY: &str = "is there a copy of this data dir elsewhere, or did the cluster have other members? That data may be newer than your backup. If so, pass it to `etcdsnap recover --apply` instead";
+
+impl NodeAdviser<'_> {
+    pub fn check_leader(&self) -> CheckOutcome {
+        let local = &self.node.local;
+        if local.is_learner() && self.has_joinable_peer() {
+            let cause = "this member is a learner that has not been promoted";
+            CheckOutcome::Failed(self.advise_rejoin(NodeState::Learner, cause))
+        } else if local.is_learner() || local.with_leader().is_none() {
+            CheckOutcome::Failed(self.advise_on_missing_leader())
+        } else {
+            CheckOutcome::Passed
+        }
+    }
+
+    fn advise_on_missing_leader(&self) -> NodeAdvice {
+        if !self.node.data.is_running
+            && let Some(etcd_log) = self.node.log.known()
+            && let Some((config_file, setting)) = &etcd_log.refused
+        {
+            let file = config_file.display();
+            let cause = format!("etcd rejects {setting} in {file}");
+            let task = format!("correct or remove {setting} in {file}, and run doctor again");
+            return NodeAdvice::manual(NodeState::Down, cause, task);
+        }
+
+        if self.node.has_lost_data() {
+            let cause = "this node has lost its data";
+            return self
+                .advise_repair_from_peers(NodeState::NoData, cause)
+                .unwrap_or_else(|| self.advise_on_lost_data(cause));
+        }
+
+        match self.describe_damage() {
+            Some(damage) => self.advise_on_damage(&damage),
+            None => self.advise_on_intact_member_without_leader(),
+        }
+    }
+
+    fn describe_damage(&self) -> Option<String> {
+        if let Some(damage) = self.node.file_damage() {
+            return Some(damage.clone());
+        }
+        if !self.node.data.has_log {
+            return Some("this member has lost its WAL".to_owned());
+        }
+
+        if let Some(dir) = self.node.old_dir_with_newer_writes() {
+            let newer_dir = data_dir_of(dir).display();
+            let data_dir = self.node.settings.data_dir.display();
+            return Some(format!(
+                "{data_dir} is an outdated copy: {newer_dir} was used more recently and contains newer writes"
+            ));
+        }
+
+        if self.has_lost_acknowledged_entries() {
+            return Some(
+                "this member is missing entries that it previously acknowledged".to_owned(),
+            );
+        }
+        None
+    }
+
+    fn has_lost_acknowledged_entries(&self) -> bool {
+        self.node.log.known().is_some_and(|etcd_log| etcd_log.lacks_entries)
+    }
+
+    fn has_other_members(&self) -> bool {
+        !self.node.peers.is_empty()
+            && (!self.node.is_only_voter() || self.has_lost_acknowledged_entries())
+    }
+
+    fn advise_on_damage(&self, cause: &str) -> NodeAdvice {
+        let files = self.node.files.known();
+
+        // Intact data needs no swap.
+        let is_content_intact =
+            self.node.data.has_log && files.is_some_and(|files| files.are_sound);
+        if is_content_intact && let Some(wrong_owner) = self.node.fault(FaultKind::Owner) {
+            return NodeAdvice::for_fault(NodeState::Damaged, wrong_owner);
+        }
+
+        if let Some(advice) = self.advise_repair_from_peers(NodeState::Damaged, cause) {
+            return advice;
+        }
+
+        let mut inputs = self.old_dir_paths_to_recover_from();
+        let needs_backup = files.is_none_or(|files| !files.are_enough);
+        if needs_backup {
+            inputs.insert(0, BACKUP_PLACEHOLDER.into());
+        }
+        self.advise_recover(NodeState::Damaged, cause, inputs)
+    }
+
+    fn advise_repair_from_peers(&self, state: NodeState, cause: &str) -> Option<NodeAdvice> {
+        if self.has_joinable_peer() {
+            Some(self.advise_rejoin(state, cause))
+        } else if self.has_other_members() {
+            Some(self.advise_on_lost_quorum(state, cause))
+        } else {
+            None
+        }
+    }
+
+    fn advise_on_intact_member_without_leader(&self) -> NodeAdvice {
+        let node = self.node;
+        let others_lack_quorum = self.has_other_members() && !self.has_joinable_peer();
+        if others_lack_quorum && node.has_serving_peer() {
+            let cause = "one member has bootstrapped an empty cluster";
+            return self.advise_on_lost_quorum(NodeState::Down, cause);
+        }
+        if node.is_kept_stopped() {
+            let cause = "this node remains stopped after `node stop`";
+            return self.advise_start(NodeState::Stopped, cause);
+        }
+
+        let kill_note = match &node.last_exit {
+            Some(exit) if exit.was_killed() => format!(". Its last process {exit}"),
+            _ => String::new(),
+        };
+        if !node.data.is_running && node.old_dir_in_use().is_none() {
+            return self.advise_start(NodeState::Down, &format!("etcd is not running{kill_note}"));
+        }
+        if node.is_kubelet_down() {
+            return self.advise_start(NodeState::Down, "the kubelet is not running");
+        }
+        if others_lack_quorum {
+            return self.advise_on_lost_quorum(NodeState::Starting, "etcd is running on this node");
+        }
+
+        let cause = format!("etcd is running, but has no leader yet{kill_note}");
+        let task = format!(
+            "if the db is large, wait several minutes for it to load. Otherwise, check the network between {} and the other members, and their peer certificates",
+            join_with_commas(&node.settings.peer_urls)
+        );
+        NodeAdvice::manual(NodeState::Starting, cause, task)
+    }
+
+    /// Only the data of all nodes shows whether a quorum can start.
+    fn advise_on_lost_quorum(&self, local_state: NodeState, cause: &str) -> NodeAdvice {
+        if let Err(refusal) = require_no_failed_query(&self.node.peers) {
+            let cause = format!("another member could not be queried, and {cause}");
+            return self.advise_on_refusal(local_state, &cause, &self.request.line, refusal);
+        }
+
+        // From here, a quorum behind a broken network looks like one that is down.
+        let peer_problem = if self.node.peers.iter().any(Peer::runs) {
+            "no other member reports a leader"
+        } else {
+            "the other members are down or unreachable from this node"
+        };
+        let step = NextStep::Playbook(self.build_playbook_command());
+        NodeAdvice::new(NodeState::NoMajority, format!("{peer_problem}, and {cause}"), step)
+    }
+
+    fn build_playbook_command(&self) -> String {
+        let local_url = self.node.settings.peer_urls.first();
+        let other_urls = self.node.peers.iter().map(|peer| &peer.url);
+
+        let mut inventory_entries = BTreeSet::new();
+        for url in other_urls.chain(local_url) {
+            let host = host_of(url).unwrap_or(url).trim_matches(['[', ']']);
+            inventory_entries.insert(format!("{host},"));
+        }
+
+        let inventory_flag = format!("--inventory={}", String::from_iter(inventory_entries));
+        shell::line(["ansible-playbook", &inventory_flag, "-e", "etcd_hosts=all", PLAYBOOK_PATH])
+    }
+
+    /// For a node that knows no member which still serves its data.
+    pub fn advise_on_lost_data(&self, cause: &str) -> NodeAdvice {
+        // A restore beside this node's running cluster would give two.
+        if let Some(url) = self.node.unidentified.first() {
+            let cause = format!(
+                "{cause}. Continue only if {url} belongs to this node's cluster. Otherwise, restore your newest backup"
+            );
+            let doctor = self.request.with_command("doctor").with("--endpoints", url);
+            return NodeAdvice::new(NodeState::NoData, cause, NextStep::Run(doctor));
+        }
+
+        if self.has_joinable_peer() {
+            let task = "the other members also belong to the new, empty cluster: run `etcdsnap node stop` on every node, and recover from their old data dirs and your newest backup";
+            return NodeAdvice::manual(NodeState::TwoClusters, cause, task);
+        }
+        if self.node.peers.iter().any(|peer| peer.source == Source::Voter) {
+            return self.advise_on_lost_quorum(NodeState::NoData, cause);
+        }
+
+        let mut inputs = self.old_dir_paths_to_recover_from();
+        if inputs.is_empty() {
+            let cause = format!(
+                "{cause}. Pass your newest backup as BACKUP. If other members are still running, use `doctor --endpoints URL` instead"
+            );
+            let advice = self.advise_restore(NodeState::NoData, &cause, BACKUP_PLACEHOLDER);
+            return NodeAdvice { question: Some(ASK_FOR_OTHER_COPY), ..advice };
+        }
+
+        inputs.insert(0, BACKUP_PLACEHOLDER.into());
+        let cause = format!(
+            "{cause}, but the old data still exists. Pass your newest backup as BACKUP, or omit BACKUP if you have none"
+        );
+        self.advise_recover(NodeState::NoData, &cause, inputs)
+    }
+
+    fn old_dir_paths_to_recover_from(&self) -> Vec<PathBuf> {
+        let dirs = self.node.old_dirs_to_recover_from();
+        dirs.into_iter().map(|dir| data_dir_of(dir).to_owned()).collect()
+    }
+}

@@ -1,0 +1,138 @@
+//! Chooses the plan for a request, and applies the guards that all plans share.
+
+use etcdsnap_engine::jobs::node::{Action, Goal, Phase};
+
+use super::{
+    apply,
+    journal_status::JournalStatus,
+    only_copy, rejoin, start,
+    types::{NextStep, NodePlan, PlanRefusal, RefusalKind},
+};
+use crate::node::{
+    Journal, NodeRequest, Observation, Verb,
+    observation::{FaultKind, TroubleKind},
+};
+
+/// For a new `--apply`, `staged::assess_losses` completes the plan.
+pub fn plan_request(node: &Observation, request: &NodeRequest) -> Result<NodePlan, PlanRefusal> {
+    let journal_status = JournalStatus::of(node);
+    let mut plan = match journal_status.journal_to_resume(node, request)? {
+        Some(journal) => plan_resume(node, journal)?,
+        None => match request.verb {
+            Verb::Doctor => return Ok(NodePlan::default()),
+            Verb::Stop => start::plan_stop(node),
+            Verb::Start => start::plan_start(node, request)?,
+            Verb::StartFrom => start::plan_start_from_dir(node, request)?,
+            Verb::Rejoin => rejoin::plan_rejoin(node, request)?,
+            Verb::Restore | Verb::Recover => apply::plan_new_cluster(node, request)?,
+        },
+    };
+
+    plan.abandoned_journal = match journal_status {
+        JournalStatus::Abandoned { journal, reason } => Some(journal.ended(reason)),
+        JournalStatus::Unfinished(journal) if !plan.is_resumed && !plan.is_plain_stop => {
+            Some(journal.ended("it was superseded by another command"))
+        }
+        JournalStatus::Unfinished(_) | JournalStatus::NothingPending => None,
+    };
+
+    only_copy::protect_deleted_db(node, request, &mut plan)?;
+    require_no_blocking_fault(node, &plan)?;
+
+    if should_check_control_plane(node, &plan) {
+        plan.actions.push(Action::CheckControlPlane);
+    }
+    Ok(plan)
+}
+
+fn should_check_control_plane(node: &Observation, plan: &NodePlan) -> bool {
+    let has_api_server = node.settings.layout.has_api_server;
+    let has_control_plane = node.settings.serves_kubernetes || has_api_server;
+    if plan.is_plain_stop || !has_control_plane {
+        return false;
+    }
+
+    // Whoever only starts a node may have put manifests away on purpose.
+    let is_restore = plan.journal.as_ref().is_some_and(|journal| journal.goal != Goal::Rejoin);
+    let has_all_manifests =
+        has_api_server && !node.has_control_plane_trouble(TroubleKind::Manifest);
+    is_restore || has_all_manifests
+}
+
+fn plan_resume(node: &Observation, journal: &Journal) -> Result<NodePlan, PlanRefusal> {
+    let is_data_swapped = journal.phase >= Phase::Exchanged;
+    let serves_new_data = is_data_swapped && node.is_serving();
+    if !serves_new_data {
+        match journal.goal {
+            Goal::NewCluster => apply::require_no_old_member_running(node, journal.phase)?,
+            Goal::GivenData => start::require_no_other_cluster(node, journal.cluster_id)?,
+            _ => {}
+        }
+    }
+
+    let mut plan = start::plan_data_swap(node, journal.clone());
+    plan.is_resumed = true;
+    for loss in &journal.losses {
+        plan.add_note("accepted earlier: ", loss.clone());
+    }
+
+    let progress = if is_data_swapped {
+        "has already installed the new data. The data is kept, including all later writes"
+    } else {
+        "has already written the new data. The inputs are not read again"
+    };
+    plan.add_note("resuming: ", format!("the command started at {} {progress}", journal.began));
+
+    if !is_data_swapped
+        && let Some(local) = node.local.status()
+        && Some(local.cluster) != journal.cluster_id
+    {
+        let warning = format!(
+            "etcd is now serving revision {}, and this command will move etcd's current data to another directory",
+            local.revision
+        );
+        plan.add_warning(warning);
+    }
+    Ok(plan)
+}
+
+/// Refuses a plan that is known to fail, before it stops anything.
+fn require_no_blocking_fault(node: &Observation, plan: &NodePlan) -> Result<(), PlanRefusal> {
+    for fault in &node.faults {
+        if fault_blocks_plan(fault.kind, node, plan) {
+            let mut refusal = PlanRefusal::new(RefusalKind::Fault(fault.kind), &fault.cause);
+            refusal.next_step = fault.remedy.clone().map(NextStep::Shell);
+            return Err(refusal);
+        }
+    }
+    Ok(())
+}
+
+fn fault_blocks_plan(fault: FaultKind, node: &Observation, plan: &NodePlan) -> bool {
+    if plan.is_plain_stop {
+        return fault == FaultKind::Runtime;
+    }
+
+    let has_action = |action| plan.actions.contains(&action);
+    let goal = plan.journal.as_ref().map(|journal| journal.goal);
+    let begins_data_swap = goal.is_some() && !plan.is_resumed;
+
+    match fault {
+        FaultKind::Runtime | FaultKind::NotMounted => true,
+        FaultKind::Busy | FaultKind::DiskFull => false,
+        FaultKind::Owner => plan.journal.is_none() && node.local.is_closed(),
+        // `--apply` measures its new data itself.
+        FaultKind::NoRoom => begins_data_swap && goal != Some(Goal::NewCluster),
+        FaultKind::Certificate => begins_data_swap && goal != Some(Goal::GivenData),
+        FaultKind::Unmovable => begins_data_swap || has_action(Action::Confirm),
+        FaultKind::Unstartable => plan
+            .actions
+            .iter()
+            .any(|action| matches!(action, Action::Start(_) | Action::RestartClients)),
+        FaultKind::Manifest => {
+            let stops_clients =
+                has_action(Action::StopContainers) || has_action(Action::RestartClients);
+            stops_clients && (begins_data_swap || !node.is_kept_stopped())
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Checks that a running cluster can do without the data of a node that rejoins it.
+
+use etcdsnap_engine::finding::counted;
+
+use super::{
+    facts::ServingPeer,
+    old_dirs::TargetData,
+    types::{NodePlan, PlanRefusal, RefusalKind},
+};
+use crate::node::{
+    DroppedDir, NodeRequest, Observation,
+    observation::{Comparison, MemberStatus, Origin, Probed, Source},
+};
+
+/// Names the writes that only the current data has, unless somebody has chosen to drop them.
+pub(super) fn find_losses_in_current_data(
+    node: &Observation,
+    request: &NodeRequest,
+    contact: ServingPeer<'_>,
+    plan: &mut NodePlan,
+) -> Result<Vec<String>, PlanRefusal> {
+    // A start on a wiped dir leaves an empty db, even if it fails.
+    let db_may_have_writes =
+        node.data.has_db && node.data.revision.is_none_or(|revision| revision > 1);
+    let is_history_unreadable =
+        contact.peer.comparison.known().is_some_and(|comparison| comparison.lacks_history);
+    if (db_may_have_writes || node.data.has_log) && is_history_unreadable {
+        plan.add_warning("no write history could be read from this node's files, so etcdsnap cannot tell whether this node has writes that the cluster is missing");
+    }
+    if node.has_no_data() || node.is_unused_new_cluster() {
+        return Ok(Vec::new());
+    }
+
+    let comparison = match &contact.peer.comparison {
+        Probed::Known(comparison) => comparison.clone(),
+        Probed::Unknown(error) => {
+            let refusal = PlanRefusal::new(RefusalKind::QueryFailed, error);
+            return Err(refusal.suggest(request.with_command("doctor")));
+        }
+        Probed::Skipped => Comparison { revision: node.revision(), ..Comparison::default() },
+    };
+
+    let mut losses = find_known_losses(node, contact.status, &comparison, plan);
+    losses.extend(find_possible_losses(&comparison, plan));
+    Ok(losses)
+}
+
+fn find_known_losses(
+    node: &Observation,
+    cluster: &MemberStatus,
+    comparison: &Comparison,
+    plan: &mut NodePlan,
+) -> Vec<String> {
+    let mut losses = Vec::new();
+
+    if comparison.lacking > 0 {
+        let text = format!(
+            "only this node has the latest write to at least {}: {}",
+            counted(comparison.lacking, "key", "keys"),
+            comparison.keys.join(" ")
+        );
+        if comparison.origin == Origin::Restored {
+            plan.add_warning(text + ". A restore intentionally discarded these writes");
+        } else {
+            losses.push(text);
+        }
+    }
+
+    if let Some(bootstrap) = &node.founding
+        && node.was_bootstrapped_by_accident()
+        && !comparison.shares_writes
+        && losses.is_empty()
+    {
+        let loss = format!(
+            "clients have written to the new cluster that etcd bootstrapped on this node. The keys include: {}",
+            bootstrap.keys.join(" ")
+        );
+        losses.push(loss);
+    }
+
+    if let Some(node_revision) = comparison.revision
+        && node_revision > cluster.revision
+    {
+        losses.push(format!(
+            "this node is at revision {node_revision}, but the cluster is only at revision {}",
+            cluster.revision
+        ));
+    }
+    losses
+}
+
+fn find_possible_losses(comparison: &Comparison, plan: &mut NodePlan) -> Vec<String> {
+    let mut losses = Vec::new();
+
+    if let Some(read_error) = &comparison.unread {
+        let text = format!(
+            "this node's writes could not be compared with the cluster's data: {read_error}"
+        );
+        if comparison.is_ahead || !matches!(comparison.origin, Origin::Same | Origin::Restored) {
+            losses.push(text);
+        } else {
+            plan.add_warning(text);
+        }
+    }
+
+    let compacted_key_count = comparison.hidden;
+    if compacted_key_count > 0 {
+        let keys = counted(compacted_key_count, "key", "keys");
+        if matches!(comparison.origin, Origin::Same | Origin::Recovered | Origin::Restored) {
+            let text = format!(
+                "the history was compacted, so it is unknown whether the cluster ever received this node's last write to {keys}"
+            );
+            plan.add_note("note: ", text);
+        } else {
+            let examples = comparison.hidden_keys.join(" ");
+            let loss = format!(
+                "the cluster is on a diverged timeline and may be missing this node's last write to {keys}: {examples}"
+            );
+            losses.push(loss);
+        }
+    }
+    losses
+}
+
+pub(super) fn find_losses_in_old_dirs(
+    node: &Observation,
+    contact: ServingPeer<'_>,
+    plan: &mut NodePlan,
+) -> Vec<String> {
+    // The command will name a caller, and only then compare.
+    if contact.peer.source == Source::Caller {
+        return Vec::new();
+    }
+
+    let members = contact.status.members.iter().flatten();
+    let mut started_members = members.filter(|member| !member.client_urls.is_empty());
+    let target = TargetData {
+        display_name: "the cluster",
+        revision: contact.status.revision,
+        last_write_time: node.now,
+        comparisons: &contact.peer.dirs,
+        covers_current_data: true,
+        is_deliberate_rollback: false,
+        was_served_by_node: started_members.any(|member| node.has_address_of(member)),
+    };
+
+    let mut losses = Vec::new();
+    for risk in node.old_dirs_at_risk(&target) {
+        if risk.needs_consent {
+            plan.dropped_dirs.push(DroppedDir::of(risk.dir));
+            losses.push(risk.text);
+        } else {
+            plan.add_warning(risk.text);
+        }
+    }
+    losses
+}
+
+pub(super) fn add_losses_if_accepted(
+    node: &Observation,
+    request: &NodeRequest,
+    cluster: &MemberStatus,
+    losses: Vec<String>,
+    plan: &mut NodePlan,
+) -> Result<(), PlanRefusal> {
+    if !losses.is_empty() && !request.accepts_loss {
+        let message = format!(
+            "{}. As a result, this node may have the better data. This node has {}. The other members serve {}. To keep only this node's \
+             data, stop the other members and recover on this node. To keep only the other members' data, run `{}`",
+            losses.join(". Also, "),
+            node.describe_data(),
+            cluster.describe(),
+            request.as_interactive_command().with_flag("--accept-loss")
+        );
+        let mut refusal = PlanRefusal::new(RefusalKind::DataLoss, message);
+        refusal.notes = plan.notes.clone().into();
+        return Err(refusal);
+    }
+
+    for loss in losses {
+        plan.add_loss(loss);
+    }
+    Ok(())
+}

@@ -1,0 +1,154 @@
+//! What the planner returns: a plan, or a refusal.
+
+use std::path::PathBuf;
+
+use etcdsnap_engine::{ids::MemberId, jobs::node::Action};
+
+use crate::{
+    node::{DroppedDir, Journal, observation::FaultKind},
+    request::Request,
+    suggest::Next,
+};
+
+#[derive(Clone, Debug, Default)]
+pub struct NodePlan {
+    pub actions: Vec<Action>,
+    /// `None` for a plain stop or start.
+    pub journal: Option<Journal>,
+    pub is_resumed: bool,
+    /// A plain stop goes on even if the hold cannot be written.
+    pub is_plain_stop: bool,
+    /// The unfinished journal of an earlier command, if this plan does not resume it.
+    pub abandoned_journal: Option<Journal>,
+    pub notes: Vec<PlanNote>,
+    /// The writes that the plan gives up. Each is among the notes too.
+    pub losses: Vec<String>,
+    pub warnings: Vec<String>,
+    /// For [`Action::RemoveMember`].
+    pub members_to_remove: Vec<MemberToRemove>,
+    /// Why [`Action::AddLearner`] may have to wait.
+    pub join_obstacle: Option<String>,
+    /// The old dirs whose writes the user gives up by agreeing to this plan.
+    pub dropped_dirs: Vec<DroppedDir>,
+    pub db_copy: Option<DbCopy>,
+}
+
+/// A line that the user must read before the actions.
+#[derive(Clone, Debug)]
+pub struct PlanNote {
+    pub label: &'static str,
+    pub text: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberToRemove {
+    pub id: MemberId,
+    pub name: String,
+}
+
+/// The copy of a deleted db that etcd still has open.
+#[derive(Clone, Debug)]
+pub struct DbCopy {
+    /// This is in the data dir, so that `doctor` finds the copy if the command fails.
+    pub path: PathBuf,
+    pub etcd_stop: Action,
+}
+
+/// Why a request must not run.
+#[derive(Clone, Debug)]
+pub struct PlanRefusal {
+    pub kind: RefusalKind,
+    pub message: String,
+    pub next_step: Option<NextStep>,
+    /// What the plan had found until then.
+    pub notes: Box<[PlanNote]>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusalKind {
+    Fault(FaultKind),
+    InterruptedSwap,
+    SecondCluster,
+    /// Only the user can say that unreachable voters are stopped.
+    OthersMayRun,
+    DataLoss,
+    NoData,
+    NotStopped,
+    NoQuorum,
+    /// A member runs, but could not be queried.
+    QueryFailed,
+    NeedsLogin,
+    /// The cluster would not add this node.
+    CannotJoin,
+    IncompatibleVersion,
+}
+
+#[derive(Clone, Debug)]
+pub enum NextStep {
+    Nothing,
+    Run(Request),
+    Shell(String),
+    /// A line for the machine that has Ansible.
+    Playbook(String),
+    Manual(String),
+}
+
+impl NodePlan {
+    pub(super) fn add_note(&mut self, label: &'static str, text: String) {
+        self.notes.push(PlanNote { label, text });
+    }
+
+    pub(super) fn add_warning(&mut self, text: impl Into<String>) {
+        self.warnings.push(text.into());
+    }
+
+    pub(super) fn add_loss(&mut self, description: String) {
+        self.add_note("loss: ", description.clone());
+        self.losses.push(description);
+    }
+}
+
+impl PlanRefusal {
+    pub(super) fn new(kind: RefusalKind, message: impl Into<String>) -> Self {
+        Self { kind, message: message.into(), next_step: None, notes: Box::default() }
+    }
+
+    pub(super) fn for_rejected_certificates(tls_error: &str) -> Self {
+        Self::new(
+            RefusalKind::Fault(FaultKind::Certificate),
+            format!(
+                "{tls_error}. Pass a valid --cacert, --cert and --key, or --insecure-skip-tls-verify"
+            ),
+        )
+    }
+
+    pub(super) fn suggest(self, command: Request) -> Self {
+        Self { next_step: Some(NextStep::Run(command)), ..self }
+    }
+}
+
+impl From<PlanRefusal> for anyhow::Error {
+    fn from(refusal: PlanRefusal) -> Self {
+        match refusal.next_step.and_then(|step| step.command()) {
+            Some(command) => Next { message: refusal.message, command }.into(),
+            None => Self::msg(refusal.message),
+        }
+    }
+}
+
+impl NextStep {
+    pub(super) fn shell_or_manual(shell_line: Option<&str>, manual_task: &str) -> Self {
+        match shell_line {
+            Some(line) => Self::Shell(line.to_owned()),
+            None => Self::Manual(manual_task.to_owned()),
+        }
+    }
+
+    pub fn command(&self) -> Option<String> {
+        match self {
+            Self::Run(request) => Some(request.to_string()),
+            Self::Shell(line) | Self::Playbook(line) => Some(line.clone()),
+            Self::Nothing | Self::Manual(_) => None,
+        }
+    }
+}
