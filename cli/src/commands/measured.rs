@@ -13,7 +13,8 @@ pub fn begin(
     context: &Context,
     file: Option<&PathBuf>,
     labels: &[(String, String)],
-    (sources, out): (&[&Path], &Path),
+    sources: &[&Path],
+    out: &Path,
 ) -> Result<Option<Metrics>> {
     let Some(file) = file else { return Ok(None) };
     let folder = file

@@ -53,7 +53,8 @@ pub fn run(context: &Context, args: &args::Recover) -> Result<Answer> {
     let mut cluster = cluster(args)?;
     if !manifests.is_empty() {
         let described = cluster.describe(&manifests)?;
-        cluster.owner = cluster.owner.or_else(|| nodes::owner(context, &described));
+        cluster.owner =
+            cluster.owner.or_else(|| nodes::owner_from_systemd_units(context, &described));
         let quota = described.nodes.iter().filter_map(|node| node.quota_bytes).min();
         options.quota_bytes = options.quota_bytes.or(quota);
     }
@@ -183,7 +184,7 @@ fn cluster(args: &args::Recover) -> Result<Cluster> {
     cluster.initial_advertise_peer_urls.clone_from(&args.initial_advertise_peer_urls);
     cluster.initial_cluster.clone_from(&args.initial_cluster);
     cluster.initial_cluster_token.clone_from(&args.initial_cluster_token);
-    cluster.contents = restore::contents(&args.parts)?;
+    cluster.contents = restore::contents_from_args(&args.parts)?;
     (cluster.bump_revision, cluster.owner, cluster.dry_run) =
         (args.bump_revision, args.owner, args.dry_run);
     Ok(cluster)
@@ -207,13 +208,15 @@ impl Recovering<'_> {
     }
 
     fn data_dirs(&self, cluster: &Cluster) -> Result<Answer> {
-        let restored =
-            self.found.data_dirs(cluster, &self.context.ui).inspect_err(restore::list_orphans)?;
-        let next = restore::unraised(restored.is_unraised_kubernetes)
+        let restored = self
+            .found
+            .data_dirs(cluster, &self.context.ui)
+            .inspect_err(restore::print_keys_with_missing_lease)?;
+        let next = restore::render_bump_warning(restored.is_unraised_kubernetes)
             + &self.others(&restored)
-            + &restore::start(&restored.restored);
+            + &restore::render_start_commands(&restored.restored);
         let summary = self.summary_of_data_dirs(&restored, next);
-        restore::answer(self.context, &restored, &self.json(&restored), summary)
+        restore::render_answer(self.context, &restored, &self.json(&restored), summary)
     }
 
     fn nodes(&self, cluster: &Cluster, manifests: &[PathBuf]) -> Result<Answer> {
@@ -222,15 +225,14 @@ impl Recovering<'_> {
             let planned = found.plan_nodes(cluster, manifests, &context.ui)?;
             // Each node derives the token from the state that it finds, so different states cannot join.
             let flags = [
-                ("--manifest", &nodes::manifest(&planned)),
+                ("--manifest", &nodes::manifest_path_on_node(&planned)),
                 ("--initial-cluster", &planned.initial_cluster),
             ];
             let command = suggest::on_node(&flags);
-            let steps = nodes::planned(&planned, ("Recover from the same inputs", &command), "");
+            let plan = nodes::PerNodePlan { nodes: &planned, command: &command };
+            let steps = plan.render("Recover from the same inputs", "");
             return Ok(Answer::sound(match context.global.format {
-                Format::Json => {
-                    output::json(&self.json(nodes::Planned { nodes: &planned, command: &command }))?
-                }
+                Format::Json => output::json(&self.json(plan))?,
                 Format::Simple => {
                     let facts = self.facts(self.revision, Committed::default());
                     self.verdict_line("the data")
@@ -241,11 +243,12 @@ impl Recovering<'_> {
                 _ => steps,
             }));
         }
-        let done =
-            found.nodes(cluster, manifests, &context.ui).inspect_err(restore::list_orphans)?;
-        let next = self.others(&done.restored) + &nodes::left_to_do(&done.nodes, "");
+        let done = found
+            .nodes(cluster, manifests, &context.ui)
+            .inspect_err(restore::print_keys_with_missing_lease)?;
+        let next = self.others(&done.restored) + &nodes::render_remaining_steps(&done.nodes, "");
         let summary = self.summary_of_data_dirs(&done.restored, next);
-        restore::answer(context, &done.restored, &self.json(&done), summary)
+        restore::render_answer(context, &done.restored, &self.json(&done), summary)
     }
 
     fn snapshot(&self, out: &Path, revision: Option<i64>) -> Result<Answer> {
@@ -254,7 +257,7 @@ impl Recovering<'_> {
         options.reading = input::options(context, &args::Reading::default())?;
         options.reading.moment = revision.map(Moment::Revision);
         (options.packing, options.compact, options.dry_run) =
-            (save::packing(&args.packing)?, args.parts.compact, args.dry_run);
+            (save::compression_and_encryption(&args.packing)?, args.parts.compact, args.dry_run);
         let saved =
             found.snapshot(out, &options, args.bump_revision.unwrap_or_default(), &context.ui)?;
         let steps = found.distribution_steps(out);
@@ -271,7 +274,7 @@ impl Recovering<'_> {
         };
         let mut summary = self.summary((saved.keys, saved.revision), saved.committed, next);
         summary.facts.push(("snapshot", escape(&out.display().to_string())));
-        save::answer(context, &saved, output::json(&self.json(&saved))?, summary)
+        save::render_answer(context, &saved, output::json(&self.json(&saved))?, summary)
     }
 
     /// Describes the recovered data, which was written with these `keys` and this `revision`.

@@ -12,7 +12,7 @@ use etcdsnap_engine::{
 
 use super::{
     Context,
-    restore::{UNRAISED, is_shown, start, unraised},
+    restore::{NO_BUMP_WARNING, render_bump_warning, render_start_commands, should_show_finding},
     written::{DRY_RUN, Fact},
 };
 use crate::{
@@ -38,7 +38,7 @@ pub fn run(context: &Context, args: &args::Salvage) -> Result<Answer> {
         let warnings = answer.findings.iter().filter(|it| it.severity == Severity::Warning);
         warnings.for_each(|finding| context.warn(&output::finding(finding)));
         if answer.is_unraised_kubernetes {
-            context.warn(UNRAISED);
+            context.warn(NO_BUMP_WARNING);
         }
     }
     let text = match context.global.format {
@@ -307,14 +307,14 @@ fn other_findings(answer: &Salvaged) -> Vec<Finding> {
     answer
         .findings
         .iter()
-        .filter(|finding| !is_told(finding) && is_shown(finding))
+        .filter(|finding| !is_told(finding) && should_show_finding(finding))
         .cloned()
         .collect()
 }
 
 /// Describes what was created, and the commands to run next.
 fn next(answer: &Salvaged) -> String {
-    let mut text = unraised(answer.is_unraised_kubernetes);
+    let mut text = render_bump_warning(answer.is_unraised_kubernetes);
     if let Some(old) = &answer.old_cluster {
         let flags = shell::line([
             "--all-members",
@@ -330,7 +330,7 @@ fn next(answer: &Salvaged) -> String {
         text += &output::planned(&answer.planned);
     }
     if !answer.restored.is_empty() {
-        text += &start(&answer.restored);
+        text += &render_start_commands(&answer.restored);
     }
     if answer.output.dry_run {
         text += DRY_RUN;

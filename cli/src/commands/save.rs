@@ -29,10 +29,24 @@ use crate::{
 
 /// What the metrics say about a run, also if it fails later.
 #[derive(Default)]
-struct Kept {
+struct SaveStatistics {
     saved: Option<Saved>,
-    falls: Option<usize>,
-    uncounted: Option<usize>,
+    revision_drops: Option<usize>,
+    /// The backups that count towards no `--keep` flag.
+    uncounted_backups: Option<usize>,
+}
+
+struct SaveCommand<'c> {
+    context: &'c Context,
+    args: &'c args::Save,
+    statistics: SaveStatistics,
+}
+
+#[derive(Serialize)]
+struct SavedAndPruned<'p, T> {
+    #[serde(flatten)]
+    saved: T,
+    pruned: &'p Pruned,
 }
 
 /// Writes the snapshot and the metrics. Without an input, asks the server of `connection`.
@@ -41,186 +55,238 @@ pub fn run(
     args: &args::Save,
     connection: Option<&Connection>,
 ) -> Result<Answer> {
-    let (path, out) = (args.source()?, args.out());
+    let input_path = args.source()?;
     let mut options = Options::default();
     options.reading = input::options(context, &args.reading)?;
-    (options.compact, options.read_back, options.dry_run) =
-        (args.compact, args.read_back, args.dry_run);
-    let sources = path.map(|path| sources(path, &options.reading)).unwrap_or_default();
-    let metrics = args.metrics.as_ref().filter(|_| !args.dry_run);
-    let metrics = measured::begin(context, metrics, &args.metrics_label, (&sources, out))?;
-    let mut kept = Kept::default();
-    let answer = write(context, args, connection, options.clone(), &mut kept);
-    let measured = metrics.map_or(Ok(()), |mut metrics| {
-        metrics.folder(kept.falls, kept.uncounted);
-        metrics.finish_save(kept.saved.as_ref(), answer.is_ok())
+    options.compact = args.compact;
+    options.read_back = args.read_back;
+    options.dry_run = args.dry_run;
+
+    let source_paths = input_path.map(|path| sources(path, &options.reading)).unwrap_or_default();
+    let metrics_path = if args.dry_run { None } else { args.metrics.as_ref() };
+    let metrics =
+        measured::begin(context, metrics_path, &args.metrics_label, &source_paths, args.out())?;
+
+    let mut command = SaveCommand { context, args, statistics: SaveStatistics::default() };
+    let save_result = command.save_and_prune(connection, options.clone());
+
+    let statistics = command.statistics;
+    let metrics_result = metrics.map_or(Ok(()), |mut metrics| {
+        metrics.folder(statistics.revision_drops, statistics.uncounted_backups);
+        metrics.finish_save(statistics.saved.as_ref(), save_result.is_ok())
     });
-    answer.and_then(|answer| Ok(measured.map(|()| answer)?))
+
+    let answer = save_result?;
+    metrics_result?;
+    Ok(answer)
 }
 
-/// Saves and prunes.
-fn write(
-    context: &Context,
-    args: &args::Save,
-    connection: Option<&Connection>,
-    mut options: Options,
-    kept: &mut Kept,
-) -> Result<Answer> {
-    if *args.keep != args::Keep::default() {
+impl SaveCommand<'_> {
+    fn save_and_prune(
+        &mut self,
+        connection: Option<&Connection>,
+        mut options: Options,
+    ) -> Result<Answer> {
+        let Self { context, args, .. } = *self;
+        validate_retention_flags(args)?;
+
+        options.packing = compression_and_encryption(&args.packing)?;
+        options.node_files.clone_from(&args.node_files);
+        let is_encrypted = options.packing.recipients.is_some();
         ensure!(
-            is_shelf(args.out()),
-            "the --keep flags require a directory to prune; end the output path with a slash, as in /backups/"
+            args.node_files.is_none() || is_encrypted,
+            "--node-files saves the cluster's private keys, so the backup must be encrypted: add --encrypt or --passphrase"
         );
-        ensure!(
-            !args.keep.policy().is_empty(),
-            "no retention rule would keep any backups; set at least one --keep flag to a value greater than 0"
-        );
-    }
-    options.packing = packing(&args.packing)?;
-    options.node_files.clone_from(&args.node_files);
-    ensure!(
-        args.node_files.is_none() || options.packing.recipients.is_some(),
-        "--node-files saves the cluster's private keys, so the backup must be encrypted: add --encrypt or --passphrase"
-    );
-    match (args.source()?, connection) {
-        (Some(path), _) => {
+
+        if let Some(path) = args.source()? {
             input::revision(context, path, &mut options.reading, (args.when.rev, args.when.at))?;
-            let saved = &save(path, args.out(), &options, &context.ui)?;
-            let source = applied(saved.state.entries_applied(), saved.committed);
-            finish(context, (args, &options), saved, saved, Vec::from_iter(source), kept)
+            let saved = save(path, args.out(), &options, &context.ui)?;
+            let wal_facts = Vec::from_iter(applied(saved.state.entries_applied(), saved.committed));
+            return self.prune_and_answer(&options, &saved, &saved, wal_facts);
         }
-        (None, Some(_)) if args.when.moment().is_some() => bail!(
-            "a running member can only provide its latest data. Save a snapshot first, then run `save` on that file with --rev, --at or --before"
-        ),
-        #[cfg(feature = "live")]
-        (None, Some(connection)) => {
-            crate::live::save(context, args, connection, &options, |received, source| {
-                finish(context, (args, &options), &received.saved, received, source, kept)
-            })
+
+        match connection {
+            Some(_) if args.when.moment().is_some() => bail!(
+                "a running member can only provide its latest data. Save a snapshot first, then run `save` on that file with --rev, --at or --before"
+            ),
+            #[cfg(feature = "live")]
+            Some(connection) => {
+                crate::live::save(context, args, connection, &options, |received, member_facts| {
+                    self.prune_and_answer(&options, &received.saved, received, member_facts)
+                })
+            }
+            _ => bail!(
+                "specify an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
+            ),
         }
-        _ => bail!(
-            "specify an input and an output: `etcdsnap save PATH OUT`, or `etcdsnap save --endpoints URL OUT` for a running member"
-        ),
+    }
+
+    fn prune_and_answer(
+        &mut self,
+        options: &Options,
+        saved: &Saved,
+        json_body: impl Serialize,
+        source_facts: Vec<Fact<'_>>,
+    ) -> Result<Answer> {
+        let context = self.context;
+        self.statistics.saved = Some(saved.clone());
+        let mut summary = summarize_snapshot(saved);
+        summary.facts.extend(source_facts);
+
+        if let Some(suspect) = saved.suspect {
+            let answer = render_answer(context, saved, output::json(&json_body)?, summary)?;
+            let exit = report_suspect_backup(saved, suspect);
+            return Ok(Answer { exit, ..answer });
+        }
+        node_files::require(saved).inspect_err(|_| warn_if_previous_backup_was_kept(saved))?;
+
+        let json = match self.apply_retention_policy(options, saved)? {
+            Some(pruned) => {
+                summary.details = render_removed_backups(&pruned);
+                output::json(&SavedAndPruned { saved: json_body, pruned: &pruned })?
+            }
+            None => output::json(&json_body)?,
+        };
+        render_answer(context, saved, json, summary)
+    }
+
+    fn apply_retention_policy(
+        &mut self,
+        save_options: &Options,
+        saved: &Saved,
+    ) -> Result<Option<Pruned>> {
+        let mut options = prune::Options::default();
+        options.reading.unpacking = save_options.reading.unpacking.clone();
+        options.reading.access = save_options.reading.access;
+        options.policy = self.args.keep.policy();
+
+        if options.policy.is_empty() {
+            // A job that does not prune may lack the right to list.
+            let saves_into_directory = is_shelf(self.args.out());
+            if saves_into_directory
+                && let Ok(revision_drops) = prune::falls_beside(saved, &options.reading)
+            {
+                say_falls(&revision_drops);
+                self.statistics.revision_drops = Some(revision_drops.len());
+            }
+            return Ok(None);
+        }
+
+        let path = saved.output.path.display();
+        let pruned = prune::prune_beside(saved, &options, &self.context.ui).with_context(|| {
+            format!("{path} was saved, but its backup directory was not pruned")
+        })?;
+        self.statistics.revision_drops = Some(pruned.falls.len());
+        self.statistics.uncounted_backups = Some(pruned.uncounted().count());
+
+        print_pruning_warnings(self.context, saved, &pruned);
+        Ok(Some(pruned))
     }
 }
 
-/// Prunes the shelf if there are rules for it, and answers.
-fn finish(
-    context: &Context,
-    (args, saving): (&args::Save, &Options),
-    saved: &Saved,
-    json: impl Serialize,
-    source: Vec<Fact<'_>>,
-    kept: &mut Kept,
-) -> Result<Answer> {
-    #[derive(Serialize)]
-    struct Json<'j, T> {
-        #[serde(flatten)]
-        json: T,
-        pruned: &'j Pruned,
+fn validate_retention_flags(args: &args::Save) -> Result<()> {
+    if *args.keep == args::Keep::default() {
+        return Ok(());
     }
-    kept.saved = Some(saved.clone());
-    let mut summary = summary(saved);
-    summary.facts.extend(source);
-    if let Some(suspect) = saved.suspect {
-        let answer = answer(context, saved, output::json(&json)?, summary)?;
-        say(&escape(&format!(
-            "error: {} is {}, so it does not count as a backup and nothing was pruned. Back up a healthy member and run `etcdsnap doctor` on the affected member",
-            saved.output.path.display(),
-            suspect.as_str()
-        )));
-        // The shipped unit repeats only a run that could not do its work, and an election soon ends.
-        let exit = if suspect == Suspect::Corrupt { Exit::Damage } else { Exit::CouldNot };
-        return Ok(Answer { exit, ..answer });
-    }
-    node_files::require(saved).inspect_err(|_| warn_of_kept_backup(saved))?;
-    let mut options = prune::Options::default();
-    (options.reading.unpacking, options.policy) =
-        (saving.reading.unpacking.clone(), args.keep.policy());
-    options.reading.access = saving.reading.access;
-    if options.policy.is_empty() {
-        // A job that does not prune may lack the right to list.
-        if is_shelf(args.out())
-            && let Ok(falls) = prune::falls_beside(saved, &options.reading)
-        {
-            say_falls(&falls);
-            kept.falls = Some(falls.len());
-        }
-        return answer(context, saved, output::json(&json)?, summary);
-    }
-    let pruned = prune::prune_beside(saved, &options, &context.ui).with_context(|| {
-        format!(
-            "{} was saved, but its backup directory was not pruned",
-            saved.output.path.display()
-        )
-    })?;
-    (kept.falls, kept.uncounted) = (Some(pruned.falls.len()), Some(pruned.uncounted().count()));
-    summary.details = report(context, saved, &pruned);
-    answer(context, saved, output::json(&Json { json, pruned: &pruned })?, summary)
+
+    let saves_into_directory = is_shelf(args.out());
+    ensure!(
+        saves_into_directory,
+        "the --keep flags require a directory to prune; end the output path with a slash, as in /backups/"
+    );
+    ensure!(
+        !args.keep.policy().is_empty(),
+        "no retention rule would keep any backups; set at least one --keep flag to a value greater than 0"
+    );
+    Ok(())
 }
 
-/// Warns of the backups that stay beyond the rules, and returns the lines about those that went.
-fn report(context: &Context, saved: &Saved, pruned: &Pruned) -> String {
-    say_falls(&pruned.falls);
-    for one in pruned.uncounted() {
-        let (path, why) = (one.backup.path.display(), one.reasons.join(", "));
+fn report_suspect_backup(saved: &Saved, suspect: Suspect) -> Exit {
+    say(&escape(&format!(
+        "error: {} is {}, so it does not count as a backup and nothing was pruned. Back up a healthy member and run `etcdsnap doctor` on the affected member",
+        saved.output.path.display(),
+        suspect.as_str()
+    )));
+
+    // The shipped unit repeats only a run that could not do its work, and an election soon ends.
+    if suspect == Suspect::Corrupt { Exit::Damage } else { Exit::CouldNot }
+}
+
+fn print_pruning_warnings(context: &Context, saved: &Saved, pruned: &Pruned) {
+    let revision_drops = &pruned.falls;
+    say_falls(revision_drops);
+
+    for decision in pruned.uncounted() {
+        let path = decision.backup.path.display();
+        let reasons = decision.reasons.join(", ");
         say(&escape(&format!(
-            "warning: {path} is kept, but does not count towards any --keep flag: {why}"
+            "warning: {path} is kept, but does not count towards any --keep flag: {reasons}"
         )));
     }
-    if pruned.backups.iter().all(|one| one.backup.path != saved.output.path) {
+
+    let is_new_backup_listed =
+        pruned.backups.iter().any(|decision| decision.backup.path == saved.output.path);
+    if !is_new_backup_listed {
         context
             .warn("note: another `save` run has already replaced the backup that was just saved");
     }
-    let (gone, kept): (Vec<_>, Vec<_>) = pruned.backups.iter().partition(|one| one.removed);
+}
+
+fn render_removed_backups(pruned: &Pruned) -> String {
     let verb = if pruned.dry_run { "would remove" } else { "removed" };
-    let paths = gone.iter().map(|one| &one.backup.path).chain(&pruned.also_removed);
-    let lines = paths.map(|path| format!("{verb}: {}\n", escape(&path.display().to_string())));
-    String::from_iter(lines) + &format!("backups kept: {}\n", kept.len())
+    let removals = pruned.backups.iter().filter(|decision| decision.removed);
+    let removed_paths = removals.map(|decision| &decision.backup.path).chain(&pruned.also_removed);
+
+    let mut text = String::new();
+    for path in removed_paths {
+        text += &format!("{verb}: {}\n", escape(&path.display().to_string()));
+    }
+
+    let kept_count = pruned.backups.iter().filter(|decision| !decision.removed).count();
+    text + &format!("backups kept: {kept_count}\n")
 }
 
 /// Writes the same snapshot in another form.
 pub fn convert(context: &Context, args: &args::Convert) -> Result<Answer> {
     let mut options = convert::Options::default();
     options.reading = input::options(context, &Reading::default())?;
-    (options.packing, options.dry_run) = (packing(&args.packing)?, args.dry_run);
+    options.packing = compression_and_encryption(&args.packing)?;
+    options.dry_run = args.dry_run;
+
     let saved = convert::convert(&args.path, &args.out, &options, &context.ui)?;
-    answer(context, &saved, output::json(&saved)?, summary(&saved))
+    render_answer(context, &saved, output::json(&saved)?, summarize_snapshot(&saved))
 }
 
-pub(super) fn packing(args: &args::Packing) -> Result<Packing> {
-    let mut packing = Packing::default();
-    packing.level = args.compress.map(Option::unwrap_or_default);
-    packing.created = args.created.map(|seconds| Time::from_seconds(seconds.into()));
-    packing.recipients = match args.encrypt.as_slice() {
-        _ if args.passphrase => Some(Recipients::passphrase(secret::new_passphrase()?)),
-        [] => None,
-        words => Some(Recipients::parse(words)?),
+pub(super) fn compression_and_encryption(args: &args::Packing) -> Result<Packing> {
+    let mut options = Packing::default();
+    options.level = args.compress.map(Option::unwrap_or_default);
+    options.created = args.created.map(|seconds| Time::from_seconds(seconds.into()));
+    options.recipients = if args.passphrase {
+        Some(Recipients::passphrase(secret::new_passphrase()?))
+    } else if args.encrypt.is_empty() {
+        None
+    } else {
+        Some(Recipients::parse(&args.encrypt)?)
     };
-    Ok(packing)
+    Ok(options)
 }
 
-/// Formats the answer, which for people has this `summary`. If the snapshot went to standard output, nothing else goes there.
-pub(super) fn answer(
+/// If the snapshot went to standard output, nothing else goes there.
+pub(super) fn render_answer(
     context: &Context,
     saved: &Saved,
     json: String,
     summary: Summary<'_>,
 ) -> Result<Answer> {
-    context.say_source(&saved.findings, &saved.state);
-    let is_alone = saved.output.to_standard_output;
-    if is_alone || context.global.format != Format::Simple {
-        left_out(&saved.v2).lines().for_each(|line| context.warn(line));
-    }
-    context.say_replaced(&saved.output);
-    warn_of_kept_backup(saved);
-    if is_alone {
+    print_save_warnings(context, saved);
+    if saved.output.to_standard_output {
         return Ok(Answer::sound(String::new()));
     }
+
     let path = escape(&saved.output.path.display().to_string());
     let sha256 = saved.digest.map(|digest| digest.to_string()).unwrap_or_default();
-    Ok(Answer::sound(match context.global.format {
-        Format::Simple => simple(saved, summary),
+    let text = match context.global.format {
+        Format::Simple => render_simple(saved, summary),
         Format::Table => {
             let mut table = Table::new(&["PATH", "SIZE", "SHA256"]);
             table.row(vec![path, output::bytes(saved.bytes), sha256]);
@@ -231,23 +297,38 @@ pub(super) fn answer(
             output::fields(&[("Path", path), ("Size", size), ("SHA256", sha256)])
         }
         Format::Json => json,
-    }))
+    };
+    Ok(Answer::sound(text))
+}
+
+fn print_save_warnings(context: &Context, saved: &Saved) {
+    context.say_source(&saved.findings, &saved.state);
+
+    let answer_mentions_v2_keys =
+        context.global.format == Format::Simple && !saved.output.to_standard_output;
+    if !answer_mentions_v2_keys {
+        left_out(&saved.v2).lines().for_each(|line| context.warn(line));
+    }
+
+    context.say_replaced(&saved.output);
+    warn_if_previous_backup_was_kept(saved);
 }
 
 /// Nightly jobs pass `--quiet`, so that does not hide this warning.
-fn warn_of_kept_backup(saved: &Saved) {
-    let Some(kept) = &saved.kept_backup else { return };
+fn warn_if_previous_backup_was_kept(saved: &Saved) {
+    let Some(previous_backup) = &saved.kept_backup else { return };
+
     let verb = if saved.output.dry_run { "would be" } else { "is" };
     say(&escape(&format!(
         "warning: the revision went backwards from {} to {}: the cluster was emptied or restored, or this is a different cluster or an earlier state. The previous backup {verb} kept as {} until you remove it",
-        kept.revision,
+        previous_backup.revision,
         saved.revision,
-        kept.path.display()
+        previous_backup.path.display()
     )));
 }
 
-/// The verdict and the first facts of `save` and `convert`. The verdict equals etcdctl's line.
-fn summary(saved: &Saved) -> Summary<'static> {
+/// The verdict equals etcdctl's line.
+fn summarize_snapshot(saved: &Saved) -> Summary<'static> {
     let path = escape(&saved.output.path.display().to_string());
     let verb = if saved.output.dry_run { "would be saved" } else { "saved" };
     Summary {
@@ -257,23 +338,40 @@ fn summary(saved: &Saved) -> Summary<'static> {
     }
 }
 
-/// Formats the answer for people.
-fn simple(saved: &Saved, summary: Summary<'_>) -> String {
-    let Summary { verdict, mut facts, details, next } = summary;
-    facts.push(("size", format!("{} ({} bytes)", output::bytes(saved.bytes), saved.bytes)));
-    if let Some(packed) = saved.packed {
-        let (kind, plain) = (packed.kind.as_str(), output::bytes(packed.snapshot_bytes));
-        facts.push(("format", format!("{kind}, zstd level {}, from {plain}", packed.level)));
-    }
-    // The checksum inside the snapshot is easily mistaken for that of the whole file, which `sha256sum` prints.
-    if output::is_verbose() || saved.file_digest.is_none() {
-        facts.extend(saved.digest.map(|digest| ("checksum", digest.to_string())));
-    }
-    facts.extend(saved.file_digest.map(|digest| ("sha256sum", digest.to_string())));
-    let mut text = verdict + &output::fact_lines(&facts);
-    text.extend([node_files::lines(saved), details, left_out(&saved.v2)]);
+fn render_simple(saved: &Saved, mut summary: Summary<'_>) -> String {
+    summary.facts.extend(describe_snapshot_file(saved));
+
+    let mut text = summary.verdict;
+    text += &output::fact_lines(&summary.facts);
+    text += &node_files::lines(saved);
+    text += &summary.details;
+    text += &left_out(&saved.v2);
+
     if saved.output.dry_run {
-        return text + &output::planned(&saved.planned) + &next + DRY_RUN;
+        return text + &output::planned(&saved.planned) + &summary.next + DRY_RUN;
     }
-    text + &next
+    text + &summary.next
+}
+
+fn describe_snapshot_file(saved: &Saved) -> Vec<Fact<'static>> {
+    let mut facts =
+        vec![("size", format!("{} ({} bytes)", output::bytes(saved.bytes), saved.bytes))];
+    if let Some(compression) = saved.packed {
+        let kind = compression.kind.as_str();
+        let level = compression.level;
+        let original_size = output::bytes(compression.snapshot_bytes);
+        facts.push(("format", format!("{kind}, zstd level {level}, from {original_size}")));
+    }
+
+    // The checksum inside the snapshot is easily mistaken for that of the whole file, which
+    // `sha256sum` prints.
+    if let Some(embedded_checksum) = saved.digest
+        && (output::is_verbose() || saved.file_digest.is_none())
+    {
+        facts.push(("checksum", embedded_checksum.to_string()));
+    }
+    if let Some(file_checksum) = saved.file_digest {
+        facts.push(("sha256sum", file_checksum.to_string()));
+    }
+    facts
 }

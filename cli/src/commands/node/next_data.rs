@@ -160,10 +160,12 @@ fn restored(host: &Host<'_>, args: &Restore, mut order: Order) -> Result<NextDat
     let path = if is_own { host.node.member_dir() } else { path };
     reading.wal_dir =
         reading.wal_dir.or(host.node.wal_dir.clone().filter(|_| is_own && !args.no_wal));
-    order.restore = restore::options(context, args, &reading)?;
+    order.restore = restore::options_from_args(context, args, &reading)?;
     order.restore.dry_run = is_dry_run;
-    let staged =
-        host.node.restore(&path, &order, &context.ui).inspect_err(restore::list_orphans)?;
+    let staged = host
+        .node
+        .restore(&path, &order, &context.ui)
+        .inspect_err(restore::print_keys_with_missing_lease)?;
     let state = &staged.restored.state;
     let damage = staged
         .restored
@@ -215,13 +217,15 @@ fn recovered(
     }
     let Some(recovery) = &found.answer.recovery else { return Err(no_state(host, args, &found)) };
     let plan = &mut order.restore.plan;
-    plan.contents = restore::contents(&args.parts)?;
+    plan.contents = restore::contents_from_args(&args.parts)?;
     plan.contents.revision = recover::chosen(context, args, &found)?
         .map(|(at, _)| at.revision)
         .or(plan.contents.revision);
     plan.bump_revision = args.bump_revision.unwrap_or_default();
-    let staged =
-        host.node.recover(&found, &order, &context.ui).inspect_err(restore::list_orphans)?;
+    let staged = host
+        .node
+        .recover(&found, &order, &context.ui)
+        .inspect_err(restore::print_keys_with_missing_lease)?;
 
     let open = recovery
         .ledger

@@ -1,4 +1,5 @@
-//! `restore --manifest` and `restore --plan-from`: restores data dirs for nodes, from their manifests.
+//! `restore --manifest` and `restore --plan-from`: restores data dirs for nodes, from their
+//! manifests.
 
 use anyhow::Result;
 use etcdsnap_engine::{
@@ -11,178 +12,225 @@ use etcdsnap_engine::{
 };
 use serde::Serialize;
 
-use super::{Context, answer, list_orphans, summary, unraised, warn_of_missing_checksum};
+use super::report::{
+    print_keys_with_missing_lease, render_answer, render_bump_warning, summarize_restore,
+    warn_of_missing_checksum,
+};
 use crate::{
     args::{self, Format},
+    context::Context,
     exit::Answer,
     output::{self, escape, wrapped},
     suggest,
 };
 
-/// Path of a static pod's manifest on a kubeadm node.
-const MANIFEST: &str = "/etc/kubernetes/manifests/etcd.yaml";
-
-/// Restores the data dirs of nodes, and prints the remaining steps. For several nodes without a common directory for
-/// their data dirs, only prints the command that restores each of them.
-pub fn run(context: &Context, args: &args::Restore, restore: restore::Options) -> Result<Answer> {
-    let mut options = Options::default();
-    options.restore = restore;
-    options.manifests = args.manifest.iter().chain(&args.plan_from).cloned().collect();
-    options.given = given(args);
-    if let Some(root) = &args.all_members {
-        options.root = Some(root.clone());
-        options.wal_root.clone_from(&args.wal_dir);
-    }
-    let nodes = restore_nodes::nodes(&options)?;
-    if args.manifest.is_none() && args.all_members.is_none() {
-        let command = on_node(args, &nodes);
-        return Ok(Answer::sound(match context.global.format {
-            Format::Json => output::json(&Planned { nodes: &nodes, command: &command })?,
-            _ => planned(
-                &nodes,
-                ("Restore the same snapshot", &command),
-                &unraised(args.bump_revision == 0),
-            ),
-        }));
-    }
-    options.restore.plan.owner = args.owner.or_else(|| owner(context, &nodes));
-    let done =
-        restore_nodes::restore(&args.path, &options, &context.ui).inspect_err(list_orphans)?;
-    warn_of_missing_checksum(context, &done.restored);
-    let next = left_to_do(&done.nodes, &unraised(args.bump_revision == 0));
-    answer(context, &done.restored, &done, summary(&done.restored, next))
-}
-
-/// The user that all units name, if this user may give files to it.
-pub fn owner(context: &Context, nodes: &Nodes) -> Option<Owner> {
-    let user = nodes.nodes.first()?.user.as_ref().filter(|_| nix::unistd::geteuid().is_root())?;
-    let found = match nodes.nodes.iter().all(|node| node.user.as_ref() == Some(user)) {
-        true => args::owner(user),
-        false => Err("the systemd units run etcd as different users".to_owned()),
-    };
-    found
-        .inspect_err(|why| {
-            context.warn(&format!(
-                "warning: {why}, so the files will not be owned by the unit's user; set the owner with --owner"
-            ))
-        })
-        .ok()
-}
-
-/// The path that a node's manifest has on that node when its data dir is restored.
-pub fn manifest(nodes: &Nodes) -> String {
-    let given = nodes.nodes.first().map(|node| node.manifest.display().to_string());
-    // The unit of a package has no file in /etc.
-    if let Some((_, unit)) = given.unwrap_or_default().rsplit_once("lib/systemd/system/") {
-        return format!("/lib/systemd/system/{unit}");
-    }
-    let installed = nodes.nodes.first().and_then(|node| node.installed.as_ref());
-    installed.map_or(MANIFEST.to_owned(), |path| path.display().to_string())
-}
-
-/// Describes the new manifests, and lists the remaining steps.
-pub fn left_to_do(nodes: &Nodes, warning: &str) -> String {
-    let notes = nodes.nodes.iter().map(notes).collect::<String>();
-    let copy = output::finding_line(
-        "",
-        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
-    );
-    let back = if nodes.back.is_empty() { "" } else { "Only if you need to undo the restore:\n" };
-    format!(
-        "{notes}{copy}{warning}What is left to do:\n{}{back}{}",
-        steps(&nodes.next),
-        steps(&nodes.back)
-    )
-}
+const KUBEADM_MANIFEST_PATH: &str = "/etc/kubernetes/manifests/etcd.yaml";
 
 /// The plan for restoring a cluster node by node.
 #[derive(Serialize)]
-pub struct Planned<'n> {
-    /// The nodes.
+pub struct PerNodePlan<'n> {
     #[serde(flatten)]
     pub nodes: &'n Nodes,
     /// The command that restores a node when it runs there.
     pub command: &'n str,
 }
 
-fn given(args: &args::Restore) -> Given {
-    let membership = &args.membership;
-    let mut given = Given::default();
-    given.name.clone_from(&membership.name);
-    given.initial_advertise_peer_urls.clone_from(&membership.initial_advertise_peer_urls);
-    given.initial_cluster.clone_from(&membership.initial_cluster);
-    given.initial_cluster_token.clone_from(&membership.initial_cluster_token);
-    if args.all_members.is_none() {
-        given.data_dir.clone_from(&args.data_dir);
-        given.wal_dir.clone_from(&args.wal_dir);
+/// Restores the data dirs of nodes, and prints the remaining steps. For several nodes without a
+/// common directory for their data dirs, only prints the command that restores each of them.
+pub fn restore_from_manifests(
+    context: &Context,
+    args: &args::Restore,
+    restore_options: restore::Options,
+) -> Result<Answer> {
+    let mut options = Options::default();
+    options.restore = restore_options;
+    options.manifests = args.manifest.iter().chain(&args.plan_from).cloned().collect();
+    options.given = manifest_overrides_from_args(args);
+    if let Some(root) = &args.all_members {
+        options.root = Some(root.clone());
+        options.wal_root.clone_from(&args.wal_dir);
     }
-    given
+
+    let cluster = restore_nodes::nodes(&options)?;
+    let bump_warning = render_bump_warning(args.bump_revision == 0);
+
+    let only_prints_plan = args.manifest.is_none() && args.all_members.is_none();
+    if only_prints_plan {
+        let plan = PerNodePlan { nodes: &cluster, command: &command_for_each_node(args, &cluster) };
+        let text = match context.global.format {
+            Format::Json => output::json(&plan)?,
+            _ => plan.render("Restore the same snapshot", &bump_warning),
+        };
+        return Ok(Answer::sound(text));
+    }
+
+    options.restore.plan.owner = args.owner.or_else(|| owner_from_systemd_units(context, &cluster));
+    let result = restore_nodes::restore(&args.path, &options, &context.ui)
+        .inspect_err(print_keys_with_missing_lease)?;
+    warn_of_missing_checksum(context, &result.restored);
+
+    let next_steps = render_remaining_steps(&result.nodes, &bump_warning);
+    let summary = summarize_restore(&result.restored, next_steps);
+    render_answer(context, &result.restored, &result, summary)
 }
 
-/// Returns this command line, changed so that it restores one of `nodes` when it runs there.
-fn on_node(args: &args::Restore, nodes: &Nodes) -> String {
-    let manifest = manifest(nodes);
-    let mut flags = vec![("--manifest", &manifest), ("--initial-cluster", &nodes.initial_cluster)];
-    if args.membership.initial_cluster_token.is_none() {
-        flags.push(("--initial-cluster-token", &nodes.initial_cluster_token));
+pub fn owner_from_systemd_units(context: &Context, cluster: &Nodes) -> Option<Owner> {
+    let user = cluster.nodes.first()?.user.as_ref()?;
+    let may_change_owner = nix::unistd::geteuid().is_root();
+    if !may_change_owner {
+        return None;
     }
-    suggest::on_node(&flags)
+
+    let owner = if cluster.nodes.iter().all(|node| node.user.as_ref() == Some(user)) {
+        args::owner(user)
+    } else {
+        Err("the systemd units run etcd as different users".to_owned())
+    };
+    if let Err(error) = &owner {
+        let warning = format!(
+            "warning: {error}, so the files will not be owned by the unit's user; set the owner with --owner"
+        );
+        context.warn(&warning);
+    }
+    owner.ok()
 }
 
-/// Lists the steps, with the `command` that does `what` on each node.
-pub fn planned(nodes: &Nodes, (what, command): (&str, &str), warning: &str) -> String {
-    // Only the node knows its mount points and drop-ins, so the steps after the stop come from there.
-    let (mut next, mut stopped) = (nodes.next.clone(), 0);
-    next.retain(|step| {
-        stopped += step.on.len();
-        stopped <= nodes.nodes.len()
-    });
-    let names: Vec<&str> = nodes.nodes.iter().map(|node| node.name.as_str()).collect();
-    let mut step = Step::default();
-    step.why = format!(
-        "{what} on each of these nodes: {}. Then follow the steps printed on each node.",
-        names.join(", ")
+pub fn manifest_path_on_node(cluster: &Nodes) -> String {
+    let Some(node) = cluster.nodes.first() else { return KUBEADM_MANIFEST_PATH.to_owned() };
+
+    // The unit of a package has no file in /etc.
+    let local_path = node.manifest.display().to_string();
+    if let Some((_, unit_name)) = local_path.rsplit_once("lib/systemd/system/") {
+        return format!("/lib/systemd/system/{unit_name}");
+    }
+
+    match &node.installed {
+        Some(installed_path) => installed_path.display().to_string(),
+        None => KUBEADM_MANIFEST_PATH.to_owned(),
+    }
+}
+
+pub fn render_remaining_steps(cluster: &Nodes, extra_warning: &str) -> String {
+    let mut text: String = cluster.nodes.iter().map(render_manifest_changes).collect();
+    text += &output::finding_line(
+        "",
+        "warning: follow the steps below instead of installing a new manifest. A new manifest only works until `kubeadm upgrade` or your configuration management reverts the data dir path, or a systemd drop-in overrides the path. etcd would then serve the old data again",
     );
-    step.commands = vec![command.to_owned()];
-    next.push(step);
-    let cluster = wrapped("new cluster: ", &escape(&nodes.initial_cluster));
-    let notes = nodes.nodes.iter().map(notes).collect::<String>();
-    format!("{cluster}{notes}{warning}What to do:\n{}", steps(&next))
-}
+    text += extra_warning;
 
-/// Describes the changes in a node's manifest, and warns about possible problems.
-fn notes(node: &Node) -> String {
-    let manifest = format!("new manifest of {}: ", escape(&node.name));
-    let mut text = wrapped(&manifest, &escape(&node.new_manifest.display().to_string()));
-    for Change { what, before, after } in &node.changes {
-        let before = before.as_deref().unwrap_or("not set");
-        text += &wrapped("  ", &escape(&format!("{what}: {before} -> {after}")));
-    }
-    for Change { what, before, after } in &node.overruled {
-        let before = before.as_deref().unwrap_or_default();
-        let line = format!(
-            "the restore uses {after} for {what} as requested, but the old and new manifests still specify {before}. Check the addresses and certificates in the manifest"
-        );
-        text += &output::finding_line("", &format!("warning: {}", escape(&line)));
-    }
-    for warning in &node.warnings {
-        text += &output::finding_line("", &format!("warning: {}", escape(warning)));
-    }
-    if node.leaves_mount {
-        let old = escape(&node.old_data_dir.display().to_string());
-        let line = format!(
-            "{old} is on a separate disk, and the steps below copy the new data dir to that disk. Make sure that the disk has room for both the old and the new data"
-        );
-        text += &output::finding_line("", &format!("warning: {line}"));
+    text += "What is left to do:\n";
+    text += &render_numbered_steps(&cluster.next);
+
+    let undo_steps = &cluster.back;
+    if !undo_steps.is_empty() {
+        text += "Only if you need to undo the restore:\n";
+        text += &render_numbered_steps(undo_steps);
     }
     text
 }
 
-fn steps(steps: &[Step]) -> String {
+fn manifest_overrides_from_args(args: &args::Restore) -> Given {
+    let membership = &args.membership;
+    let mut overrides = Given::default();
+    overrides.name.clone_from(&membership.name);
+    overrides.initial_advertise_peer_urls.clone_from(&membership.initial_advertise_peer_urls);
+    overrides.initial_cluster.clone_from(&membership.initial_cluster);
+    overrides.initial_cluster_token.clone_from(&membership.initial_cluster_token);
+
+    if args.all_members.is_none() {
+        overrides.data_dir.clone_from(&args.data_dir);
+        overrides.wal_dir.clone_from(&args.wal_dir);
+    }
+    overrides
+}
+
+/// Returns this command line, changed so that it restores the node on which it runs.
+fn command_for_each_node(args: &args::Restore, cluster: &Nodes) -> String {
+    let manifest = manifest_path_on_node(cluster);
+    let mut flags =
+        vec![("--manifest", &manifest), ("--initial-cluster", &cluster.initial_cluster)];
+    if args.membership.initial_cluster_token.is_none() {
+        flags.push(("--initial-cluster-token", &cluster.initial_cluster_token));
+    }
+    suggest::on_node(&flags)
+}
+
+impl PerNodePlan<'_> {
+    pub fn render(&self, instruction: &str, warning: &str) -> String {
+        let cluster = self.nodes;
+        let node_names = Vec::from_iter(cluster.nodes.iter().map(|node| node.name.as_str()));
+        let mut restore_step = Step::default();
+        restore_step.why = format!(
+            "{instruction} on each of these nodes: {}. Then follow the steps printed on each node.",
+            node_names.join(", ")
+        );
+        restore_step.commands = vec![self.command.to_owned()];
+
+        // Only the node knows its mount points and drop-ins, so the later steps come from there.
+        let mut steps = steps_until_all_nodes_are_stopped(cluster);
+        steps.push(restore_step);
+
+        let heading = wrapped("new cluster: ", &escape(&cluster.initial_cluster));
+        let changes: String = cluster.nodes.iter().map(render_manifest_changes).collect();
+        format!("{heading}{changes}{warning}What to do:\n{}", render_numbered_steps(&steps))
+    }
+}
+
+fn steps_until_all_nodes_are_stopped(cluster: &Nodes) -> Vec<Step> {
+    let mut stop_steps = Vec::new();
+    let mut stopped_node_count = 0;
+    for step in &cluster.next {
+        stopped_node_count += step.on.len();
+        if stopped_node_count > cluster.nodes.len() {
+            break;
+        }
+        stop_steps.push(step.clone());
+    }
+    stop_steps
+}
+
+fn render_manifest_changes(node: &Node) -> String {
+    let label = format!("new manifest of {}: ", escape(&node.name));
+    let mut text = wrapped(&label, &escape(&node.new_manifest.display().to_string()));
+    for Change { what: setting, before, after } in &node.changes {
+        let before = before.as_deref().unwrap_or("not set");
+        text += &wrapped("  ", &escape(&format!("{setting}: {before} -> {after}")));
+    }
+
+    for warning in manifest_warnings(node) {
+        text += &output::finding_line("", &format!("warning: {warning}"));
+    }
+    text
+}
+
+fn manifest_warnings(node: &Node) -> Vec<String> {
+    let mut warnings = Vec::new();
+    for Change { what: setting, before, after: requested_value } in &node.overruled {
+        let manifest_value = before.as_deref().unwrap_or_default();
+        let warning = format!(
+            "the restore uses {requested_value} for {setting} as requested, but the old and new manifests still specify {manifest_value}. Check the addresses and certificates in the manifest"
+        );
+        warnings.push(escape(&warning));
+    }
+    warnings.extend(node.warnings.iter().map(|warning| escape(warning)));
+
+    if node.leaves_mount {
+        let old_data_dir = escape(&node.old_data_dir.display().to_string());
+        let warning = format!(
+            "{old_data_dir} is on a separate disk, and the steps below copy the new data dir to that disk. Make sure that the disk has room for both the old and the new data"
+        );
+        warnings.push(warning);
+    }
+    warnings
+}
+
+fn render_numbered_steps(steps: &[Step]) -> String {
     let mut text = String::new();
-    for (number, Step { why, commands, .. }) in (1..).zip(steps) {
-        text += &wrapped(&format!("  {number}. "), &escape(why));
-        commands.iter().for_each(|command| text += &output::command_line("       ", command));
+    for (number, step) in (1..).zip(steps) {
+        text += &wrapped(&format!("  {number}. "), &escape(&step.why));
+        for command in &step.commands {
+            text += &output::command_line("       ", command);
+        }
     }
     text
 }

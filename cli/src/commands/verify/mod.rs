@@ -1,6 +1,7 @@
-//! `verify`: verifies inputs, and with `jobs` whether the newest ones are recent and boot.
+//! `verify`: verifies inputs. `series` checks that the newest backups are recent and can be
+//! restored.
 
-mod jobs;
+mod series;
 mod text;
 
 use std::path::{Path, PathBuf};
@@ -10,15 +11,15 @@ use etcdsnap_engine::{
     Error, ErrorKind,
     jobs::{
         Answered,
-        metrics::Counts,
+        metrics::{Counts, Metrics},
         verify::Verified,
-        verify_many::{Options, verify_jobs},
+        verify_many::{Job, Options, verify_jobs},
     },
     snapshot::CheckStatus,
 };
 use serde::Serialize;
 
-use self::jobs::{Judge, Judged};
+use self::series::{SeriesChecker, SeriesReport};
 use super::{Context, measured};
 use crate::{
     args::{self, Format},
@@ -27,170 +28,226 @@ use crate::{
     output::{self, Table, escape},
 };
 
-/// The result for one input.
 #[derive(Serialize)]
-struct Report {
+struct InputReport {
     #[serde(flatten)]
     verified: Answered<Verified>,
-    /// If it is the newest of its job.
+    /// Only for the newest backup of a series.
     #[serde(flatten)]
-    job: Option<Judged>,
+    series: Option<SeriesReport>,
     #[serde(skip)]
     exit: Exit,
-    /// The kind of the error that kept it from being read.
     #[serde(skip)]
-    unread: Option<ErrorKind>,
+    read_error: Option<ErrorKind>,
 }
 
 /// Verifies each input in turn. The worst result determines the exit code.
 pub fn run(context: &Context, args: &args::Verify) -> Result<Answer> {
-    // The metrics may lie on a shelf, but not in a member.
-    let paths = args.inputs.paths.iter().map(PathBuf::as_path);
-    let sources = Vec::from_iter(
-        paths.filter(|it| ["member", "snap"].iter().any(|own| it.join(own).is_dir())),
-    );
-    let metrics = measured::begin(
-        context,
-        args.metrics.as_ref(),
-        &args.metrics_label,
-        (&sources, Path::new("-")),
-    )?;
-    let before = args
-        .metrics
-        .as_ref()
-        .and_then(|file| std::fs::read_to_string(file).ok())
-        .unwrap_or_default();
-    let is_foreign =
-        ["etcdsnap_save_", "etcdsnap_archive_"].iter().any(|name| before.contains(name));
-    ensure!(
-        !is_foreign,
-        "the --metrics file contains metrics from another command: use a separate file for each command"
-    );
+    let metrics = begin_metrics(context, args)?;
+
     let mut counts = None;
-    let answer = verify(context, args, &mut counts);
-    let is_success = answer.as_ref().is_ok_and(|answer| context.exit(answer.exit) == Exit::Sound);
-    let measured = metrics.map_or(Ok(()), |metrics| metrics.finish_verify(counts, is_success));
-    let mut answer = answer?;
-    if let Err(error) = measured {
+    let result = verify_inputs(context, args, &mut counts);
+
+    let is_success = result.as_ref().is_ok_and(|answer| context.exit(answer.exit) == Exit::Sound);
+    let metrics_result =
+        metrics.map_or(Ok(()), |metrics| metrics.finish_verify(counts, is_success));
+
+    let mut answer = result?;
+    if let Err(error) = metrics_result {
         say_error(&error.into());
         answer.exit = Exit::CouldNot;
     }
     Ok(answer)
 }
 
-fn verify(context: &Context, args: &args::Verify, counts: &mut Option<Counts>) -> Result<Answer> {
+fn begin_metrics(context: &Context, args: &args::Verify) -> Result<Option<Metrics>> {
+    let Some(metrics_path) = &args.metrics else { return Ok(None) };
+
+    // The metrics may lie in a backup directory, but not in a data dir.
+    let inputs = args.inputs.paths.iter().map(PathBuf::as_path);
+    let data_dirs = Vec::from_iter(
+        inputs.filter(|path| path.join("member").is_dir() || path.join("snap").is_dir()),
+    );
+    let standard_output = Path::new("-");
+    let metrics = measured::begin(
+        context,
+        Some(metrics_path),
+        &args.metrics_label,
+        &data_dirs,
+        standard_output,
+    )?;
+
+    let old_metrics = std::fs::read_to_string(metrics_path).unwrap_or_default();
+    let is_from_other_command =
+        old_metrics.contains("etcdsnap_save_") || old_metrics.contains("etcdsnap_archive_");
+    ensure!(
+        !is_from_other_command,
+        "the --metrics file contains metrics from another command: use a separate file for each command"
+    );
+    Ok(metrics)
+}
+
+fn options_from_args(context: &Context, args: &args::Verify) -> Result<Options> {
     let mut options = Options::default();
     options.each.reading = input::options(context, &args.inputs.reading)?;
-    (options.each.against_log, options.state) = (args.against_wal, args.state.clone());
-    (options.subset, options.max_duration) = (args.subset, args.max_duration);
-    (options.shard, options.with_jobs) =
-        (args.shard, args.max_age.is_some() || args.rehearse.is_some());
+    options.each.against_log = args.against_wal;
+    options.state.clone_from(&args.state);
+    options.subset = args.subset;
+    options.max_duration = args.max_duration;
+    options.shard = args.shard;
+    options.with_jobs = args.max_age.is_some() || args.rehearse.is_some();
     options.needs_node_files = args.node_files;
-    let judge = Judge::new(context, args)?;
-    let (mut reports, mut worst) = (Vec::new(), Exit::Sound);
-    let ended = verify_jobs(&args.inputs.paths, &options, &context.ui, |path, verified| {
-        reports.push(Report::new(context, path, verified));
+    Ok(options)
+}
+
+fn verify_inputs(
+    context: &Context,
+    args: &args::Verify,
+    counts_for_metrics: &mut Option<Counts>,
+) -> Result<Answer> {
+    let options = options_from_args(context, args)?;
+    let series_checker = SeriesChecker::new(context, args)?;
+
+    let mut reports = Vec::new();
+    let run_result = verify_jobs(&args.inputs.paths, &options, &context.ui, |path, result| {
+        reports.push(match result {
+            Ok(verified) => report_verified_input(context, path, verified),
+            Err(error) => report_unreadable_input(path, error),
+        });
     });
-    // Print the results so far even if the run was interrupted.
-    match ended {
+
+    let run_exit = match run_result {
         Ok(summary) => {
             super::shelf::say_skipped(context, &summary.companions);
-            for job in summary.jobs {
-                let report = reports.iter_mut().find(|it| it.verified.answer.path == job.newest);
-                let judged = judge.judge(job);
-                worst = worst.max(judged.exit);
-                if let Some(report) = report {
-                    report.job = Some(judged);
-                }
-            }
+            let series_exit = check_backup_series(&series_checker, summary.jobs, &mut reports);
             if reports.is_empty() {
                 context.warn("note: this shard contains no backups");
             }
-            *counts = Some(count(&reports, args));
+            *counts_for_metrics = Some(count_results(&reports, args));
+            series_exit
         }
         Err(error) => {
             say_error(&error.into());
-            worst = Exit::CouldNot;
+            Exit::CouldNot
         }
-    }
-    let format = context.global.format;
-    let mut text =
-        reports.iter().map(|report| render(format, report)).collect::<Result<String>>()?;
-    text.extend(reports.iter().filter_map(|report| Some(report.job.as_ref()?.render(format))));
-    if format == Format::Simple {
-        text.extend(reports.iter().find_map(|report| text::next_step(&report.verified.answer)));
-    }
-    Ok(Answer::new(text, reports.iter().map(|report| report.exit).fold(worst, Exit::max)))
+    };
+
+    // Print the results so far even if the run was interrupted.
+    let text = render_reports(context.global.format, &reports)?;
+    let worst_exit = reports.iter().map(|report| report.exit).fold(run_exit, Exit::max);
+    Ok(Answer::new(text, worst_exit))
 }
 
-impl Report {
-    fn new(context: &Context, path: &Path, verified: Result<Answered<Verified>, Error>) -> Self {
-        match verified {
-            Ok(verified) => {
-                let verified = context.told(verified);
-                if verified.state.db_alone {
-                    context.warn(&format!(
-                        "{}: only the db file was verified, not its WAL",
-                        path.display()
-                    ));
-                }
-                let exit = if verified.answer.sound { Exit::Sound } else { Exit::Damage };
-                Self { verified, job: None, exit, unread: None }
-            }
-            // A file that cannot be read gets a line in the JSON too, and does not stop the others from being verified.
-            Err(error) => {
-                let (unread, error) = (Some(error.kind()), error.into());
-                say_error(&error);
-                let verified = Answered::unread(path, Verified::unreadable(path, sentence(&error)));
-                Self { verified, job: None, exit: fail_code(&error), unread }
-            }
+fn check_backup_series(
+    checker: &SeriesChecker<'_>,
+    all_series: Vec<Job>,
+    reports: &mut [InputReport],
+) -> Exit {
+    let mut worst_exit = Exit::Sound;
+    for series in all_series {
+        let report_of_newest_backup =
+            reports.iter_mut().find(|report| report.verified.answer.path == series.newest);
+
+        let series_report = checker.check(series);
+        worst_exit = worst_exit.max(series_report.exit_code());
+        if let Some(report) = report_of_newest_backup {
+            report.series = Some(series_report);
         }
     }
+    worst_exit
 }
 
-fn count(reports: &[Report], args: &args::Verify) -> Counts {
+fn report_verified_input(
+    context: &Context,
+    path: &Path,
+    verified: Answered<Verified>,
+) -> InputReport {
+    let verified = context.told(verified);
+    if verified.state.db_alone {
+        context.warn(&format!("{}: only the db file was verified, not its WAL", path.display()));
+    }
+
+    let exit = if verified.answer.sound { Exit::Sound } else { Exit::Damage };
+    InputReport { verified, series: None, exit, read_error: None }
+}
+
+/// Such an input gets a line in the JSON too, and does not stop the others from being verified.
+fn report_unreadable_input(path: &Path, error: Error) -> InputReport {
+    let read_error = Some(error.kind());
+    let error = anyhow::Error::from(error);
+    say_error(&error);
+
+    let verified = Answered::unread(path, Verified::unreadable(path, sentence(&error)));
+    InputReport { verified, series: None, exit: fail_code(&error), read_error }
+}
+
+fn count_results(reports: &[InputReport], args: &args::Verify) -> Counts {
     let mut counts = Counts::default();
     for report in reports {
-        *match report.unread {
-            None if report.verified.answer.sound => &mut counts.sound,
-            None | Some(ErrorKind::Damage | ErrorKind::NotEtcd) => &mut counts.damaged,
-            Some(_) => &mut counts.unverified,
-        } += 1;
+        match report.read_error {
+            None if report.verified.answer.sound => counts.sound += 1,
+            None | Some(ErrorKind::Damage | ErrorKind::NotEtcd) => counts.damaged += 1,
+            Some(_) => counts.unverified += 1,
+        }
     }
-    let jobs = |has: fn(&Judged) -> bool| {
-        reports.iter().filter(|it| it.job.as_ref().is_some_and(has)).count()
-    };
-    counts.stale_jobs = args.max_age.map(|_| jobs(Judged::is_stale));
-    counts.failed_rehearsals = args.rehearse.as_ref().map(|_| jobs(Judged::has_failed));
+
+    let all_series = || reports.iter().filter_map(|report| report.series.as_ref());
+    if args.max_age.is_some() {
+        counts.stale_jobs = Some(all_series().filter(|series| series.is_stale()).count());
+    }
+    if args.rehearse.is_some() {
+        counts.failed_rehearsals =
+            Some(all_series().filter(|series| series.has_failed_test_restore()).count());
+    }
     counts
 }
 
-/// Formats the report of one input.
-fn render(format: Format, report: &Report) -> Result<String> {
-    let verified = &report.verified.answer;
-    let Verified { path, sound, checks, .. } = verified;
-    let shown = escape(&path.display().to_string());
+fn render_reports(format: Format, reports: &[InputReport]) -> Result<String> {
+    let mut text = String::new();
+    for report in reports {
+        text += &render_report(format, report)?;
+    }
+    for series in reports.iter().filter_map(|report| report.series.as_ref()) {
+        text += &series.render(format);
+    }
+
+    if format == Format::Simple {
+        let suggestion =
+            reports.iter().find_map(|report| text::suggest_doctor(&report.verified.answer));
+        text.extend(suggestion);
+    }
+    Ok(text)
+}
+
+fn render_report(format: Format, report: &InputReport) -> Result<String> {
     Ok(match format {
         Format::Json => output::json(report)?,
-        _ if report.unread.is_some() => String::new(),
-        Format::Table => {
-            let mut table =
-                Table::new(&["CHECK", "PASSED", "DETAIL"]).left().keeping(&["PASSED", "DETAIL"]);
-            for check in checks {
-                let name = text::name(verified, check).to_owned();
-                let sound = match verified.status(check) {
-                    CheckStatus::Skipped => "-".to_owned(),
-                    _ => check.sound.to_string(),
-                };
-                table.row(vec![name, sound, escape(&check.detail)]);
-            }
-            format!("{shown}\n{}{}", table.render(), text::findings(verified, ""))
-        }
-        Format::Fields => {
-            let mut pairs = vec![("Path", shown), ("Sound", sound.to_string())];
-            pairs.extend(checks.iter().map(|check| (check.name, check.sound.to_string())));
-            output::fields(&pairs)
-        }
-        Format::Simple => text::simple(&report.verified),
+        _ if report.read_error.is_some() => String::new(),
+        Format::Table => render_table(&report.verified.answer),
+        Format::Fields => render_fields(&report.verified.answer),
+        Format::Simple => text::render_simple(&report.verified),
     })
+}
+
+fn render_table(verified: &Verified) -> String {
+    let mut table =
+        Table::new(&["CHECK", "PASSED", "DETAIL"]).left().keeping(&["PASSED", "DETAIL"]);
+    for check in &verified.checks {
+        let name = text::display_name(verified, check).to_owned();
+        let passed = match verified.status(check) {
+            CheckStatus::Skipped => "-".to_owned(),
+            _ => check.sound.to_string(),
+        };
+        table.row(vec![name, passed, escape(&check.detail)]);
+    }
+
+    let path = escape(&verified.path.display().to_string());
+    format!("{path}\n{}{}", table.render(), text::render_findings(verified, ""))
+}
+
+fn render_fields(verified: &Verified) -> String {
+    let path = escape(&verified.path.display().to_string());
+    let mut fields = vec![("Path", path), ("Sound", verified.sound.to_string())];
+    fields.extend(verified.checks.iter().map(|check| (check.name, check.sound.to_string())));
+    output::fields(&fields)
 }

@@ -1,4 +1,5 @@
-//! The answer of `verify` for people: the verdict, the checks that matter, the findings, and the next command.
+//! The answer of `verify` for people: the verdict, the checks that matter, the findings, and the
+//! next command.
 
 use etcdsnap_engine::{
     finding::{Severity, causes, counted},
@@ -12,133 +13,149 @@ use crate::{
     request::Request,
 };
 
-/// The checks that only read the db file.
-const OF_DB: [&str; 5] = ["trailer", "pages", "records", "keyspace", "members"];
+const CHECKSUM_CHECK: &str = "trailer";
+const DB_CHECKS: [&str; 5] = [CHECKSUM_CHECK, "pages", "records", "keyspace", "members"];
+const WAL_CHECKS: [&str; 2] = ["wal", "against-wal"];
 
-/// Formats the result for one input.
-pub fn simple(answered: &Answered<Verified>) -> String {
-    let verified = &answered.answer;
-    let mut text = verdict(answered);
-    let checks = Vec::from_iter(verified.checks.iter().filter(|check| is_shown(verified, check)));
-    let width = checks.iter().map(|check| name(verified, check).len()).fold(0, usize::max);
+pub fn render_simple(result: &Answered<Verified>) -> String {
+    let verified = &result.answer;
+    let checks =
+        Vec::from_iter(verified.checks.iter().filter(|check| should_show_check(verified, check)));
+    let name_width =
+        checks.iter().map(|check| display_name(verified, check).len()).max().unwrap_or(0);
+
+    let mut text = render_verdict(result);
     for check in checks {
-        let mark = match verified.status(check) {
+        let status_label = match verified.status(check) {
             CheckStatus::Passed => coloured("ok  ", Tone::Good),
             CheckStatus::Warning => coloured("WARN", Tone::Uneasy),
             CheckStatus::Failed => coloured("BAD ", Tone::Bad),
             _ => "skip".to_owned(),
         };
-        let first = format!("  {:<width$} {mark} ", name(verified, check));
-        text += &output::wrapped(&first, &detail(verified, check));
+        let prefix = format!("  {:<name_width$} {status_label} ", display_name(verified, check));
+        text += &output::wrapped(&prefix, &render_check_detail(verified, check));
     }
-    text + &findings(verified, "  ")
+
+    text + &render_findings(verified, "  ")
 }
 
 /// `save` prints the SHA-256 of the whole file, which differs from the one in the file.
-fn detail(verified: &Verified, check: &Check) -> String {
-    match (check.name, verified.status(check)) {
-        ("trailer", CheckStatus::Passed) if output::is_verbose() => {
-            format!("etcd's embedded {}", check.detail)
-        }
-        ("trailer", CheckStatus::Passed) => "etcd's embedded SHA-256 checksum matches".to_owned(),
-        _ => escape(&check.detail),
+fn render_check_detail(verified: &Verified, check: &Check) -> String {
+    let is_matching_checksum =
+        check.name == CHECKSUM_CHECK && verified.status(check) == CheckStatus::Passed;
+    if !is_matching_checksum {
+        escape(&check.detail)
+    } else if output::is_verbose() {
+        format!("etcd's embedded {}", check.detail)
+    } else {
+        "etcd's embedded SHA-256 checksum matches".to_owned()
     }
 }
 
-/// Formats the findings, each after `indent`.
-pub fn findings(verified: &Verified, indent: &str) -> String {
+pub fn render_findings(verified: &Verified, indent: &str) -> String {
     let lines = output::findings(&verified.findings);
     lines.iter().map(|line| output::finding_line(indent, line)).collect()
 }
 
-/// The name of a check for people. JSON and `-w fields` have the released names.
-pub fn name(verified: &Verified, check: &Check) -> &'static str {
+/// JSON and `-w fields` have the released names instead.
+pub fn display_name(verified: &Verified, check: &Check) -> &'static str {
+    let is_continuous_archive = status_of_check(verified, "moments").is_some();
     match check.name {
-        "trailer" => "checksum",
+        CHECKSUM_CHECK => "checksum",
         "strays" => "unused",
         "moments" => "times",
-        "archive" if status(verified, "moments").is_some() => "files",
+        "archive" if is_continuous_archive => "files",
         "archive" => "compression",
         name => name,
     }
 }
 
-/// The command for a damaged db or WAL on this machine.
-pub fn next_step(verified: &Verified) -> Option<String> {
-    let is_of_data = |name: &&str| OF_DB.contains(name) || ["wal", "against-wal"].contains(name);
+pub fn suggest_doctor(verified: &Verified) -> Option<String> {
     let can_be_read_again = verified.path.is_file() || verified.path.is_dir();
-    (can_be_read_again && failed(verified).iter().any(is_of_data)).then(|| {
-        let doctor = Request::new("doctor", [&verified.path]);
-        output::next_line(&doctor.keeping(&Request::of_process(), &["--wal-dir"]).to_string())
-    })
+    let is_db_or_wal_damaged = failed_check_names(verified)
+        .iter()
+        .any(|name| DB_CHECKS.contains(name) || WAL_CHECKS.contains(name));
+    if !can_be_read_again || !is_db_or_wal_damaged {
+        return None;
+    }
+
+    let current_command = Request::of_process();
+    let doctor = Request::new("doctor", [&verified.path]).keeping(&current_command, &["--wal-dir"]);
+    Some(output::next_line(&doctor.to_string()))
 }
 
-fn verdict(answered: &Answered<Verified>) -> String {
-    let verified = &answered.answer;
+fn render_verdict(result: &Answered<Verified>) -> String {
+    let verified = &result.answer;
     let path = escape(&verified.path.display().to_string());
     if !verified.sound {
-        return output::wrapped(
-            "",
-            &format!("{path}: {}: {}", coloured("DAMAGED", Tone::Bad), damage(answered)),
-        );
+        let verdict = coloured("DAMAGED", Tone::Bad);
+        return output::wrapped("", &format!("{path}: {verdict}: {}", summarize_damage(result)));
     }
-    let warned = verified.checks.iter().filter(|it| verified.status(it) == CheckStatus::Warning);
-    let warned = Vec::from_iter(warned.map(|check| name(verified, check))).join(", ");
-    match warned.as_str() {
-        "" => format!("{path}: {}\n", coloured("OK", Tone::Good)),
-        _ => output::wrapped(
-            "",
-            &format!(
-                "{path}: {}, except for warnings about {warned}",
-                coloured("OK", Tone::Uneasy)
-            ),
-        ),
+
+    let checks_with_warning =
+        verified.checks.iter().filter(|check| verified.status(check) == CheckStatus::Warning);
+    let check_names =
+        Vec::from_iter(checks_with_warning.map(|check| display_name(verified, check)));
+    if check_names.is_empty() {
+        return format!("{path}: {}\n", coloured("OK", Tone::Good));
     }
+
+    let verdict = coloured("OK", Tone::Uneasy);
+    let line = format!("{path}: {verdict}, except for warnings about {}", check_names.join(", "));
+    output::wrapped("", &line)
 }
 
 /// Says which file is damaged, if that is only the db or only the WAL.
-fn damage(answered: &Answered<Verified>) -> String {
-    let (verified, rebuilt) = (&answered.answer, answered.state.rebuilt.as_ref());
-    let causes = causes(&verified.findings);
-    let count = causes.iter().filter(|one| one.finding.severity == Severity::Damage).count();
-    let problems = counted(count as u64, "problem", "problems");
-    let failed = failed(verified);
-    let is_only_db = !failed.is_empty()
-        && failed.iter().all(|name| OF_DB.contains(name))
-        && status(verified, "wal") == Some(CheckStatus::Passed);
-    if is_only_db && rebuilt.is_some_and(|it| it.db_state == DbState::Damaged) {
+fn summarize_damage(result: &Answered<Verified>) -> String {
+    let verified = &result.answer;
+    let root_causes = causes(&verified.findings);
+    let problem_count =
+        root_causes.iter().filter(|cause| cause.finding.severity == Severity::Damage).count();
+    let problems = counted(problem_count as u64, "problem", "problems");
+
+    let failed_checks = failed_check_names(verified);
+    let is_only_db_damaged = !failed_checks.is_empty()
+        && failed_checks.iter().all(|name| DB_CHECKS.contains(name))
+        && status_of_check(verified, "wal") == Some(CheckStatus::Passed);
+    let was_damaged_db_rebuilt =
+        result.state.rebuilt.as_ref().is_some_and(|rebuilt| rebuilt.db_state == DbState::Damaged);
+
+    if is_only_db_damaged && was_damaged_db_rebuilt {
         "the db is corrupt, but the WAL is intact".to_owned()
-    } else if is_only_db {
+    } else if is_only_db_damaged {
         format!("{problems} in the db, none in the WAL")
-    } else if failed == ["wal"] {
+    } else if failed_checks == ["wal"] {
         format!("{problems} in the WAL, none in the db")
     } else {
         problems
     }
 }
 
-/// Without `--verbose`, leaves out the checks that only have counters, and those that had nothing to check. Beside damage, a
-/// check that has passed only matters if it shows that the WAL is usable.
-fn is_shown(verified: &Verified, check: &Check) -> bool {
+/// Without `--verbose`, leaves out the checks that only have counters, and those that had nothing
+/// to check. Beside damage, a check that has passed only matters if it shows that the WAL is
+/// usable.
+fn should_show_check(verified: &Verified, check: &Check) -> bool {
     if output::is_verbose() || !check.sound {
         return true;
     }
-    let is_compared = status(verified, "against-wal") == Some(CheckStatus::Passed);
+
+    let is_input_intact = verified.sound;
+    let is_data_dir = status_of_check(verified, "wal").is_some();
+    let db_matches_wal = status_of_check(verified, "against-wal") == Some(CheckStatus::Passed);
+
     match (verified.status(check), check.name) {
         (CheckStatus::Passed, "records" | "members") | (CheckStatus::Skipped, "snap") => false,
-        (CheckStatus::Passed, name) if OF_DB.contains(&name) => verified.sound,
+        (CheckStatus::Passed, name) if DB_CHECKS.contains(&name) => is_input_intact,
         // The db of a data dir never has a checksum.
-        (CheckStatus::Skipped, "trailer") if status(verified, "wal").is_some() => {
-            verified.sound && !is_compared
-        }
+        (CheckStatus::Skipped, CHECKSUM_CHECK) if is_data_dir => is_input_intact && !db_matches_wal,
         _ => true,
     }
 }
 
-fn status(verified: &Verified, name: &str) -> Option<CheckStatus> {
+fn status_of_check(verified: &Verified, name: &str) -> Option<CheckStatus> {
     verified.checks.iter().find(|check| check.name == name).map(|check| verified.status(check))
 }
 
-fn failed(verified: &Verified) -> Vec<&'static str> {
+fn failed_check_names(verified: &Verified) -> Vec<&'static str> {
     verified.checks.iter().filter(|check| !check.sound).map(|check| check.name).collect()
 }

@@ -1,0 +1,232 @@
+//! Tells the user what was restored.
+
+use anyhow::Result;
+use etcdsnap_engine::{
+    Cause, Error,
+    finding::{Code, Finding, Severity, counted},
+    jobs::restore::{DataDir, Restored},
+    mvcc::Orphan,
+    restore::Error as RestoreError,
+    shell,
+    staging::Owner,
+};
+use serde::Serialize;
+
+use super::super::written::{DRY_RUN, Fact, Summary, applied, left_out};
+use crate::{
+    args::Format,
+    context::Context,
+    exit::{Answer, say, say_whole},
+    output::{self, Table, Tone, command_line, escape, finding_line, wrapped},
+};
+
+pub const NO_BUMP_WARNING: &str = "warning: the revision is not bumped, so kubelets and controllers that watched the old cluster can miss changes. \
+Restart them all, or restore to another directory with --bump-revision 1000000000 --mark-compacted";
+
+pub fn render_answer(
+    context: &Context,
+    restored: &Restored,
+    json_body: &impl Serialize,
+    summary: Summary<'_>,
+) -> Result<Answer> {
+    context.say_source(&[], &restored.state);
+    if context.global.format != Format::Simple {
+        print_warnings_to_stderr(context, restored);
+    }
+
+    let fields_per_member = restored.restored.iter().map(|member| member_fields(restored, member));
+    let text = match context.global.format {
+        Format::Json => output::json(json_body)?,
+        Format::Fields => fields_per_member.map(|fields| output::fields(&fields)).collect(),
+        Format::Table => Table::of_fields(fields_per_member.flatten()).render(),
+        Format::Simple => render_simple(restored, summary),
+    };
+    Ok(Answer::sound(text))
+}
+
+fn print_warnings_to_stderr(context: &Context, restored: &Restored) {
+    left_out(&restored.v2).lines().for_each(|line| context.warn(line));
+    unreported_findings(restored).for_each(|finding| context.warn(&output::finding(finding)));
+    render_hint_to_keep_old_members(restored).lines().for_each(|line| context.warn(line));
+
+    if restored.is_unraised_kubernetes {
+        context.warn(NO_BUMP_WARNING);
+    }
+}
+
+pub fn warn_of_missing_checksum(context: &Context, restored: &Restored) {
+    for finding in restored.findings.iter().filter(|finding| finding.code == Code::NoTrailer) {
+        let cause = &finding.message;
+        context.warn(&format!(
+            "warning: {cause}. etcdutl refuses such a file without --skip-hash-check"
+        ));
+    }
+}
+
+pub fn summarize_restore(restored: &Restored, next_steps: String) -> Summary<'static> {
+    let title = if restored.dry_run { "WOULD BE RESTORED" } else { "RESTORED" };
+    let destination = match restored.restored.len() {
+        1 => "a new data dir".to_owned(),
+        count => format!("{count} new data dirs"),
+    };
+    let keys = counted(restored.keys, "key", "keys");
+    let verdict = output::verdict_line(title, Tone::Good, &format!("{keys} into {destination}"));
+
+    let mut facts = vec![("revision", restored.revision.to_string())];
+    let wal_fact = applied(restored.state.entries_applied(), restored.committed);
+    facts.extend(wal_fact);
+
+    Summary { verdict, facts, next: next_steps, ..Summary::default() }
+}
+
+/// Kubelets and controllers keep watching across a restore, and ignore objects whose revisions are
+/// lower than those that they have seen.
+pub fn render_bump_warning(lacks_revision_bump: bool) -> String {
+    if lacks_revision_bump { finding_line("", NO_BUMP_WARNING) } else { String::new() }
+}
+
+/// The findings about the new cluster. Those about the input are on standard error already.
+fn unreported_findings(restored: &Restored) -> impl Iterator<Item = &Finding> {
+    let mut already_reported = restored.state.findings();
+    // Standard error has at most a note about a truncated WAL.
+    already_reported
+        .retain(|finding| !matches!(finding.code, Code::TornWal | Code::NextSegmentMissing));
+
+    restored.findings.iter().filter(move |finding| {
+        finding.code != Code::NoTrailer && !already_reported.contains(finding)
+    })
+}
+
+/// The user must choose what happens to these keys.
+pub fn print_keys_with_missing_lease(error: &Error) {
+    const MAX_PRINTED_KEYS: usize = 100;
+
+    let Cause::Restore(RestoreError::Orphans { orphans }) = error.cause() else { return };
+    for Orphan { key, lease } in orphans.iter().take(MAX_PRINTED_KEYS) {
+        say_whole(&format!("{}  lease {lease:x}", output::for_terminal(key)));
+    }
+
+    if orphans.len() > MAX_PRINTED_KEYS {
+        say(&format!("… and {} more", orphans.len() - MAX_PRINTED_KEYS));
+    }
+}
+
+fn render_simple(restored: &Restored, mut summary: Summary<'_>) -> String {
+    summary.facts.extend(describe_new_data_dirs(restored));
+
+    let mut text = summary.verdict + &output::fact_lines(&summary.facts) + &summary.details;
+    text += &render_removed_counts(restored);
+    text += &left_out(&restored.v2);
+
+    for finding in unreported_findings(restored).filter(|finding| should_show_finding(finding)) {
+        let message = output::coded(&output::for_people(finding), finding.code);
+        text += &finding_line("", &format!("{}: {message}", finding.severity));
+    }
+    text += &render_hint_to_keep_old_members(restored);
+
+    if restored.dry_run {
+        return text + &output::planned(&restored.planned) + &summary.next + DRY_RUN;
+    }
+    text + &summary.next
+}
+
+fn render_removed_counts(restored: &Restored) -> String {
+    let removed = &restored.removed;
+    // Alarms are no loss of data.
+    let label = if removed.keys == 0 { "removed" } else { "left out" };
+
+    let mut text = String::new();
+    let mut add_line = |count, singular, plural, suffix: &str| {
+        if count > 0 {
+            text += &format!("{label}: {}{suffix}\n", counted(count, singular, plural));
+        }
+    };
+
+    if removed.keys > 0 {
+        add_line(removed.records, "record", "records", ", history included");
+    }
+    add_line(removed.keys, "key", "keys", "");
+    add_line(removed.leases, "lease", "leases", ", with no keys left");
+    add_line(removed.alarms, "alarm", "alarms", "");
+    text
+}
+
+fn describe_new_data_dirs(restored: &Restored) -> Vec<Fact<'static>> {
+    let mut facts = vec![("verified", restored.verified.clone())];
+    if restored.removed.keys == 0 && restored.removed.records > 0 {
+        let records = counted(restored.removed.records, "record", "records");
+        facts.push(("history", format!("removed {records} containing other key versions")));
+    }
+
+    for DataDir { name, member_id, data_dir, .. } in &restored.restored {
+        let description = format!("{} (member {name}, ID {member_id})", data_dir.display());
+        facts.push(("data dir", escape(&description)));
+    }
+
+    facts.push(("cluster", restored.cluster_id.to_string()));
+    facts.push(("db size", output::bytes(restored.db_bytes)));
+    facts.push(("owner", format_owner(restored.owner)));
+    facts
+}
+
+/// Every restore renews the leases, and there is nothing to do about it.
+pub fn should_show_finding(finding: &Finding) -> bool {
+    let is_lease_renewal_note = finding.code == Code::Leases && finding.severity == Severity::Note;
+    output::is_verbose() || !is_lease_renewal_note
+}
+
+/// Uses numbers, because a lookup of the names can ask a directory server.
+fn format_owner(owner: Owner) -> String {
+    let suffix = if owner.uid == 0 { " (root)" } else { "" };
+    format!("{}:{}{suffix}", owner.uid, owner.gid)
+}
+
+fn render_hint_to_keep_old_members(restored: &Restored) -> String {
+    let Some(old_cluster) = &restored.old_cluster else { return String::new() };
+
+    let flags = shell::line([
+        "--all-members",
+        "ROOT",
+        "--initial-cluster",
+        old_cluster,
+        "--initial-cluster-token",
+        "NEW-TOKEN",
+    ]);
+    let single_member_hint = "To restore only one member, pass --data-dir, --name and --initial-advertise-peer-urls instead of --all-members.";
+    format!(
+        "To keep the old members, restore with:\n{}{}",
+        command_line("  ", &output::for_terminal(flags.as_bytes())),
+        wrapped("", single_member_hint)
+    )
+}
+
+pub fn render_start_commands(members: &[DataDir]) -> String {
+    let what_to_start = if members.len() == 1 { "it" } else { "each member" };
+    let mut text = format!("Start {what_to_start} with:\n");
+    for member in members {
+        text += &command_line("  ", &shell::line(&member.start));
+    }
+
+    let mut arguments = members.iter().flat_map(|member| &member.start);
+    let has_placeholder_path = arguments.any(|argument| argument.starts_with("/path/to/"));
+    if has_placeholder_path {
+        text += &wrapped("", "Replace /path/to/... with the paths of the member's certificates.");
+    }
+    text
+}
+
+fn member_fields(restored: &Restored, member: &DataDir) -> [(&'static str, String); 10] {
+    let DataDir { name, member_id, data_dir, wal_dir, start, .. } = member;
+    [
+        ("Data dir", escape(&data_dir.display().to_string())),
+        ("WAL dir", escape(&wal_dir.display().to_string())),
+        ("Name", escape(name)),
+        ("Member id", member_id.to_string()),
+        ("Cluster id", restored.cluster_id.to_string()),
+        ("Revision", restored.revision.to_string()),
+        ("Records left out", restored.removed.records.to_string()),
+        ("Verified", restored.verified.clone()),
+        ("Start", shell::line(start)),
+        ("Owner", format_owner(restored.owner)),
+    ]
+}

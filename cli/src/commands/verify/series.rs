@@ -1,0 +1,235 @@
+//! `--max-age` and `--rehearse`: checks a backup series by its newest intact backup.
+
+use std::time::Duration;
+
+use anyhow::Result;
+use etcdsnap_engine::jobs::{hashkv::HashKv, verify_many::Job};
+use etcdsnap_engine::shelf::Suspect;
+use serde::Serialize;
+
+#[cfg(feature = "live")]
+use crate::live::Server;
+use crate::{
+    args::{self, Format},
+    context::Context,
+    exit::{Exit, say_error},
+    output::{self, Tone, escape},
+};
+
+pub struct SeriesChecker<'c> {
+    context: &'c Context,
+    max_age: Option<Duration>,
+    test_server: Option<Server>,
+}
+
+#[derive(Serialize)]
+pub struct SeriesReport {
+    #[serde(rename = "job")]
+    series: Job,
+    #[serde(rename = "fresh", skip_serializing_if = "Option::is_none")]
+    is_fresh: Option<bool>,
+    #[serde(rename = "rehearsal", skip_serializing_if = "Option::is_none")]
+    test_restore: Option<TestRestore>,
+}
+
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct TestRestore {
+    /// `None` if the server was not started.
+    passed: Option<bool>,
+    etcd_version: String,
+    #[serde(flatten)]
+    expected_hash: Option<HashKv>,
+    /// From the opening of the backup to the first write.
+    seconds: Option<f64>,
+    reason: Option<String>,
+}
+
+struct VerdictLine {
+    /// The released name, for `-w fields`.
+    field_name: &'static str,
+    title: &'static str,
+    tone: Tone,
+    detail: String,
+}
+
+impl<'c> SeriesChecker<'c> {
+    pub fn new(context: &'c Context, args: &args::Verify) -> Result<Self> {
+        let test_server = args.rehearse.as_deref().map(Server::find).transpose()?;
+        Ok(Self { context, max_age: args.max_age, test_server })
+    }
+
+    pub fn check(&self, series: Job) -> SeriesReport {
+        let is_fresh = self.max_age.map(|max_age| series.is_within(max_age));
+
+        let has_intact_backup = series.has_sound;
+        let test_restore = match &self.test_server {
+            Some(server) if has_intact_backup => Some(self.run_test_restore(server, &series)),
+            _ => None,
+        };
+        SeriesReport { series, is_fresh, test_restore }
+    }
+
+    fn run_test_restore(&self, server: &Server, series: &Job) -> TestRestore {
+        let etcd_version = server.version.clone();
+
+        match server.rehearse(&series.newest, &series.reading, &self.context.ui) {
+            Ok((expected_hash, time_to_first_write)) => TestRestore {
+                passed: Some(time_to_first_write.is_ok()),
+                etcd_version,
+                expected_hash: Some(expected_hash),
+                seconds: time_to_first_write.as_ref().ok().map(Duration::as_secs_f64),
+                reason: time_to_first_write.err().map(|error| format!("{error:#}")),
+            },
+            Err(setup_error) => {
+                say_error(&setup_error);
+                TestRestore {
+                    passed: None,
+                    etcd_version,
+                    expected_hash: None,
+                    seconds: None,
+                    reason: Some(format!("{setup_error:#}")),
+                }
+            }
+        }
+    }
+}
+
+impl SeriesReport {
+    pub fn is_stale(&self) -> bool {
+        self.is_fresh == Some(false)
+    }
+
+    pub fn has_failed_test_restore(&self) -> bool {
+        self.test_restore.as_ref().is_some_and(|test| test.passed != Some(true))
+    }
+
+    pub fn exit_code(&self) -> Exit {
+        let test_could_not_run =
+            self.test_restore.as_ref().is_some_and(|test| test.passed.is_none());
+        if test_could_not_run {
+            Exit::CouldNot
+        } else if self.has_failed_test_restore() || self.is_stale() {
+            Exit::Damage
+        } else {
+            Exit::Sound
+        }
+    }
+
+    /// The lines that follow the reports of all inputs. JSON has the verdicts in the report of the
+    /// newest backup.
+    pub fn render(&self, format: Format) -> String {
+        let verdicts = [self.age_verdict(), self.test_restore_verdict()];
+        verdicts.iter().flatten().map(|verdict| verdict.render(format)).collect()
+    }
+
+    fn age_verdict(&self) -> Option<VerdictLine> {
+        let is_fresh = self.is_fresh?;
+        let title = if is_fresh { "fresh" } else { "STALE" };
+        let tone = if is_fresh { Tone::Good } else { Tone::Bad };
+        Some(VerdictLine {
+            field_name: title,
+            title,
+            tone,
+            detail: describe_age_of_newest_backup(&self.series),
+        })
+    }
+
+    fn test_restore_verdict(&self) -> Option<VerdictLine> {
+        let test = self.test_restore.as_ref()?;
+        let subject = format!("{} with etcd {}", self.series.newest.display(), test.etcd_version);
+
+        let Some(HashKv { hash, hash_revision, .. }) = test.expected_hash else {
+            return Some(VerdictLine {
+                field_name: "NOT REHEARSED",
+                title: "TEST RESTORE NOT RUN",
+                tone: Tone::Bad,
+                detail: subject,
+            });
+        };
+
+        let Some(seconds) = test.seconds else {
+            return Some(VerdictLine {
+                field_name: "REHEARSAL FAILED",
+                title: "TEST RESTORE FAILED",
+                tone: Tone::Bad,
+                detail: format!("{subject}: {}", test.reason.as_ref()?),
+            });
+        };
+
+        let detail = format!(
+            "{subject}: revision {hash_revision}, HashKV {hash}, first write after {seconds:.1} s"
+        );
+        Some(VerdictLine {
+            field_name: "rehearsed",
+            title: "test restore passed",
+            tone: Tone::Good,
+            detail,
+        })
+    }
+}
+
+impl VerdictLine {
+    fn render(&self, format: Format) -> String {
+        let detail = escape(&self.detail);
+        match format {
+            Format::Json => String::new(),
+            Format::Fields => output::fields(&[(self.field_name, detail)]),
+            Format::Simple | Format::Table => output::verdict_line(self.title, self.tone, &detail),
+        }
+    }
+}
+
+fn describe_age_of_newest_backup(series: &Job) -> String {
+    if !series.has_sound {
+        return format!("{}: no intact backup was found", series.name.display());
+    }
+
+    let newest = series.newest.display();
+    let Some(exact_time) = series.time else {
+        return match Suspect::of(&series.newest) {
+            Some(suspect) => format!(
+                "{newest} is {}, and its backup series contains no intact backup from a healthy member",
+                suspect.as_str()
+            ),
+            None => format!("{newest}: the time of this backup is unknown"),
+        };
+    };
+
+    let time = exact_time.whole();
+    let time_source =
+        if series.time_from == Some("file") { " (the file's modification time)" } else { "" };
+    let Some(age_seconds) = series.age_seconds else {
+        return format!("{newest} is dated in the future, {time}{time_source}: check the clocks");
+    };
+
+    let hours = age_seconds / 3600;
+    let minutes = age_seconds / 60 % 60;
+    format!(
+        "{newest} is the newest backup in its series, taken at {time}{time_source}, {hours} h {minutes} min ago"
+    )
+}
+
+/// A build that cannot talk to a server.
+#[cfg(not(feature = "live"))]
+struct Server {
+    version: String,
+}
+
+#[cfg(not(feature = "live"))]
+impl Server {
+    const MISSING_FEATURE: &str = "--rehearse requires a build with the `live` feature";
+
+    fn find(_: &std::path::Path) -> Result<Self> {
+        anyhow::bail!(Self::MISSING_FEATURE)
+    }
+
+    fn rehearse(
+        &self,
+        _: &std::path::Path,
+        _: &etcdsnap_engine::member::Options,
+        _: &dyn etcdsnap_engine::progress::Progress,
+    ) -> Result<(HashKv, Result<Duration>)> {
+        anyhow::bail!(Self::MISSING_FEATURE)
+    }
+}
