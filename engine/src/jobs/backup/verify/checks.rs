@@ -1,0 +1,281 @@
+//! The checks that [`verify`](super::verify) runs on an opened input.
+
+use std::{io, path::Path};
+
+use super::Options;
+use crate::{
+    base::finding::{Code, Finding},
+    base::limits::Limits,
+    base::os::FlattenedError,
+    base::progress::Progress,
+    base::staging::IoError,
+    error::Error,
+    formats::bolt::Passes,
+    input::container::Checked,
+    input::datadir::Kind,
+    input::member,
+    jobs::{
+        Input,
+        backup::empty::empty_store_warning,
+        writing::{manifest_facts, scratch_for},
+    },
+    keyspace::mvcc::rules::ScanStorage,
+    keyspace::snapshot::{self, CheckStatus, Verification},
+    recovery::diagnose::{
+        AGAINST_WAL, check_files, stray_warnings, unopenable_db_beside_wal, unopened,
+    },
+};
+#[cfg(feature = "kube")]
+use crate::{
+    input::{archive::is_url, shelf},
+    jobs::backup::node_files,
+};
+
+pub(super) struct InputVerifier<'v> {
+    pub path: &'v Path,
+    pub input: &'v Input,
+    pub options: &'v Options,
+    pub progress: &'v dyn Progress,
+}
+
+struct DataVerification {
+    verification: Verification,
+    /// Whether a server can use the db, whatever was found in the other files.
+    is_db_usable: bool,
+}
+
+impl InputVerifier<'_> {
+    /// The db is not checked again if the caller passes its verification.
+    pub fn check_data_and_node_files(
+        &self,
+        db_verification: Option<Verification>,
+    ) -> Result<Verification, Error> {
+        let Self { path, input, options, progress } = *self;
+
+        let DataVerification { mut verification, is_db_usable } =
+            self.check_data(db_verification)?;
+        if options.against_log {
+            list_wal_comparison_if_skipped(&mut verification);
+        }
+
+        let is_backup = input.located().member.is_none();
+        if is_db_usable
+            && is_backup
+            && let Ok((revision, _)) = input.revisions()
+        {
+            verification.add_findings(empty_store_warning(revision));
+        }
+
+        let file_kind = input.unpacked().and_then(|unpacked| unpacked.kind);
+        let usable_input = is_db_usable.then_some(input);
+        check_node_files(
+            path,
+            file_kind,
+            usable_input,
+            &options.reading,
+            &mut verification,
+            progress,
+        )?;
+
+        Ok(verification)
+    }
+
+    fn check_data(&self, db_verification: Option<Verification>) -> Result<DataVerification, Error> {
+        let Some(unpacked) = self.input.unpacked().filter(|unpacked| unpacked.kind.is_some())
+        else {
+            let is_wal_applied = self.input.report().is_some();
+            let passes = if is_wal_applied { Passes::Several } else { Passes::One };
+            return self.check_db_and_wal(db_verification, passes);
+        };
+
+        // Every finding about a database with lost pages would only be a consequence.
+        let mut result = if unpacked.checked.has_loss {
+            DataVerification { verification: Verification::default(), is_db_usable: false }
+        } else {
+            self.check_db_and_wal(db_verification, Passes::Several)?
+        };
+
+        self.check_compressed_file(&unpacked.checked, &mut result.verification)?;
+        Ok(result)
+    }
+
+    fn check_db_and_wal(
+        &self,
+        db_verification: Option<Verification>,
+        passes: Passes,
+    ) -> Result<DataVerification, Error> {
+        let db_verification = match db_verification {
+            Some(verification) => verification,
+            None => self.check_db(passes)?,
+        };
+        let is_db_usable = db_verification.is_usable();
+
+        let verification =
+            check_files(self.input, db_verification, &self.options.reading, self.progress)?;
+        Ok(DataVerification { verification, is_db_usable })
+    }
+
+    fn check_db(&self, passes: Passes) -> Result<Verification, Error> {
+        let Self { input, progress, .. } = *self;
+
+        if let Some(reason) = unopenable_db_beside_wal(input) {
+            return Ok(unopened(Some(reason)));
+        }
+        input.file_db()?;
+
+        let scratch_file = scratch_for(input);
+        let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: None };
+        snapshot::verify_in(passes, &input.image(), Limits::default(), storage, progress)
+            .map_err(|error| input.explain(error))
+    }
+
+    fn check_compressed_file(
+        &self,
+        unpack_result: &Checked,
+        verification: &mut Verification,
+    ) -> Result<(), Error> {
+        let mut findings = unpack_result.findings.clone();
+        if findings.is_empty() && verification.is_usable() {
+            findings =
+                manifest_facts::compare(self.input, verification.hashed.as_ref(), self.progress)?;
+        }
+
+        let is_file_intact = findings.iter().all(|finding| finding.code == Code::DigestStates);
+        let detail = if unpack_result.has_loss {
+            "part of the snapshot is lost"
+        } else if is_file_intact {
+            "unpacked, all checksums match"
+        } else {
+            "the file is damaged, but the snapshot in it is complete"
+        };
+
+        findings.extend(remarks_with_codes(self.input, &[Code::ArchiveEntry]));
+        verification.add("archive", detail.to_owned(), findings);
+        Ok(())
+    }
+
+    /// Adds the warnings about other files in a data dir. If one of them cannot be read, returns
+    /// that error, and adds no check.
+    pub fn check_unused_files(
+        &self,
+        verification: &mut Verification,
+    ) -> Result<Option<IoError>, Error> {
+        let warnings = stray_warnings(self.input, self.options.reading.access, self.progress)?;
+        if warnings.is_empty() {
+            return Ok(None);
+        }
+
+        if let Some(read_error) = self.first_read_error_in_data_dir()? {
+            verification.add_findings(warnings);
+            return Ok(Some(read_error));
+        }
+
+        let detail = "other files in the data dir may contain writes that are missing from the db and the WAL";
+        verification.add("strays", detail.to_owned(), warnings);
+        Ok(None)
+    }
+
+    fn first_read_error_in_data_dir(&self) -> Result<Option<IoError>, Error> {
+        let files = self.input.inventory(self.progress).map_err(member::Error::from)?;
+
+        for file in files.iter().filter(|file| file.may_hold_data()) {
+            if let Some(message) = file.read_error() {
+                let cause = io::Error::other(FlattenedError::new(message, file.read_fault()));
+                return Ok(Some(IoError::at("read", &file.path)(cause)));
+            }
+        }
+        Ok(None)
+    }
+}
+
+fn list_wal_comparison_if_skipped(verification: &mut Verification) {
+    let was_compared = verification.checks.iter().any(|check| check.name == AGAINST_WAL);
+    if !was_compared {
+        let detail = "the db was not compared with a WAL because no usable WAL was found";
+        verification.skip(AGAINST_WAL, detail);
+    }
+}
+
+/// Checks the node files beside a backup, also against the store of `usable_input`. Without them,
+/// names the keys that the backup lacks.
+#[cfg(feature = "kube")]
+pub(in crate::jobs::backup) fn check_node_files(
+    backup_path: &Path,
+    file_kind: Option<Kind>,
+    usable_input: Option<&Input>,
+    reading: &member::Options,
+    verification: &mut Verification,
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    // Only an encrypted backup gets node files, so no other is worth a request.
+    let may_have_bundle = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
+
+    if may_have_bundle && node_files::is_beside(backup_path, &reading.unpacking)? {
+        let bundle_path = shelf::node_files_of(backup_path);
+        let bundle_verification =
+            node_files::check(&bundle_path, usable_input, &reading.unpacking, progress)?;
+        verification.append(bundle_verification);
+    } else if let Some(backup) = usable_input
+        && backup.located().member.is_none()
+    {
+        verification.add_findings(node_files::lacking_keys(backup, progress));
+    }
+    Ok(())
+}
+
+#[cfg(not(feature = "kube"))]
+pub(in crate::jobs::backup) fn check_node_files(
+    _backup_path: &Path,
+    _file_kind: Option<Kind>,
+    _usable_input: Option<&Input>,
+    _reading: &member::Options,
+    _verification: &mut Verification,
+    _progress: &dyn Progress,
+) -> Result<(), Error> {
+    Ok(())
+}
+
+pub(super) fn add_findings_from_opening(input: &Input, verification: &mut Verification) {
+    check_changes_in_transit(input, verification);
+    check_delta_snapshots(input, verification);
+    check_unread_parts(input, verification);
+}
+
+/// A file that other programs refuse is damaged, even if nothing is lost.
+fn check_changes_in_transit(input: &Input, verification: &mut Verification) {
+    let damage: Vec<Finding> = remarks_with_codes(input, &[Code::Transit])
+        .into_iter()
+        .map(|remark| Finding::damage(remark.code, remark.place, remark.message))
+        .collect();
+
+    if !damage.is_empty() {
+        verification.add("transit", "the file was changed in transit".to_owned(), damage);
+    }
+}
+
+fn check_delta_snapshots(input: &Input, verification: &mut Verification) {
+    let findings =
+        remarks_with_codes(input, &[Code::DeltasApplied, Code::DeltaLost, Code::DeltasLeftOut]);
+    let Some(last_finding) = findings.last() else { return };
+
+    if findings.iter().any(|finding| finding.code == Code::DeltaLost) {
+        verification.add("deltas", "one is missing or damaged".to_owned(), findings);
+    } else if last_finding.code == Code::DeltasLeftOut {
+        verification.add("deltas", "not read".to_owned(), findings);
+        verification.set_status("deltas", CheckStatus::Skipped);
+    } else {
+        verification.add("deltas", "no gap, all checksums match".to_owned(), findings);
+    }
+}
+
+fn check_unread_parts(input: &Input, verification: &mut Verification) {
+    let codes = [Code::ArchiveCut, Code::PartLeftOut, Code::TagsUnread, Code::MomentNotReached];
+    let findings = remarks_with_codes(input, &codes);
+    if !findings.is_empty() {
+        verification.add("parts", "not everything was read".to_owned(), findings);
+    }
+}
+
+fn remarks_with_codes(input: &Input, codes: &[Code]) -> Vec<Finding> {
+    input.remarks().iter().filter(|remark| codes.contains(&remark.code)).cloned().collect()
+}
