@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, path::Path};
 
-use super::save::{self, FindOrigin, Order, Saved, Written};
+use super::save::{self, FindOrigin, Order, Saved, WrittenSnapshot};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
@@ -63,11 +63,11 @@ pub fn convert(
         let origin = || Origin::of(input, &options.reading, created, progress);
         order.keeping_better_backup(input, None, || {
             if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
-                return order.answer(input, &written, verification);
+                return order.finish(input, &written, verification);
             }
             let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
             let written = copy(&order, input, verification.hashed.as_ref().into(), &origin)?;
-            order.answer(input, &written, verification)
+            order.finish(input, &written, verification)
         })
     })
 }
@@ -78,7 +78,7 @@ pub(super) fn compress_unhashed(
     order: &Order<'_>,
     input: &Input,
     origin: FindOrigin<'_>,
-) -> Result<Option<(Written, Verification)>, Error> {
+) -> Result<Option<(WrittenSnapshot, Verification)>, Error> {
     let (Order { outlet, options, level, .. }, image) = (order, input.image());
     let packs_a_file =
         level.is_some() && outlet.output.file.is_some() && !options.dry_run && !options.compact;
@@ -102,7 +102,7 @@ pub(crate) fn copy(
     input: &Input,
     known: Known<'_>,
     origin: FindOrigin<'_>,
-) -> Result<Written, Error> {
+) -> Result<WrittenSnapshot, Error> {
     let (Order { outlet, options, .. }, progress) = (order, order.progress);
     let snapshot_bytes = input.bytes().len() as u64;
     let (bytes, file_digest) = match order.level {
@@ -114,7 +114,7 @@ pub(crate) fn copy(
             (stored.bytes, stored.file_digest)
         }
         None => {
-            outlet.planned(order.on.as_ref(), snapshot_bytes).check()?;
+            outlet.planned(order.output_filesystem.as_ref(), snapshot_bytes).check()?;
             progress.begin("write", snapshot_bytes);
             let written = outlet.write(input, snapshot_bytes, progress, |out| {
                 input.bytes().chunks(STEP).try_for_each(|step| {
@@ -134,5 +134,5 @@ pub(crate) fn copy(
         Trailer::Present(digest) => Some(digest),
         Trailer::Absent | Trailer::Odd { .. } => None,
     };
-    Ok(Written { bytes, snapshot_bytes, digest, file_digest })
+    Ok(WrittenSnapshot { bytes, snapshot_bytes, digest, file_digest })
 }

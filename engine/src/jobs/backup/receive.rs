@@ -10,7 +10,7 @@ pub use super::agreement::{Disagreement, Reading};
 use super::{
     convert::copy,
     naming::is_corrupt,
-    save::{Options, Order, Saved, Written},
+    save::{Options, Order, Saved, WrittenSnapshot},
 };
 use crate::{
     base::finding::{Code, Finding, Place, counted},
@@ -167,7 +167,7 @@ impl<'r> Receiver<'r> {
         if options.reading.no_wal || options.reading.asks_for_log() {
             return Err(Cause::Option("WAL options do not apply to a running member".into()).into());
         }
-        Order::for_file_or_shelf(&[], out, options, progress).map(Self)
+        Order::for_file_or_directory(&[], out, options, progress).map(Self)
     }
 
     /// Checks that the snapshot of `sender` fits, as far as its size is known.
@@ -175,8 +175,9 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space.
     pub fn expect(&self, sender: Sender) -> Result<Expected, Error> {
-        let Order { outlet, on, level, options, .. } = &self.0;
-        let planned = outlet.planned(on.as_ref(), sender.db_bytes.saturating_add(TRAILER as u64));
+        let Order { outlet, output_filesystem, level, options, .. } = &self.0;
+        let planned = outlet
+            .planned(output_filesystem.as_ref(), sender.db_bytes.saturating_add(TRAILER as u64));
         if level.is_none() && !options.compact {
             planned.check()?;
         }
@@ -336,7 +337,7 @@ impl Transfer<'_> {
                 return order.save(&input, &origin);
             }
             let verification = verify()?;
-            order.answer(
+            order.finish(
                 &input,
                 &copy(order, &input, Known::Hashed(&hasher), &origin)?,
                 verification,
@@ -347,8 +348,8 @@ impl Transfer<'_> {
                 let (synced, verification) =
                     write_while_verifying(progress, |_| stage.handle().sync_all(), verify)?;
                 synced.map_err(IoError::at("sync", stage.path()))?;
-                let written = Written::plain(bytes, Some(trailer), Some(sha256));
-                let saved = order.answer(&input, &written, verification)?;
+                let written = WrittenSnapshot::plain(bytes, Some(trailer), Some(sha256));
+                let saved = order.finish(&input, &written, verification)?;
                 stage.commit()?;
                 Ok(saved)
             }

@@ -1,0 +1,202 @@
+//! Checks where a snapshot goes, chooses how it is written, and describes the result.
+
+use std::path::Path;
+
+use super::{Options, Saved, WrittenSnapshot, is_shelf, writer::SnapshotWriter};
+#[cfg(feature = "kube")]
+use crate::jobs::backup::node_files;
+use crate::{
+    base::{ids::ClusterId, large_file::ReadBack, progress::Progress, staging::Filesystem},
+    error::{Cause, Error},
+    input::{
+        archive::is_local,
+        shelf::{Name, Suspect},
+    },
+    jobs::{
+        Input, StateRead,
+        backup::{
+            convert::compress_unhashed, empty::empty_store_warning,
+            replaced::refuse_replacing_kept_backup,
+        },
+        writing::{Outlet, findings, manifest_facts::Origin},
+    },
+    keyspace::snapshot::Verification,
+};
+
+/// The checked output and options of a snapshot.
+pub(crate) struct Order<'o> {
+    pub outlet: Outlet<'o>,
+    /// `None` for a plain snapshot.
+    pub level: Option<i32>,
+    /// Has the free space from before the job.
+    pub output_filesystem: Option<Filesystem>,
+    /// Whether the output is a directory, in which the snapshot must still get a name.
+    pub is_shelf: bool,
+    /// The mark in the generated name.
+    pub suspect: Option<Suspect>,
+    pub options: &'o Options,
+    pub progress: &'o dyn Progress,
+}
+
+/// Describes an input for its manifest. This reads all records, so it is only called after they
+/// were verified.
+pub(crate) type FindOrigin<'f> = &'f dyn Fn() -> Result<Origin, Error>;
+
+impl<'o> Order<'o> {
+    pub fn new(
+        input_paths: &[&Path],
+        out: &Path,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
+        let zstd_level = options.packing.level_for(out)?;
+        let outlet =
+            Outlet::find(input_paths, out, &options.reading.unpacking, options.dry_run, progress)?;
+        Self::for_outlet(outlet, zstd_level, options, progress)
+    }
+
+    pub(super) fn for_outlet(
+        mut outlet: Outlet<'o>,
+        zstd_level: Option<i32>,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
+        refuse_replacing_kept_backup(&outlet.output)?;
+
+        let is_encrypted = options.packing.recipients.is_some();
+        if is_encrypted {
+            options.reading.unpacking.plaintext.keep_secret();
+        }
+
+        #[cfg(feature = "kube")]
+        node_files::require_output(&outlet.output, options)?;
+
+        if options.read_back {
+            outlet.read_back = ReadBack::All;
+        }
+
+        Ok(Self {
+            output_filesystem: outlet.filesystem(),
+            outlet,
+            level: zstd_level,
+            is_shelf: false,
+            suspect: None,
+            options,
+            progress,
+        })
+    }
+
+    /// Like [`Self::new`], but `out` may be a directory or a prefix, with a slash at its end.
+    pub fn for_file_or_directory(
+        input_paths: &[&Path],
+        out: &Path,
+        options: &'o Options,
+        progress: &'o dyn Progress,
+    ) -> Result<Self, Error> {
+        let has_trailing_slash = is_shelf(out);
+        if !has_trailing_slash {
+            return Self::new(input_paths, out, options, progress);
+        }
+
+        // Creating it could hide a mount that is missing.
+        if is_local(out) && !out.is_dir() {
+            let message = "the directory does not exist: create or mount it, or remove the trailing slash to write a file";
+            return Err(Error::new(Cause::Option(message.into())).at(out));
+        }
+
+        let placeholder_name = Name {
+            time: options.packing.time(),
+            cluster: ClusterId(0),
+            revision: 0,
+            suspect: None,
+            is_encrypted: options.packing.recipients.is_some(),
+        };
+        let placeholder_path = out.join(placeholder_name.to_string());
+
+        let mut job = Self::new(input_paths, &placeholder_path, options, progress)?;
+        job.is_shelf = true;
+        job.outlet.output.path = out.to_owned();
+        Ok(job)
+    }
+
+    pub fn save(&self, input: &Input, find_origin: FindOrigin<'_>) -> Result<Saved, Error> {
+        let Self { outlet, options, progress, .. } = self;
+        let writer =
+            SnapshotWriter { input, db: input.db()?, outlet, options, progress: *progress };
+
+        // Read the WAL before the output is published, because that checks that it did not change.
+        input.v2();
+
+        let (written, verification) = if options.dry_run {
+            writer.verify_and_measure()?
+        } else if let Some(zstd_level) = self.level {
+            match compress_unhashed(self, input, find_origin)? {
+                Some(compressed) => compressed,
+                None => writer.write_compressed(zstd_level, find_origin)?,
+            }
+        } else if outlet.output.file.is_some() {
+            writer.write_plain_file()?
+        } else {
+            writer.write_plain_stream()?
+        };
+
+        self.finish(input, &written, verification)
+    }
+
+    /// Describes the snapshot, and saves the node files beside it if the options ask for them.
+    pub fn finish(
+        &self,
+        input: &Input,
+        written: &WrittenSnapshot,
+        verification: Verification,
+    ) -> Result<Saved, Error> {
+        let required_space = self.outlet.planned(self.output_filesystem.as_ref(), written.bytes);
+        let (revision, _) = input.revisions()?;
+
+        if self.options.dry_run {
+            // The size after compression is not known.
+            if self.level.is_none() {
+                required_space.check()?;
+            }
+            input.settle()?;
+        }
+
+        let state = StateRead::of(input);
+        let packing = &self.options.packing;
+        let mut saved = Saved {
+            output: self.outlet.output.clone(),
+            bytes: written.bytes,
+            packed: self.level.map(|level| packing.packed(level, written.snapshot_bytes)),
+            digest: written.digest,
+            file_digest: written.file_digest,
+            revision,
+            suspect: self.suspect,
+            kept_backup: None,
+            keys: verification.live_keys.unwrap_or_default(),
+            wal_applied: state.report.is_some(),
+            entries_replayed: state.entries_applied().unwrap_or_default(),
+            committed: input.committed(),
+            v2: input.v2(),
+            planned: required_space,
+            findings: findings(input, verification),
+            state,
+            #[cfg(feature = "kube")]
+            node_files: None,
+        };
+        saved.findings.extend(empty_store_warning(revision));
+
+        #[cfg(feature = "kube")]
+        self.save_node_files_or_warn(input, &mut saved);
+
+        Ok(saved)
+    }
+
+    #[cfg(feature = "kube")]
+    fn save_node_files_or_warn(&self, input: &Input, saved: &mut Saved) {
+        if let Some(node_root) = &self.options.node_files {
+            saved.node_files = Some(node_files::keep(node_root, self, input, &mut saved.findings));
+        } else {
+            saved.findings.extend(node_files::lacking_keys(input, self.progress));
+        }
+    }
+}

@@ -1,0 +1,192 @@
+//! Verifies an input and writes its snapshot, in the order that each kind of output needs.
+
+use std::fs::File;
+
+use super::{FindOrigin, Options};
+use crate::{
+    base::progress::Progress,
+    error::Error,
+    formats::bolt::Db,
+    input::container::{Contents, Known},
+    jobs::{
+        Input,
+        reading::input::of_archive,
+        writing::{Outlet, scratch, verified, write_while_verifying},
+    },
+    keyspace::rewrite::Rewrite,
+    keyspace::snapshot::{self, Digest, Form, Verification},
+};
+
+pub(crate) struct WrittenSnapshot {
+    /// Length of the output in bytes.
+    pub bytes: u64,
+    /// The same before compression.
+    pub snapshot_bytes: u64,
+    pub digest: Option<Digest>,
+    pub file_digest: Option<Digest>,
+}
+
+impl WrittenSnapshot {
+    pub fn plain(bytes: u64, digest: Option<Digest>, file_digest: Option<Digest>) -> Self {
+        Self { bytes, snapshot_bytes: bytes, digest, file_digest }
+    }
+}
+
+/// A temporary snapshot with only the live pages.
+struct CompactedCopy {
+    input: Input,
+    digest: Option<Digest>,
+}
+
+pub(super) struct SnapshotWriter<'s> {
+    pub input: &'s Input,
+    pub db: Db<'s>,
+    pub outlet: &'s Outlet<'s>,
+    pub options: &'s Options,
+    pub progress: &'s dyn Progress,
+}
+
+impl SnapshotWriter<'_> {
+    fn verify_input(&self, scratch_file: Option<&File>) -> Result<Verification, Error> {
+        verified(self.input, &self.input.image(), scratch_file, self.progress)
+    }
+
+    pub fn verify_and_measure(&self) -> Result<(WrittenSnapshot, Verification), Error> {
+        let verification = self.verify_input(None)?;
+
+        let snapshot_bytes = if self.options.compact {
+            let compacted = Rewrite::new(self.db).measure(self.progress)?;
+            Form::Snapshot.len(compacted.size_bytes)
+        } else {
+            snapshot::length(&self.db)
+        };
+
+        Ok((WrittenSnapshot::plain(snapshot_bytes, None, None), verification))
+    }
+
+    /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
+    pub fn write_plain_stream(&self) -> Result<(WrittenSnapshot, Verification), Error> {
+        let Self { input, db, outlet, options, progress } = *self;
+        let verification = self.verify_input(scratch(None).as_ref())?;
+
+        let (written, _) = outlet.write(input, snapshot::length(&db), progress, |stream| {
+            if options.compact {
+                let (compacted, file_digest) =
+                    snapshot::rewrite_to_stream(&Rewrite::new(db), stream, progress)?;
+                Ok(WrittenSnapshot::plain(compacted.bytes, compacted.digest, file_digest))
+            } else {
+                let (copy, file_digest) = snapshot::copy(&db, None, stream, progress)?;
+                Ok(WrittenSnapshot::plain(copy.bytes, Some(copy.digest), file_digest))
+            }
+        })?;
+
+        Ok((written, verification))
+    }
+
+    /// Verifies the input before writing, because the manifest and the index need an intact
+    /// database.
+    pub fn write_compressed(
+        &self,
+        zstd_level: i32,
+        find_origin: FindOrigin<'_>,
+    ) -> Result<(WrittenSnapshot, Verification), Error> {
+        let Self { outlet, options, progress, .. } = *self;
+        let verification = self.verify_input(scratch(None).as_ref())?;
+        let origin = find_origin()?;
+
+        let compacted =
+            if options.compact { Some(self.compact_to_temporary_file()?) } else { None };
+        let input = compacted.as_ref().map_or(self.input, |copy| &copy.input);
+        let verified_hashes = if options.compact { None } else { verification.hashed.as_ref() };
+        let known_digest = match &compacted {
+            Some(copy) => copy.digest,
+            None if verified_hashes.is_some() => snapshot::carried_digest(&input.image(), &self.db),
+            None => None,
+        };
+
+        let db = input.db()?;
+        let (meta_pages, data_pages) = snapshot::parts(&db)?;
+        let contents = if known_digest.is_some() {
+            (Contents::File { bytes: input.bytes(), sha256: None }, verified_hashes.into())
+        } else {
+            (Contents::Database { metas: &meta_pages, pages: data_pages }, Known::Nothing)
+        };
+        let compressed =
+            options.packing.write(zstd_level, (input, origin), contents, outlet, progress)?;
+
+        let written = WrittenSnapshot {
+            bytes: compressed.bytes,
+            snapshot_bytes: snapshot::length(&db),
+            digest: compressed.trailer.or(known_digest),
+            file_digest: compressed.file_digest,
+        };
+        Ok((written, verification))
+    }
+
+    /// The index of a compressed snapshot needs the offsets of the records after the compaction.
+    fn compact_to_temporary_file(&self) -> Result<CompactedCopy, Error> {
+        let path = &self.input.located().path;
+        let reading = &self.options.reading;
+
+        let mut temporary_file = reading.unpacking.spool().map_err(of_archive(path))?;
+        let compacted =
+            snapshot::compact_stream(&Rewrite::new(self.db), &mut temporary_file, self.progress)?;
+        self.input.settle()?;
+
+        let source = temporary_file.source(path, reading.access).map_err(of_archive(path))?;
+        Ok(CompactedCopy { input: Input::of_source(path, source), digest: compacted.digest })
+    }
+
+    /// Verifies the input while writing, because the file gets its name only after both have
+    /// succeeded.
+    pub fn write_plain_file(&self) -> Result<(WrittenSnapshot, Verification), Error> {
+        let scratch_file = scratch(self.outlet.output.file.as_deref());
+
+        if self.options.compact {
+            self.compact_to_output_file(scratch_file.as_ref())
+        } else {
+            self.copy_to_output_file(scratch_file.as_ref())
+        }
+    }
+
+    fn compact_to_output_file(
+        &self,
+        scratch_file: Option<&File>,
+    ) -> Result<(WrittenSnapshot, Verification), Error> {
+        let Outlet { output, read_back, .. } = self.outlet;
+        let rewrite = Rewrite::new(self.db);
+
+        let write = |progress: &dyn Progress| {
+            snapshot::rewrite_to_file(&rewrite, Form::Snapshot, &output.path, *read_back, progress)
+        };
+        let (staged_file, verification) =
+            write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
+        let (compacted, file_digest) = self.input.publish(staged_file?, self.progress)?;
+
+        Ok((WrittenSnapshot::plain(compacted.bytes, compacted.digest, file_digest), verification))
+    }
+
+    fn copy_to_output_file(
+        &self,
+        scratch_file: Option<&File>,
+    ) -> Result<(WrittenSnapshot, Verification), Error> {
+        let Outlet { output, read_back, .. } = self.outlet;
+        let db = &self.db;
+
+        let image = self.input.image();
+        let has_trailing_bytes = image.behind() != 0;
+        let known_digest =
+            if has_trailing_bytes { None } else { snapshot::carried_digest(&image, db) };
+
+        let write = |progress: &dyn Progress| {
+            snapshot::copy_to_file(db, known_digest, &output.path, *read_back, progress)
+        };
+        let (staged_file, verification) =
+            write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
+        let (copy, file_digest) = self.input.publish(staged_file?, self.progress)?;
+
+        // With a known digest, the output equals the input.
+        let file_digest = file_digest.or(verification.file_digest);
+        Ok((WrittenSnapshot::plain(copy.bytes, Some(copy.digest), file_digest), verification))
+    }
+}
