@@ -3,21 +3,18 @@
 mod checked;
 mod handover;
 mod outlined;
-mod running;
 #[cfg(test)]
 mod tests;
+mod writer;
 
-use std::{
-    cell::Cell,
-    path::{Path, PathBuf},
-};
+use std::path::{Path, PathBuf};
 
 use serde::{Serialize, Serializer};
 
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
 pub(crate) use self::handover::{Handover, old_wal_dir};
-use self::running::Restoring;
+use self::writer::{DataDirWriter, VerifiedDraft};
 use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::{ClusterId, MemberId},
@@ -37,7 +34,7 @@ use crate::{
     keyspace::schema::{Store, members},
     keyspace::snapshot::Verification,
     recovery::diagnose::stray_warnings,
-    recovery::restore::{self, Member, Plan},
+    recovery::restore::{self, Member, Outcome, Plan},
     recovery::voters::Stored,
 };
 
@@ -47,7 +44,8 @@ use crate::{
 pub struct Options {
     /// How the input is read: [`member::Options`].
     pub reading: member::Options,
-    /// The new cluster, its data dirs, and which parts of the input they contain: [`restore::Options`].
+    /// The new cluster, its data dirs, and which parts of the input they contain:
+    /// [`restore::Options`].
     pub plan: restore::Options,
     /// Whether to skip the digest check of a snapshot. The structure is always verified.
     pub skip_hash_check: bool,
@@ -62,13 +60,14 @@ pub struct Options {
 pub struct Restored {
     /// Whether this was a dry run, which writes nothing.
     pub dry_run: bool,
-    /// The members that got a data dir. If there is only one, JSON has its fields next to the list too.
-    #[serde(flatten, serialize_with = "one_and_all")]
+    /// The members that got a data dir. If there is only one, JSON has its fields next to the list
+    /// too.
+    #[serde(flatten, serialize_with = "serialize_data_dirs")]
     pub restored: Vec<DataDir>,
     /// Id of the new cluster.
     pub cluster_id: ClusterId,
     /// All members of the new cluster.
-    #[serde(serialize_with = "members_json")]
+    #[serde(serialize_with = "serialize_members")]
     pub members: Vec<Member>,
     /// Latest revision of the new store.
     pub revision: i64,
@@ -102,7 +101,8 @@ pub struct Restored {
     pub findings: Vec<Finding>,
     /// The owner of the created files.
     pub owner: Owner,
-    /// If the input has more voters than the new cluster has members: these voters, as `name=url,…`.
+    /// If the input has more voters than the new cluster has members: these voters, as
+    /// `name=url,…`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub old_cluster: Option<String>,
     /// Length of each member's db in bytes.
@@ -117,9 +117,9 @@ pub struct Restored {
 }
 
 impl Restored {
-    /// Warns if the log of the input was in `old`, outside a member dir.
-    pub(crate) fn warn_of_wal_dir(&mut self, old: Option<&Path>) {
-        self.findings.extend(old_wal_dir(old, &self.restored));
+    /// Warns if the WAL of the input was outside a member dir.
+    pub(crate) fn warn_of_wal_dir(&mut self, input_wal_dir: Option<&Path>) {
+        self.findings.extend(old_wal_dir(input_wal_dir, &self.restored));
     }
 }
 
@@ -138,8 +138,8 @@ pub struct DataDir {
     /// The directory of the member's WAL.
     #[serde(serialize_with = "json::path")]
     pub wal_dir: PathBuf,
-    /// The command that starts the member, one element per argument. Its client URLs are those of the old member with this
-    /// name or address, if the input lists one.
+    /// The command that starts the member, one element per argument. Its client URLs are those of
+    /// the old member with this name or address, if the input lists one.
     pub start: Vec<String>,
 }
 
@@ -153,12 +153,13 @@ pub struct OrphanLeases {
     pub keys: Vec<Orphan>,
 }
 
-/// Verifies the input at `path` and creates the data dirs. Each directory appears only when it is complete.
+/// Verifies the input at `path` and creates the data dirs. Each directory appears only when it is
+/// complete.
 ///
 /// # Errors
-/// If the input is damaged, cannot be read or changes meanwhile, if the options do not describe a valid cluster or ask
-/// for something that the input does not contain, or if a data dir cannot be created. [`verify`](crate::jobs::backup::verify::verify)
-/// lists what is damaged.
+/// If the input is damaged, cannot be read or changes meanwhile, if the options do not describe a
+/// valid cluster or ask for something that the input does not contain, or if a data dir cannot be
+/// created. [`verify`](crate::jobs::backup::verify::verify) lists what is damaged.
 pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
     restore_adjusted(path, options, progress, |_, _| ())
 }
@@ -168,37 +169,66 @@ pub(super) fn restore_adjusted(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    adjust: impl FnOnce(&Input, &mut Plan),
+    adjust_plan: impl FnOnce(&Input, &mut Plan),
 ) -> Result<Restored, Error> {
-    let mut plan = restore_plan(&sources(path, &options.reading), &options.plan, progress)?;
-    // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are left out stay off that disk.
-    let first_db =
-        plan.first_db().filter(|_| !plan.selects() && !plan.contents.compact && !options.dry_run);
-    let directory = first_db.map(|db| existing_above(&db).to_path_buf());
-    let confirm = if options.skip_hash_check { Confirm::Tree } else { Confirm::Digest };
-    let wanted = Wanted { values: !options.dry_run, confirm, ..Wanted::default() };
-    let unpack =
-        if plan.is_copy() { Unpack::Pages(directory) } else { Unpack::Outline(wanted, directory) };
-    let reading = options.reading.at_revision(plan.contents.revision.unwrap_or_default());
-    Input::work_on(path, &reading.needing(unpack), progress, |input| {
+    let input_paths = sources(path, &options.reading);
+    let mut plan = restore_plan(&input_paths, &options.plan, progress)?;
+    let reading = reading_options_for_plan(&plan, options);
+
+    let result = Input::work_on(path, &reading, progress, |input| {
         input.require_sound(&options.reading, progress)?;
-        let strays = stray_warnings(input, reading.access, progress)?;
-        adjust(input, &mut plan);
+        let unused_file_warnings = stray_warnings(input, reading.access, progress)?;
+
+        adjust_plan(input, &mut plan);
         let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
-        restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
-        restored.findings.extend(findings_on_disk(input));
-        restored.findings.extend(restored.state.findings_beside_wal().into_iter().chain(strays));
-        restored.findings.extend(missing_checksum(path, options, &restored));
+
+        add_input_findings(&mut restored, path, input, options, unused_file_warnings);
         Ok(restored)
-    })
-    .map_err(|error| name_newest(error, &options.reading, progress))
+    });
+    result.map_err(|error| name_newest(error, &options.reading, progress))
+}
+
+fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
+    // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
+    // left out stay off that disk.
+    let may_unpack_beside_db = !plan.selects() && !plan.contents.compact && !options.dry_run;
+    let unpack_dir = match plan.first_db() {
+        Some(db_path) if may_unpack_beside_db => Some(existing_above(&db_path).to_path_buf()),
+        _ => None,
+    };
+
+    let unpack = if plan.is_copy() {
+        Unpack::Pages(unpack_dir)
+    } else {
+        let confirm = if options.skip_hash_check { Confirm::Tree } else { Confirm::Digest };
+        let wanted = Wanted { values: !options.dry_run, confirm, ..Wanted::default() };
+        Unpack::Outline(wanted, unpack_dir)
+    };
+
+    let revision = plan.contents.revision.unwrap_or_default();
+    options.reading.at_revision(revision).needing(unpack)
+}
+
+fn add_input_findings(
+    restored: &mut Restored,
+    path: &Path,
+    input: &Input,
+    options: &Options,
+    unused_file_warnings: Vec<Finding>,
+) {
+    restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
+    restored.findings.extend(findings_on_disk(input));
+    restored.findings.extend(restored.state.findings_beside_wal());
+    restored.findings.extend(unused_file_warnings);
+    restored.findings.extend(missing_checksum_note(path, options, restored));
 }
 
 /// A snapshot that was truncated just before its checksum looks like a db file. A caller that has
 /// used etcdutl relies on its refusal.
-fn missing_checksum(path: &Path, options: &Options, restored: &Restored) -> Option<Finding> {
+fn missing_checksum_note(path: &Path, options: &Options, restored: &Restored) -> Option<Finding> {
     let is_file = !path.is_dir() && !restored.state.db_alone && restored.state.report.is_none();
-    if !is_file || options.skip_hash_check || restored.checked != [InputCheck::Structure] {
+    let was_only_structure_checked = restored.checked == [InputCheck::Structure];
+    if !is_file || options.skip_hash_check || !was_only_structure_checked {
         return None;
     }
 
@@ -233,25 +263,70 @@ pub(crate) fn restore_input(
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
     let handover = Handover::new((input, &options.reading), &store, (plan, &options.plan), known)?;
-    let v2 = input.v2();
-    let restoring = Restoring { input, plan, options, known: known.verification, progress };
-    // An unpacked input gets new meta pages and loses its digest. The pages of `store` stay as they are.
-    let committed = input.committed();
-    let checks =
-        known.checks.cloned().unwrap_or_else(|| InputChecks::of(input, options.skip_hash_check));
-    let state = StateRead::of(input);
-    let is_unraised_kubernetes = Cell::new(false);
-    let (outcome, verification, findings) = restoring.run(|outcome| {
-        is_unraised_kubernetes.set(handover.is_unraised_kubernetes()?);
-        handover.warnings(outcome)
-    })?;
+    let input_summary = InputSummary::read(input, options, known);
+
+    let writer =
+        DataDirWriter { input, plan, options, known_verification: known.verification, progress };
+    let VerifiedDraft { prepared, draft, verification } = writer.verify_input_and_write_draft()?;
+    let staged = writer.finish_data_dirs(&prepared, draft)?;
+
+    // These read the input, so they run before its last check and before anything gets its name.
+    let is_unraised_kubernetes = handover.is_unraised_kubernetes()?;
+    let warnings = handover.warnings(staged.outcome())?;
+
+    input.settle()?;
+    let outcome = staged.publish(progress)?;
+
+    let finished = FinishedRestore { outcome, verification, warnings, is_unraised_kubernetes };
+    Ok(describe_restore(finished, input_summary, handover, plan, options))
+}
+
+/// Must be read before anything is written: an unpacked input then gets new meta pages and loses
+/// its checksum. Its other pages stay as they are.
+struct InputSummary {
+    v2_store: Summary,
+    committed: Committed,
+    checks: InputChecks,
+    state: StateRead,
+}
+
+impl InputSummary {
+    fn read(input: &Input, options: &Options, known: &Known<'_>) -> Self {
+        Self {
+            v2_store: input.v2(),
+            committed: input.committed(),
+            checks: match known.checks {
+                Some(checks) => checks.clone(),
+                None => InputChecks::of(input, options.skip_hash_check),
+            },
+            state: StateRead::of(input),
+        }
+    }
+}
+
+struct FinishedRestore {
+    outcome: Outcome,
+    verification: Verification,
+    warnings: Vec<Finding>,
+    is_unraised_kubernetes: bool,
+}
+
+fn describe_restore(
+    finished: FinishedRestore,
+    input: InputSummary,
+    handover: Handover<'_>,
+    plan: &Plan,
+    options: &Options,
+) -> Restored {
+    let FinishedRestore { outcome, verification, warnings, is_unraised_kubernetes } = finished;
     let removed = Removed {
         records: outcome.records_removed,
         keys: outcome.cut.keys_dropped,
         leases: outcome.cut.leases_dropped,
         alarms: outcome.alarms_cleared,
     };
-    Ok(Restored {
+
+    Restored {
         dry_run: options.dry_run,
         restored: handover.data_dirs(&outcome),
         cluster_id: plan.cluster.id,
@@ -260,21 +335,21 @@ pub(crate) fn restore_input(
         keys: outcome.cut.keys_kept.or(verification.live_keys).unwrap_or_default(),
         source_revision: outcome.source_revision,
         compact_revision: outcome.compact_revision,
-        entries_replayed: state.entries_applied().unwrap_or_default(),
-        committed,
-        v2,
-        verified: checks.sentence(),
-        checked: checks.list(),
+        entries_replayed: input.state.entries_applied().unwrap_or_default(),
+        committed: input.committed,
+        v2: input.v2_store,
+        verified: input.checks.describe(),
+        checked: input.checks.to_vec(),
         removed,
         orphan_leases: orphan_leases(plan, outcome.cut.orphans),
         planned: Planned::new(outcome.files, outcome.space),
-        findings,
+        findings: warnings,
         owner: plan.effective_owner(),
         old_cluster: handover.old_cluster,
         db_bytes: outcome.db_bytes,
-        is_unraised_kubernetes: is_unraised_kubernetes.get(),
-        state,
-    })
+        is_unraised_kubernetes,
+        state: input.state,
+    }
 }
 
 fn orphan_leases(plan: &Plan, keys: Vec<Orphan>) -> Option<OrphanLeases> {
@@ -282,26 +357,31 @@ fn orphan_leases(plan: &Plan, keys: Vec<Orphan>) -> Option<OrphanLeases> {
     (!keys.is_empty()).then_some(OrphanLeases { treatment, keys })
 }
 
-fn one_and_all<S: Serializer>(restored: &[DataDir], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_data_dirs<S: Serializer>(
+    data_dirs: &[DataDir],
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
-    struct Json<'r> {
+    struct DataDirsJson<'r> {
         #[serde(flatten)]
-        one: Option<&'r DataDir>,
+        only_data_dir: Option<&'r DataDir>,
         restored: &'r [DataDir],
     }
-    let one = if let [one] = restored { Some(one) } else { None };
-    Json { one, restored }.serialize(serializer)
+
+    let only_data_dir = if let [data_dir] = data_dirs { Some(data_dir) } else { None };
+    DataDirsJson { only_data_dir, restored: data_dirs }.serialize(serializer)
 }
 
-fn members_json<S: Serializer>(members: &[Member], serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_members<S: Serializer>(members: &[Member], serializer: S) -> Result<S::Ok, S::Error> {
     #[derive(Serialize)]
-    struct Json<'m> {
+    struct MemberJson<'m> {
         id: MemberId,
         name: &'m str,
         #[serde(rename = "peerURLs")]
         peer_urls: &'m [String],
     }
-    serializer.collect_seq(members.iter().map(|member| Json {
+
+    serializer.collect_seq(members.iter().map(|member| MemberJson {
         id: member.id,
         name: &member.name,
         peer_urls: &member.peer_urls,

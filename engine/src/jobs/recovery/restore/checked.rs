@@ -33,12 +33,11 @@ pub enum InputCheck {
     OldestAgainstWal,
 }
 
-/// The checks that ran.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct InputChecks {
-    ran: BTreeSet<InputCheck>,
+    performed: BTreeSet<InputCheck>,
     sha256: Option<Digest>,
-    source: Source,
+    source: ValueSource,
     /// Whether the data was compared with other inputs, which may have some of its records.
     has_other_inputs: bool,
     /// Whether a WAL has records whose checksums fail. They were not applied.
@@ -49,7 +48,7 @@ pub(crate) struct InputChecks {
 
 /// Where the restored values come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum Source {
+enum ValueSource {
     /// One db or snapshot, with any entries after it.
     #[default]
     File,
@@ -58,60 +57,81 @@ enum Source {
     /// The WAL alone.
     Wal,
     /// The intact parts of several damaged files.
-    Parts,
+    DamagedFiles,
 }
 
 impl InputChecks {
     /// The checks that ran when `input` was opened and verified.
     pub fn of(input: &Opened, skips_sha256: bool) -> Self {
         let mut checks = Self::default();
-        checks.ran.insert(InputCheck::Structure);
         checks.note_wal_of(input);
-        checks.has_own_wal = input.located().member.is_some()
-            && input.wal().is_some_and(|wal| wal.last_index.is_some());
+
+        let is_data_dir = input.located().member.is_some();
+        checks.has_own_wal = is_data_dir && input.wal().is_some_and(|wal| wal.last_index.is_some());
+
+        checks.record_source_and_sha256(input, skips_sha256);
+        checks.record_performed_checks(input);
+        checks
+    }
+
+    fn record_source_and_sha256(&mut self, input: &Opened, skips_sha256: bool) {
+        let is_from_wal_alone = input.report().is_some_and(|replay| replay.base == Base::Empty);
         match input.db_on_disk() {
-            DbOnDisk::Replaced(_) if input.report().is_some_and(|it| it.base == Base::Empty) => {
-                checks.source = Source::Wal;
-            }
+            DbOnDisk::Replaced(_) if is_from_wal_alone => self.source = ValueSource::Wal,
             DbOnDisk::Replaced(_) => {}
-            DbOnDisk::Continued(file) => checks.sha256 = file.sha256,
-            DbOnDisk::Unchanged => match input.image().trailer() {
-                Trailer::Present(digest) if !skips_sha256 => checks.sha256 = Some(digest),
-                _ if skips_sha256 => checks.source = Source::UncheckedFile,
-                _ => {}
-            },
+            DbOnDisk::Continued(file) => self.sha256 = file.sha256,
+            DbOnDisk::Unchanged if skips_sha256 => self.source = ValueSource::UncheckedFile,
+            DbOnDisk::Unchanged => {
+                if let Trailer::Present(sha256) = input.image().trailer() {
+                    self.sha256 = Some(sha256);
+                }
+            }
         }
+
         if let Some(outline) = input.outline() {
-            checks.sha256 = outline.original(input.bytes()).digest.or(checks.sha256);
+            let uncompressed_snapshot = outline.original(input.bytes());
+            self.sha256 = uncompressed_snapshot.digest.or(self.sha256);
         }
-        if checks.sha256.is_some() || input.is_continuous_archive() {
-            checks.ran.insert(InputCheck::Sha256);
+    }
+
+    fn record_performed_checks(&mut self, input: &Opened) {
+        self.performed.insert(InputCheck::Structure);
+
+        if self.sha256.is_some() || input.is_continuous_archive() {
+            self.performed.insert(InputCheck::Sha256);
         }
         if input.unpacked().is_some_and(|unpacked| unpacked.manifest.is_some()) {
-            checks.ran.insert(InputCheck::ChunkChecksums);
+            self.performed.insert(InputCheck::ChunkChecksums);
         }
         if input.has_applied_deltas() {
-            checks.ran.insert(InputCheck::DeltaChecksums);
+            self.performed.insert(InputCheck::DeltaChecksums);
         }
-        if input.report().is_some() || input.is_continuous_archive() {
-            checks.ran.insert(InputCheck::WalChecksums);
+
+        let is_wal_applied = input.report().is_some();
+        if is_wal_applied || input.is_continuous_archive() {
+            self.performed.insert(InputCheck::WalChecksums);
         }
-        checks.ran.extend(input.wal_comparison.get().map(|comparison| match comparison {
-            WalComparison::Whole => InputCheck::AgainstWal,
-            WalComparison::Newest => InputCheck::NewestAgainstWal,
-            WalComparison::Oldest => InputCheck::OldestAgainstWal,
-        }));
-        checks
+        if let Some(comparison) = input.wal_comparison.get() {
+            self.performed.insert(match comparison {
+                WalComparison::Whole => InputCheck::AgainstWal,
+                WalComparison::Newest => InputCheck::NewestAgainstWal,
+                WalComparison::Oldest => InputCheck::OldestAgainstWal,
+            });
+        }
     }
 
     /// The checks of data that was joined from damaged files.
     pub fn of_parts() -> Self {
-        Self { ran: [InputCheck::Structure].into(), source: Source::Parts, ..Self::default() }
+        Self {
+            performed: [InputCheck::Structure].into(),
+            source: ValueSource::DamagedFiles,
+            ..Self::default()
+        }
     }
 
     /// Records that entries of another input's WAL were applied.
     pub fn add_wal(&mut self) {
-        self.ran.insert(InputCheck::WalChecksums);
+        self.performed.insert(InputCheck::WalChecksums);
     }
 
     /// Records whether the WAL of `input` is damaged.
@@ -124,28 +144,31 @@ impl InputChecks {
         self.has_other_inputs = true;
     }
 
-    pub fn list(&self) -> Vec<InputCheck> {
-        self.ran.iter().copied().collect()
+    pub fn to_vec(&self) -> Vec<InputCheck> {
+        self.performed.iter().copied().collect()
     }
 
     /// Lists the checks, and says which damage none of them would notice.
-    pub fn sentence(&self) -> String {
-        let is_one_file = self.ran.last() == Some(&InputCheck::Structure);
-        if let Some(digest) = self.sha256.filter(|_| is_one_file) {
-            return format!("sha256 {digest} and structure: every byte is as it was when saved");
+    pub fn describe(&self) -> String {
+        // The checks of deltas and of a WAL sort after `Structure`.
+        let is_single_file = self.performed.last() == Some(&InputCheck::Structure);
+        if is_single_file && let Some(sha256) = self.sha256 {
+            return format!("sha256 {sha256} and structure: every byte is as it was when saved");
         }
-        let checks = listed(self.ran.iter().map(|check| self.name(*check)), self.ran.len());
-        match self.blind_spot() {
-            Some(blind_spot) => format!("{checks}. {blind_spot}"),
+
+        let descriptions = self.performed.iter().map(|check| self.describe_check(*check));
+        let checks = listed(descriptions, self.performed.len());
+        match self.undetectable_damage() {
+            Some(caveat) => format!("{checks}. {caveat}"),
             None => checks,
         }
     }
 
-    fn name(&self, check: InputCheck) -> &'static str {
+    fn describe_check(&self, check: InputCheck) -> &'static str {
         match (check, self.source) {
             (InputCheck::Sha256, _) => "the snapshot's SHA-256 checksum",
             (InputCheck::ChunkChecksums, _) => "the checksums of the compressed file",
-            (InputCheck::Structure, Source::Wal | Source::Parts) => {
+            (InputCheck::Structure, ValueSource::Wal | ValueSource::DamagedFiles) => {
                 "the structure of the rebuilt db"
             }
             (InputCheck::Structure, _) => "the structure of the db",
@@ -162,26 +185,25 @@ impl InputChecks {
         }
     }
 
-    fn blind_spot(&self) -> Option<&'static str> {
-        let has = |check| self.ran.contains(&check);
-        if has(InputCheck::Sha256) || has(InputCheck::AgainstWal) {
+    fn undetectable_damage(&self) -> Option<&'static str> {
+        let are_all_values_checked = self.performed.contains(&InputCheck::Sha256)
+            || self.performed.contains(&InputCheck::AgainstWal)
+            || self.source == ValueSource::Wal;
+        if are_all_values_checked {
             return None;
         }
-        Some(match self.source {
-            Source::Wal => return None,
-            _ if self.has_other_inputs || self.source == Source::Parts => {
-                "A changed value may go undetected unless another file contains an intact copy"
-            }
-            _ if self.has_own_wal => {
-                "A changed value may go undetected unless the WAL contains an intact copy"
-            }
-            _ if has(InputCheck::ChunkChecksums) => {
-                "A value that changed before the file was compressed would go unnoticed"
-            }
-            Source::UncheckedFile => {
-                "The SHA-256 checksum was not verified, so a changed value can go unnoticed"
-            }
-            _ => "The db has no SHA-256 checksum, so a changed value can go unnoticed",
-        })
+
+        let caveat = if self.has_other_inputs || self.source == ValueSource::DamagedFiles {
+            "A changed value may go undetected unless another file contains an intact copy"
+        } else if self.has_own_wal {
+            "A changed value may go undetected unless the WAL contains an intact copy"
+        } else if self.performed.contains(&InputCheck::ChunkChecksums) {
+            "A value that changed before the file was compressed would go unnoticed"
+        } else if self.source == ValueSource::UncheckedFile {
+            "The SHA-256 checksum was not verified, so a changed value can go unnoticed"
+        } else {
+            "The db has no SHA-256 checksum, so a changed value can go unnoticed"
+        };
+        Some(caveat)
     }
 }

@@ -1,4 +1,5 @@
-//! The checks, warnings and start commands of every job that makes a new cluster from an old one's data.
+//! The checks, warnings and start commands of every job that makes a new cluster from an old one's
+//! data.
 
 use std::path::Path;
 
@@ -21,11 +22,11 @@ pub(crate) struct Handover<'h> {
     store: &'h Store<'h>,
     plan: &'h Plan,
     options: &'h restore::Options,
-    members: Vec<members::Member>,
-    origin: Option<ClusterId>,
+    old_members: Vec<members::Member>,
+    old_cluster_id: Option<ClusterId>,
     highest_revision: i64,
     quota_bytes: Option<u64>,
-    findings: Vec<Finding>,
+    plan_warnings: Vec<Finding>,
     /// If the new cluster has fewer members: the old voters, as `name=url,…`.
     pub old_cluster: Option<String>,
 }
@@ -41,110 +42,151 @@ impl<'h> Handover<'h> {
         (plan, options): (&'h Plan, &'h restore::Options),
         known: &Known<'_>,
     ) -> Result<Self, Error> {
-        let old = members::members(store).map_err(|error| input.explain(error))?.records;
+        let members_in_db = members::members(store).map_err(|error| input.explain(error))?.records;
         if matches!(options.target, Target::All { .. }) {
-            check_names(plan, &old)?;
+            refuse_merging_old_members(plan, &members_in_db)?;
         }
+
         let (meta, _) = MetaRecords::read(store).map_err(|error| input.explain(error))?;
-        let stored = known.stored.cloned().unwrap_or_else(|| Stored::of_db(old.clone(), &meta));
-        let (dropped, old_cluster) = restore::dropped_members(plan, &stored.decided()).unzip();
-        let (located, parent) = (input.located(), plan.targets().last().map(existing_above));
-        let old_dir =
-            Some(located.path.as_path()).filter(|dir| located.member.is_some() && dir.is_dir());
-        let other_owner = plan.other_owner(&Vec::from_iter(parent.into_iter().chain(old_dir)));
-        let archived = input.archived().map_or(0, |it| it.highest);
+        let old_membership = match known.stored {
+            Some(membership) => membership.clone(),
+            None => Stored::of_db(members_in_db.clone(), &meta),
+        };
+        let (dropped_members_warning, old_cluster) =
+            restore::dropped_members(plan, &old_membership.decided()).unzip();
+
+        let mut plan_warnings = Vec::from_iter(dropped_members_warning);
+        plan_warnings.extend(different_owner_warning(input, plan));
+
+        let highest_archived_revision = input.archived().map_or(0, |archived| archived.highest);
         Ok(Self {
             store,
             plan,
             options,
-            members: known.members.map_or(old, <[_]>::to_vec),
-            origin: input.raft_identity(reading).map(|identity| identity.cluster),
-            highest_revision: known.highest_revision.max(archived),
+            old_members: known.members.map_or(members_in_db, <[_]>::to_vec),
+            old_cluster_id: input.raft_identity(reading).map(|identity| identity.cluster),
+            highest_revision: known.highest_revision.max(highest_archived_revision),
             quota_bytes: known.quota_bytes,
-            findings: dropped.into_iter().chain(other_owner).collect(),
+            plan_warnings,
             old_cluster,
         })
     }
 
     /// The warnings to read before the new cluster starts.
     pub fn warnings(&self, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
-        let more = warnings_with_highest(
+        let data_warnings = warnings_with_highest(
             self.store,
             self.plan,
             outcome,
-            self.origin,
+            self.old_cluster_id,
             self.highest_revision,
         )?;
-        Ok(self.findings.iter().cloned().chain(more).collect())
+        Ok(self.plan_warnings.iter().cloned().chain(data_warnings).collect())
     }
 
     pub fn is_unraised_kubernetes(&self) -> Result<bool, Error> {
-        Ok(self.plan.bump_revision == 0 && is_kubernetes(self.store)?)
+        Ok(self.plan.bump_revision == 0 && is_kubernetes_store(self.store)?)
     }
 
     pub fn data_dirs(&self, outcome: &Outcome) -> Vec<DataDir> {
-        let start = restore::start_with_quota(
+        let start_commands = restore::start_with_quota(
             self.plan,
             self.options,
             outcome,
-            &self.members,
+            &self.old_members,
             self.quota_bytes,
         );
-        let data_dirs = self.plan.members.iter().zip(start).map(|(one, start)| DataDir {
-            name: one.member.name.clone(),
-            member_id: one.member.id,
-            data_dir: one.data_dir.clone(),
-            wal_dir: one.wal_dir(),
-            start,
-        });
-        data_dirs.collect()
+
+        let mut data_dirs = Vec::new();
+        for (planned, start_command) in self.plan.members.iter().zip(start_commands) {
+            data_dirs.push(DataDir {
+                name: planned.member.name.clone(),
+                member_id: planned.member.id,
+                data_dir: planned.data_dir.clone(),
+                wal_dir: planned.wal_dir(),
+                start: start_command,
+            });
+        }
+        data_dirs
     }
 }
 
-/// Warns if the log of the input was in `old`, outside a member dir.
-pub(crate) fn old_wal_dir(old: Option<&Path>, restored: &[DataDir]) -> Option<Finding> {
-    let (old, new) = old.filter(|old| !old.ends_with("member/wal")).zip(restored.first())?;
-    let or_none = match new.wal_dir.ends_with("member/wal") {
-        true => ", or remove the wal-dir setting",
-        false => "",
-    };
+fn different_owner_warning(input: &Input, plan: &Plan) -> Option<Finding> {
+    let parent_of_new_data_dir = plan.targets().last().map(existing_above);
+    let mut dirs_to_compare = Vec::from_iter(parent_of_new_data_dir);
+
+    let located = input.located();
+    let is_input_a_data_dir = located.member.is_some() && located.path.is_dir();
+    if is_input_a_data_dir {
+        dirs_to_compare.push(&located.path);
+    }
+
+    plan.other_owner(&dirs_to_compare)
+}
+
+/// Warns if the WAL of the input was outside a member dir.
+pub(crate) fn old_wal_dir(input_wal_dir: Option<&Path>, restored: &[DataDir]) -> Option<Finding> {
+    let is_default_location = |wal_dir: &Path| wal_dir.ends_with("member/wal");
+
+    let input_wal_dir = input_wal_dir?;
+    if is_default_location(input_wal_dir) {
+        return None;
+    }
+
+    let new_wal_dir = &restored.first()?.wal_dir;
+    let alternative =
+        if is_default_location(new_wal_dir) { ", or remove the wal-dir setting" } else { "" };
     let message = format!(
         "the WAL was in {}. etcd would reapply that WAL to the new db and serve incorrect values. On every node, move the old WAL dir away. \
-         Then move the member's new WAL dir, such as {}, into its place{or_none}",
-        old.display(),
-        new.wal_dir.display()
+         Then move the member's new WAL dir, such as {}, into its place{alternative}",
+        input_wal_dir.display(),
+        new_wal_dir.display()
     );
     Some(Finding::warning(Code::OldWalDir, Place::File, message))
 }
 
-/// Whether a verified store has the objects that an API server writes first. Few clusters ever change them all, so they stay among
-/// the oldest records, and a restore need not read the others twice.
-fn is_kubernetes(store: &Store<'_>) -> Result<bool, Error> {
-    const OLDEST: usize = 5000;
-    const FIRST: [&[u8]; 3] = [
+/// Whether a verified store has the objects that an API server writes first. Few clusters ever
+/// change them all, so they stay among the oldest records, and a restore need not read the others
+/// twice.
+fn is_kubernetes_store(store: &Store<'_>) -> Result<bool, Error> {
+    const RECORDS_TO_SEARCH: usize = 5000;
+    const BOOTSTRAP_KEY_SUFFIXES: [&[u8]; 3] = [
         b"/namespaces/default",
         b"/namespaces/kube-public",
         b"/priorityclasses/system-node-critical",
     ];
-    let parts = store.bucket(bucket::KEY)?.map(|keys| keys.subtrees(1)).unwrap_or_default();
-    let oldest = parts.iter().flat_map(|part| part.items().flatten()).take(OLDEST);
-    let mut records = oldest.filter_map(|item| Record::decode(&item).ok());
-    Ok(records.any(|record| FIRST.iter().any(|end| record.kv.key.ends_with(end))))
+    let is_bootstrap_key =
+        |key: &[u8]| BOOTSTRAP_KEY_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
+
+    let Some(key_bucket) = store.bucket(bucket::KEY)? else { return Ok(false) };
+    let subtrees = key_bucket.subtrees(1);
+    let mut oldest_records = subtrees
+        .iter()
+        .flat_map(|subtree| subtree.items().flatten())
+        .take(RECORDS_TO_SEARCH)
+        .filter_map(|item| Record::decode(&item).ok());
+
+    Ok(oldest_records.any(|record| is_bootstrap_key(record.kv.key)))
 }
 
-/// Refuses to make one member of several old ones. `--initial-cluster` gives all URLs with the same name to one member,
+/// `--initial-cluster` gives all URLs with the same name to one member,
 /// but the nodes of the old members would each start a cluster of their own with its data dir.
-fn check_names(plan: &Plan, old: &[members::Member]) -> Result<(), Error> {
-    for member in &plan.cluster.members {
-        let is_own = |url: &String| member.peer_urls.contains(url);
-        // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same URLs.
-        let owners = old.iter().map(|one| &one.peer_urls).filter(|urls| urls.iter().any(is_own));
-        let owners = owners.collect_set().len();
-        if owners > 1 {
+fn refuse_merging_old_members(plan: &Plan, old_members: &[members::Member]) -> Result<(), Error> {
+    for new_member in &plan.cluster.members {
+        // A restore by etcd 3.4 leaves the old members in the db, beside new ones with the same
+        // URLs.
+        let overlapping_url_lists = old_members
+            .iter()
+            .map(|old_member| &old_member.peer_urls)
+            .filter(|urls| urls.iter().any(|url| new_member.peer_urls.contains(url)))
+            .collect_set();
+
+        let old_member_count = overlapping_url_lists.len();
+        if old_member_count > 1 {
             let message = format!(
-                "{:?} has the URLs {} in the initial cluster, but these URLs belonged to {owners} members: use a separate name for each member",
-                member.name,
-                member.peer_urls.join(" and "),
+                "{:?} has the URLs {} in the initial cluster, but these URLs belonged to {old_member_count} members: use a separate name for each member",
+                new_member.name,
+                new_member.peer_urls.join(" and "),
             );
             return Err(Cause::Option(message.into()).into());
         }

@@ -2,12 +2,12 @@
 
 use std::{io, path::Path};
 
-use super::running::Restoring;
+use super::writer::DataDirWriter;
 use crate::{
     base::parallel,
     base::{limits::Limits, source::Source, staging::IoError},
     error::Error,
-    formats::bolt::{Db, check::used_pages},
+    formats::bolt::{Db, Item, check::used_pages},
     input::in_place::Outline,
     jobs::{reading::input::of_archive, writing::restore_error},
     keyspace::mvcc::{self, Record, ValueForm, abridged::Value},
@@ -16,88 +16,127 @@ use crate::{
     recovery::restore::{Draft, Prepared},
 };
 
-impl Restoring<'_> {
+impl DataDirWriter<'_> {
     /// Writes and syncs the first db of `draft`.
-    pub(super) fn write_outlined(
+    pub(super) fn write_db_from_compressed_snapshot(
         &self,
         outline: &Outline,
         prepared: &Prepared<'_, '_>,
         draft: &mut Draft,
     ) -> Result<(), Error> {
-        let (values, progress) = (self.input.values(), self.progress);
-        let has_adopted = draft.has_adopted;
-        let begun = prepared.write_around(draft, &|record| values.complete(record), progress);
-        let Some((layout, file, path)) = begun.map_err(restore_error)? else { return Ok(()) };
-        let failed = |error| IoError::at("write", path)(error);
-        if !outline.ahead.as_ref().is_some_and(|ahead| has_adopted && ahead.has(&layout)) {
-            let filling = Filling::new(&layout, file).ok_or_else(|| {
-                failed(io::Error::other(
-                    "the records overlap in the output file, or there are too many records",
-                ))
-            })?;
-            outline.fill(&filling, progress).map_err(of_archive(&self.input.located().path))?;
-            filling.finish().map_err(failed)?;
+        let Self { input, progress, .. } = *self;
+        let values = input.values();
+        let reuses_prewritten_file = draft.has_adopted;
+
+        let db_without_values = prepared
+            .write_around(draft, &|record| values.complete(record), progress)
+            .map_err(restore_error)?;
+        let Some((layout, db_file, db_path)) = db_without_values else { return Ok(()) };
+        let write_error = |error| IoError::at("write", db_path)(error);
+
+        let prewritten = outline.ahead.as_ref();
+        let are_values_in_place =
+            reuses_prewritten_file && prewritten.is_some_and(|prewritten| prewritten.has(&layout));
+        if !are_values_in_place {
+            let Some(value_writer) = Filling::new(&layout, db_file) else {
+                let message =
+                    "the records overlap in the output file, or there are too many records";
+                return Err(write_error(io::Error::other(message)).into());
+            };
+            outline.fill(&value_writer, progress).map_err(of_archive(&input.located().path))?;
+            value_writer.finish().map_err(write_error)?;
         }
-        layout.write_own(file).map_err(failed)?;
+
+        layout.write_own(db_file).map_err(write_error)?;
         drop(layout);
-        self.read_back(path, || {
-            outline.ahead.iter().try_for_each(|ahead| ahead.wait())?;
-            file.sync_all()
+
+        self.read_back_while_syncing(db_path, || {
+            if let Some(prewritten) = prewritten {
+                prewritten.wait()?;
+            }
+            db_file.sync_all()
         })
     }
 
-    /// Checks the pages of the new db and compares its records with the outline, during its `sync`.
-    fn read_back(
+    fn read_back_while_syncing(
         &self,
-        path: &Path,
+        db_path: &Path,
         sync: impl FnOnce() -> io::Result<()> + Send,
     ) -> Result<(), Error> {
-        let (old, source) = (self.input.db()?, Source::open(path, self.options.reading.access)?);
-        let (is_sound, synced) = std::thread::scope(|scope| {
-            let sync = scope.spawn(sync);
-            let is_sound =
-                Db::from_bytes(source.bytes(), Limits::default()).map_or(Ok(false), |new| {
-                    let (used, is_part) = parallel::join(
-                        || used_pages(&new, self.progress),
-                        || is_part_of(&new, &old),
-                    );
-                    used.map(|used| used.is_some() && matches!(is_part, Ok(true)))
-                });
-            (is_sound, sync.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        let outline_db = self.input.db()?;
+        let written_file = Source::open(db_path, self.options.reading.access)?;
+
+        let (is_intact, sync_result) = std::thread::scope(|scope| {
+            let sync_thread = scope.spawn(sync);
+            let is_intact = self.is_written_db_intact(written_file.bytes(), &outline_db);
+            let sync_result =
+                sync_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            (is_intact, sync_result)
         });
-        synced.map_err(IoError::at("write", path))?;
-        source.check()?;
-        let differs =
-            "the data read back differs from what was written, so the disk cannot be trusted";
-        match is_sound? {
-            true => Ok(()),
-            false => Err(IoError::at("write", path)(io::Error::other(differs)).into()),
+        sync_result.map_err(IoError::at("write", db_path))?;
+        written_file.check()?;
+
+        if !is_intact? {
+            let message =
+                "the data read back differs from what was written, so the disk cannot be trusted";
+            return Err(IoError::at("write", db_path)(io::Error::other(message)).into());
         }
+        Ok(())
+    }
+
+    fn is_written_db_intact(&self, bytes: &[u8], outline_db: &Db<'_>) -> Result<bool, Error> {
+        let Ok(written_db) = Db::from_bytes(bytes, Limits::default()) else { return Ok(false) };
+
+        let (page_check, record_check) = parallel::join(
+            || used_pages(&written_db, self.progress),
+            || are_all_records_in_outline(&written_db, outline_db),
+        );
+
+        let are_pages_intact = page_check?.is_some();
+        Ok(are_pages_intact && matches!(record_check, Ok(true)))
     }
 }
 
-/// Whether the outline `old` has each record of `new` at the same revision, with the same key and length of the value.
-fn is_part_of(new: &Db<'_>, old: &Db<'_>) -> Result<bool, mvcc::Error> {
-    let [originals, records] = [old, new].map(|db| Store::new(*db).bucket(bucket::KEY));
-    let mut originals = originals?.into_iter().flat_map(|bucket| bucket.items());
-    for leaf in records?.into_iter().flat_map(|bucket| bucket.leaves()) {
-        for item in leaf.inspect(|leaf| leaf.prefetch())?.items() {
-            let item = item?;
-            // The record of a raised revision is new.
-            if item.value.is_empty() {
+fn are_all_records_in_outline(
+    written_db: &Db<'_>,
+    outline_db: &Db<'_>,
+) -> Result<bool, mvcc::Error> {
+    let outline_bucket = Store::new(*outline_db).bucket(bucket::KEY)?;
+    let written_bucket = Store::new(*written_db).bucket(bucket::KEY)?;
+    let mut originals = outline_bucket.into_iter().flat_map(|bucket| bucket.items());
+
+    for leaf in written_bucket.into_iter().flat_map(|bucket| bucket.leaves()) {
+        let leaf = leaf?;
+        leaf.prefetch();
+
+        for written in leaf.items() {
+            let written = written?;
+            let is_revision_bump = written.value.is_empty();
+            if is_revision_bump {
                 continue;
             }
-            let original = originals.find(|it| !it.as_ref().is_ok_and(|it| it.key != item.key));
-            let Some(original) = original.transpose()? else { return Ok(false) };
-            let (kv, original) = (Record::decode(&item)?.kv, Record::decode(&original)?.kv);
-            let has_value = match ValueForm::Locator.value(original.value) {
-                Value::Bytes(added) => added == kv.value,
-                Value::Located(it) => it.len_bytes() == kv.value.len(),
-            };
-            if !has_value || original.key != kv.key {
+
+            let same_revision_or_error = originals.find(|original| match original {
+                Ok(original) => original.key == written.key,
+                Err(_) => true,
+            });
+            let Some(original) = same_revision_or_error.transpose()? else { return Ok(false) };
+            if !matches_original_record(&written, &original)? {
                 return Ok(false);
             }
         }
     }
     Ok(true)
+}
+
+/// Of a value that is still compressed, the outline has only the length.
+fn matches_original_record(written: &Item<'_>, original: &Item<'_>) -> Result<bool, mvcc::Error> {
+    let written = Record::decode(written)?.kv;
+    let original = Record::decode(original)?.kv;
+
+    let value_matches = match ValueForm::Locator.value(original.value) {
+        Value::Bytes(value) => value == written.value,
+        Value::Located(locator) => locator.len_bytes() == written.value.len(),
+    };
+    Ok(value_matches && original.key == written.key)
 }

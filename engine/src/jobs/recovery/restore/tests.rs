@@ -11,29 +11,29 @@ use crate::{
     recovery::restore::Options as PlanOptions,
 };
 
-fn open(file: &[u8]) -> Db<'_> {
+fn open_db(file: &[u8]) -> Db<'_> {
     Db::from_bytes(file, Default::default()).unwrap()
 }
 
-fn restored_db(file: &[u8], adjust: impl FnOnce(&mut PlanOptions)) -> Vec<u8> {
+fn restore_and_read_db(file: &[u8], adjust_plan: impl FnOnce(&mut PlanOptions)) -> Vec<u8> {
     let dir = tempfile::tempdir().unwrap();
     let input = dir.path().join("input.db");
     fs::write(&input, file).unwrap();
 
     let mut plan = PlanOptions::one_member("m1", "http://localhost:2380", dir.path().join("new"));
-    adjust(&mut plan);
+    adjust_plan(&mut plan);
     restore(&input, &Options { plan, ..Options::default() }, &Silent).unwrap();
 
     fs::read(dir.path().join("new/member/snap/db")).unwrap()
 }
 
-fn bump(plan: &mut PlanOptions) {
+fn bump_revision(plan: &mut PlanOptions) {
     plan.bump_revision = 1000;
     plan.mark_compacted = true;
 }
 
 fn keys_and_values(file: &[u8]) -> String {
-    let records = open(file).root().bucket(b"key").unwrap().unwrap();
+    let records = open_db(file).root().bucket(b"key").unwrap().unwrap();
     sketch::words(records.items().map(|item| {
         let kv = Record::decode(&item.unwrap()).unwrap().kv;
         [kv.key, b"=", kv.value].concat()
@@ -43,21 +43,21 @@ fn keys_and_values(file: &[u8]) -> String {
 #[test]
 fn a_bump_keeps_only_the_current_values_and_its_own_record() {
     let puts = |numbers: std::ops::Range<u32>| sketch::words(numbers.map(|n| format!("k{n}=v")));
-    let many_leaves = format!("{} k0=new -k500 -k999", puts(0..1000));
-    let kept_of_many = format!("{} {} k0=new =", puts(1..500), puts(501..999));
+    let long_history = format!("{} k0=new -k500 -k999", puts(0..1000));
+    let kept_of_long_history = format!("{} {} k0=new =", puts(1..500), puts(501..999));
 
     for (history, expected) in [
         ("", "="),
         ("a=1 b=1 a=2 -b c=1 -c c=2", "a=2 c=2 ="),
         ("a=1 bump:100 b=1 bump:100 c=1", "a=1 b=1 c=1 ="),
         ("lease:7 a=1~7 b=1~8 b=2~8", "a=1 b=2 ="),
-        (&many_leaves, &kept_of_many),
+        (&long_history, &kept_of_long_history),
     ] {
         let file = sketch::file(history);
 
-        let after_one_scan = restored_db(&file, bump);
-        let after_two_scans = restored_db(&file, |plan| {
-            bump(plan);
+        let after_one_scan = restore_and_read_db(&file, bump_revision);
+        let after_two_scans = restore_and_read_db(&file, |plan| {
+            bump_revision(plan);
             plan.contents.orphans = Some(LeaseOrphans::Keep);
         });
 
@@ -81,7 +81,7 @@ fn file_with_free_pages(is_value_nested: bool) -> Vec<u8> {
     }
     let (mut file, _) = writer.finish().unwrap().seal(TxId(2)).unwrap();
 
-    let mut patch = Patch::new(&open(file.get_ref())).unwrap();
+    let mut patch = Patch::new(&open_db(file.get_ref())).unwrap();
     patch.replace_bucket(b"2 freed", Default::default(), [(b"k", b"v")]).unwrap();
     let patched = patch.finish().unwrap();
     patched.write_pages(&mut file).unwrap();
@@ -93,13 +93,13 @@ fn file_with_free_pages(is_value_nested: bool) -> Vec<u8> {
 fn a_copy_has_all_used_pages_even_if_its_holes_were_mispredicted() {
     for is_value_nested in [false, true] {
         let file = file_with_free_pages(is_value_nested);
-        let used = check::used_pages(&open(&file), &Silent).unwrap().unwrap();
-        let is_prediction_right = used.gaps().eq(predict_free_runs(&open(&file), 16).unwrap());
+        let used = check::used_pages(&open_db(&file), &Silent).unwrap().unwrap();
+        let is_prediction_right = used.gaps().eq(predict_free_runs(&open_db(&file), 16).unwrap());
         assert_eq!(is_prediction_right, !is_value_nested);
 
-        let copy = restored_db(&file, |_| ());
+        let copy = restore_and_read_db(&file, |_| ());
 
-        assert_eq!(check::check(&open(&copy), &Silent).unwrap(), []);
+        assert_eq!(check::check(&open_db(&copy), &Silent).unwrap(), []);
         assert!(memchr::memmem::find(&copy, &[0xAA; 100_000]).is_some());
         assert!(memchr::memmem::find(&copy, &[0xBB; 16]).is_none());
     }

@@ -1,0 +1,221 @@
+//! Overlaps the verification of an input with the writing of its data dirs, and publishes them
+//! after both.
+
+use std::fs::File;
+
+use super::Options;
+use crate::{
+    base::finding::Code,
+    base::progress::Progress,
+    error::Error,
+    jobs::{
+        Input, Planned,
+        writing::{restore_error, scratch, verified_with, write_while_verifying},
+    },
+    keyspace::mvcc::{Cut, KeySpace, ObsoleteRecords, rules::ScanStorage},
+    keyspace::rewrite,
+    keyspace::schema::Store,
+    keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
+    recovery::restore::{Draft, Outcome, Plan, Prepared, Written},
+};
+
+pub(super) struct DataDirWriter<'r> {
+    pub input: &'r Input,
+    pub plan: &'r Plan,
+    pub options: &'r Options,
+    pub known_verification: Option<&'r Verification>,
+    pub progress: &'r dyn Progress,
+}
+
+/// A restore whose input has an intact structure.
+pub(super) struct VerifiedDraft<'r> {
+    pub prepared: Prepared<'r, 'r>,
+    /// `None` for a dry run.
+    pub draft: Option<Draft>,
+    pub verification: Verification,
+}
+
+/// Complete data dirs that do not have their names yet.
+pub(super) enum StagedDataDirs<'p> {
+    DryRun(Outcome),
+    Written(Written<'p>),
+}
+
+impl StagedDataDirs<'_> {
+    pub fn outcome(&self) -> &Outcome {
+        match self {
+            Self::DryRun(outcome) => outcome,
+            Self::Written(data_dirs) => data_dirs.outcome(),
+        }
+    }
+
+    pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
+        match self {
+            Self::DryRun(outcome) => Ok(outcome),
+            Self::Written(data_dirs) => Ok(data_dirs.publish(progress)?),
+        }
+    }
+}
+
+impl<'r> DataDirWriter<'r> {
+    pub fn verify_input_and_write_draft(&self) -> Result<VerifiedDraft<'r>, Error> {
+        let copies_db_file =
+            self.plan.is_copy() && !self.options.dry_run && self.reusable_unpacked_file().is_none();
+
+        if copies_db_file {
+            self.copy_while_verifying()
+        } else {
+            self.verify_structure_then_write()
+        }
+    }
+
+    pub fn finish_data_dirs<'p>(
+        &self,
+        prepared: &'p Prepared<'_, '_>,
+        draft: Option<Draft>,
+    ) -> Result<StagedDataDirs<'p>, Error> {
+        let Some(mut draft) = draft else {
+            let outcome = prepared.outcome(self.progress).map_err(restore_error)?;
+            let required_space = Planned::new(Vec::new(), outcome.space.clone());
+            required_space.check()?;
+            return Ok(StagedDataDirs::DryRun(outcome));
+        };
+
+        if let Some(outline) = self.input.outline() {
+            self.write_db_from_compressed_snapshot(outline, prepared, &mut draft)?;
+        }
+        Ok(StagedDataDirs::Written(prepared.finish(draft, self.progress)?))
+    }
+
+    /// A copy does not follow the pages, so it can begin before anything is verified.
+    fn copy_while_verifying(&self) -> Result<VerifiedDraft<'r>, Error> {
+        let prepared = self
+            .prepare_contents(None)
+            .map_err(|error| self.prefer_verification_error(&self.image_to_verify(), error))?;
+
+        let copy = |progress: &dyn Progress| prepared.draft(progress);
+        let verify = || {
+            let verification = self.verify(&self.image_to_verify(), None)?;
+            prepared.note_used(verification.used.clone());
+            Ok(verification)
+        };
+        let (draft, verification) = write_while_verifying(self.progress, copy, verify)?;
+
+        Ok(VerifiedDraft { prepared, draft: Some(draft?), verification })
+    }
+
+    /// Choosing records needs intact pages. All cores check them first, so that the disk can begin
+    /// early; the checksum, which cannot use a second core, runs beside the writing.
+    fn verify_structure_then_write(&self) -> Result<VerifiedDraft<'r>, Error> {
+        let image = self.image_to_verify();
+        let has_checksum = matches!(image.trailer(), Trailer::Present(_));
+        let defers_checksum =
+            has_checksum && self.known_verification.is_none() && !self.plan.is_copy();
+        let explain = |error| {
+            if defers_checksum { self.prefer_verification_error(&image, error) } else { error }
+        };
+
+        let first_pass_image =
+            if defers_checksum { Image::without_trailer(image.database()) } else { image };
+        let obsolete_records = self.new_obsolete_record_set();
+        let verification =
+            self.verify(&first_pass_image, obsolete_records.as_ref()).map_err(explain)?;
+
+        let records_to_keep = obsolete_records
+            .and_then(|obsolete| self.select_records_to_keep(obsolete, &verification));
+        let prepared = self.prepare_contents(records_to_keep).map_err(explain)?;
+        prepared.note_used(verification.used.clone());
+
+        let write =
+            |progress: &dyn Progress| (!self.options.dry_run).then(|| prepared.draft(progress));
+        let verify_checksum = || {
+            if defers_checksum && !has_right_digest(&image, self.progress)? {
+                return Err(explain(rewrite::Error::Changed.into()));
+            }
+            Ok(())
+        };
+        let (draft, ()) = write_while_verifying(self.progress, write, verify_checksum)?;
+
+        Ok(VerifiedDraft { prepared, draft: draft.transpose()?, verification })
+    }
+
+    /// Only the whole verification describes all damage.
+    fn prefer_verification_error(&self, image: &Image<'_>, error: Error) -> Error {
+        self.verify(image, None).err().unwrap_or(error)
+    }
+
+    /// Returns a set for the verification to fill, if the restore drops nothing but the history.
+    fn new_obsolete_record_set(&self) -> Option<ObsoleteRecords> {
+        let drops_only_history = !self.plan.selects() && self.plan.drops_history();
+        if self.known_verification.is_some() || !drops_only_history {
+            return None;
+        }
+
+        let db = self.input.db().ok()?;
+        Some(ObsoleteRecords::new(&db))
+    }
+
+    /// Returns `None` if a lease may be missing, because only another scan lists all of its keys.
+    fn select_records_to_keep(
+        &self,
+        obsolete: ObsoleteRecords,
+        verification: &Verification,
+    ) -> Option<Cut<'r>> {
+        let may_lack_lease = verification
+            .findings
+            .iter()
+            .any(|finding| matches!(finding.code, Code::LeaseMissing | Code::MoreFindings));
+        if may_lack_lease {
+            return None;
+        }
+
+        let store = Store::new(self.input.db().ok()?);
+        let key_space = KeySpace::open(&store).ok()?;
+        Cut::from_verification(&key_space, obsolete, verification.live_keys?)
+    }
+
+    fn verify(
+        &self,
+        image: &Image<'_>,
+        obsolete_records: Option<&ObsoleteRecords>,
+    ) -> Result<Verification, Error> {
+        if let Some(verification) = self.known_verification
+            && verification.is_usable()
+        {
+            return Ok(verification.clone());
+        }
+
+        let scratch_file = match self.plan.targets().last() {
+            Some(data_dir) if !self.options.dry_run => scratch(Some(data_dir)),
+            _ => None,
+        };
+        let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: obsolete_records };
+        verified_with(self.input, image, storage, self.progress)
+    }
+
+    fn prepare_contents(
+        &self,
+        records_to_keep: Option<Cut<'r>>,
+    ) -> Result<Prepared<'r, 'r>, Error> {
+        match Prepared::with_cut(self.plan, &self.input.db()?, records_to_keep, self.progress) {
+            Ok(prepared) => Ok(prepared.adopting(self.reusable_unpacked_file())),
+            Err(error) => Err(restore_error(error).while_doing("nothing was written")),
+        }
+    }
+
+    /// The file that reading the input has left, if it can become the first db.
+    fn reusable_unpacked_file(&self) -> Option<&'r File> {
+        match self.input.outline() {
+            Some(outline) => outline.ahead.as_ref().map(|prewritten| &prewritten.file),
+            None if self.plan.is_copy() => self.input.unpacked()?.linkable.as_ref(),
+            None => None,
+        }
+    }
+
+    /// The caller can waive the checksum, but not the structural checks.
+    fn image_to_verify(&self) -> Image<'_> {
+        let hashes_from_unpacking = self.input.unpacked().map(|unpacked| &unpacked.hashed);
+        let image = self.input.image().with_hashed(hashes_from_unpacking);
+        if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
+    }
+}
