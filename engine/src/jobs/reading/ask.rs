@@ -57,17 +57,19 @@ pub struct StateRead {
     pub report: Option<replay::Report>,
     /// Set if the db file could not be used, and the state comes from other files.
     pub rebuilt: Option<Rebuilt>,
-    /// Set if the input is damaged, and [`Options::salvage`] has let the job read what is left of it.
+    /// Set if the input is damaged, and [`Options::salvage`] has let the job read what is left of
+    /// it.
     pub losses: Option<Losses>,
     /// Which entries and revisions the answer covers. Set if the job was asked for past changes or
     /// for a salvage, unless the input is a continuous archive.
     pub coverage: Option<HistoryCoverage>,
     /// Entries that the state lacks because the WAL is damaged before its end.
     pub lacking: Option<Lacking>,
-    /// Whether the sizes of the WAL's files show that its end may be missing, as in an incomplete copy.
+    /// Whether the sizes of the WAL's files show that its end may be missing, as in an incomplete
+    /// copy.
     pub may_be_cut: bool,
-    /// If the state comes from a log that a restore created, without the restored data: the number of later requests that
-    /// delete keys or have conditions, which may have changed nothing.
+    /// If the state comes from a log that a restore created, without the restored data: the number
+    /// of later requests that delete keys or have conditions, which may have changed nothing.
     pub without_restored: Option<u64>,
     /// Whether the caller asked for a member's db without its WAL.
     pub db_alone: bool,
@@ -87,9 +89,13 @@ pub struct StateRead {
 impl StateRead {
     /// Describes the state that `input` was opened with.
     pub fn of(input: &Input) -> Self {
-        if let Some(whole) = input.copied_from() {
-            return Self { remarks: input.remarks().to_vec(), ..Self::of(&Input(whole.clone())) };
+        if let Some(original) = input.copied_from() {
+            return Self {
+                remarks: input.remarks().to_vec(),
+                ..Self::of(&Input(original.clone()))
+            };
         }
+
         Self {
             #[cfg(feature = "kube")]
             kube: super::coverage::Coverage::default(),
@@ -101,11 +107,11 @@ impl StateRead {
             coverage: None,
             lacking: input.lacking(),
             may_be_cut: cut_wal_warning(input).is_some(),
-            without_restored: without_restored(input),
+            without_restored: count_requests_needing_restored_data(input),
             db_alone: input.located().member.is_some() && input.files().is_none(),
             archive_damage: input
                 .unpacked()
-                .map(|one| one.checked.findings.clone())
+                .map(|unpacked| unpacked.checked.findings.clone())
                 .unwrap_or_default(),
             remarks: input.remarks().to_vec(),
             applied: input.entries_applied(),
@@ -126,7 +132,8 @@ impl StateRead {
         let mut findings = self.findings_beside_wal();
         for finding in &self.wal_findings {
             // A salvage describes the same damage in its remarks.
-            if findings.iter().all(|known| known.code != finding.code) {
+            let is_duplicate = findings.iter().any(|listed| listed.code == finding.code);
+            if !is_duplicate {
                 findings.push(finding.clone());
             }
         }
@@ -134,8 +141,8 @@ impl StateRead {
     }
 
     pub(crate) fn findings_beside_wal(&self) -> Vec<Finding> {
-        let all = self.archive_damage.iter().chain(&self.remarks).chain(&self.doubts);
-        all.filter(|it| it.severity != Severity::Note).cloned().collect()
+        let findings = self.archive_damage.iter().chain(&self.remarks).chain(&self.doubts);
+        findings.filter(|finding| finding.severity != Severity::Note).cloned().collect()
     }
 
     pub(crate) fn serialize_findings<S: Serializer>(
@@ -143,6 +150,7 @@ impl StateRead {
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
         let mut json = serializer.serialize_map(None)?;
+
         let findings = self.findings();
         if !findings.is_empty() {
             json.serialize_entry("inputFindings", &findings)?;
@@ -157,6 +165,7 @@ impl StateRead {
         if let Some(coverage) = &self.coverage {
             json.serialize_entry("coverage", std::slice::from_ref(coverage))?;
         }
+
         json.end()
     }
 
@@ -166,10 +175,15 @@ impl StateRead {
     }
 }
 
-fn without_restored(input: &Input) -> Option<u64> {
-    input.report().filter(|report| report.base == Base::Empty)?;
-    let restored = input.wal()?.restored?;
-    Some(input.raft_files()?.as_log().dependent_after(restored))
+fn count_requests_needing_restored_data(input: &Input) -> Option<u64> {
+    let is_from_wal_alone = input.report()?.base == Base::Empty;
+    if !is_from_wal_alone {
+        return None;
+    }
+
+    let restore_index = input.wal()?.restored?;
+    let wal = input.raft_files()?.as_log();
+    Some(wal.dependent_after(restore_index))
 }
 
 impl<T> Answered<T> {
@@ -189,14 +203,14 @@ impl<T> Answered<T> {
 impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
     /// Moves what a question has found out about its input to the remarks.
     pub(crate) fn remarked(self) -> Answered<T> {
-        let Self { answer: (answer, remark), committed, mut state } = self;
-        state.remarks.extend(remark);
+        let Self { answer: (answer, findings), committed, mut state } = self;
+        state.remarks.extend(findings);
         Answered { answer, committed, state }
     }
 }
 
-/// Opens `path` and answers `question` about it. Tries again if the files change meanwhile: a running server commits
-/// only now and then, and its files do not change between two commits.
+/// Opens `path` and answers `question` about it. Tries again if the files change meanwhile: a
+/// running server commits only now and then, and its files do not change between two commits.
 ///
 /// # Errors
 /// If the path cannot be opened, if the files changed during every attempt, or if `question` fails.
@@ -207,25 +221,26 @@ pub fn ask<T>(
     question: impl Fn(&Input) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     let mut answer = None;
-    let answered = ask_without_answer(path, options, progress, &mut |input| {
+    let answered = open_and_run_question(path, options, progress, &mut |input| {
         // Free the answer of an earlier attempt first.
         answer = None;
         answer = Some(question(input)?);
         Ok(())
     })?;
+
     let Answered { answer: (), committed, state } = answered;
     Ok(Answered { answer: answer.expect("the last question has succeeded"), committed, state })
 }
 
 /// The work of [`ask`], which is compiled only once. `question` stores its answer itself.
-fn ask_without_answer(
+fn open_and_run_question(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
     question: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
     let mut coverage = None;
-    let question = &mut |input: &Input| {
+    let question_with_coverage = &mut |input: &Input| {
         // Some questions write files.
         fail_after_shortage()?;
         question(input)?;
@@ -235,47 +250,62 @@ fn ask_without_answer(
 
     let mut answered = require_enough_memory(|| {
         if options.salvage {
-            return ask_salvaged(path, options, progress, question);
+            return salvage_and_run_question(path, options, progress, question_with_coverage);
         }
-        let answered = still(|| open_shared(path, options, progress).map(Input), question);
-        let (input, answer) = answered.map_err(|error| refused(path, error))?;
-        finish(&input, options, answer)
+
+        let open_input = || open_shared(path, options, progress).map(Input);
+        let (input, answer) =
+            still(open_input, question_with_coverage).map_err(|error| refused(path, error))?;
+        attach_input_state(&input, options, answer)
     })?;
+
     answered.state.coverage = coverage;
     Ok(answered)
 }
 
-/// Like [`ask_without_answer`], but reads what is left of a damaged input.
-fn ask_salvaged(
+fn salvage_and_run_question(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
     question: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
-    let (input, answer) = until_still(|is_last| {
-        let opened =
-            open_shared_by(path, options, &|options| salvage::open(path, options, progress));
-        let answered = opened.map(Input).and_then(|input| {
-            let answer = question(&input);
-            input.settle().map(|()| (input, answer))
-        });
-        (is_last || !answered.as_ref().is_err_and(Error::has_moved)).then_some(answered)
+    let open = |options: &Options| salvage::open_or_salvage(path, options, progress);
+    let mut attempt = || -> Result<_, Error> {
+        let input = Input(open_shared_by(path, options, &open)?);
+        let answer = question(&input);
+        input.settle()?;
+        Ok((input, answer))
+    };
+
+    let (input, answer) = until_still(|is_last_attempt| {
+        let result = attempt();
+        let have_files_changed = result.as_ref().is_err_and(Error::has_moved);
+        if have_files_changed && !is_last_attempt { None } else { Some(result) }
     })?;
-    let answer = answer.map_err(|error| match error.cause() {
-        // The missing namespace or revision may be among the lost records.
-        Cause::Option(_) | Cause::KeySpace(mvcc::Error::Future { .. }) if input.has_holes() => {
-            let incomplete = Error::new(Cause::Incomplete(error.to_string()));
-            let hint = error.next().filter(|hint| matches!(hint, Hint::Past | Hint::PastVersions));
-            hint.into_iter().fold(incomplete, Error::hint)
-        }
-        _ => error,
-    });
-    finish(&input, options, answer)
+
+    let answer = answer.map_err(|error| attribute_error_to_lost_records(&input, error));
+    attach_input_state(&input, options, answer)
 }
 
-/// Like [`ask`], for a question that reads only a few records: it uses the db before all records are verified. If
-/// `question` meets damage or its answer is `doubtful`, and the WAL can replace the db, verifies all records and asks
-/// again.
+/// A missing namespace or revision may be among the lost records.
+fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
+    let may_mean_not_found =
+        matches!(error.cause(), Cause::Option(_) | Cause::KeySpace(mvcc::Error::Future { .. }));
+    let may_lack_records = input.has_holes();
+    if !may_mean_not_found || !may_lack_records {
+        return error;
+    }
+
+    let incomplete = Error::new(Cause::Incomplete(error.to_string()));
+    match error.next() {
+        Some(hint @ (Hint::Past | Hint::PastVersions)) => incomplete.hint(hint),
+        _ => incomplete,
+    }
+}
+
+/// Like [`ask`], for a question that reads only a few records: it uses the db before all records
+/// are verified. If `question` meets damage or its answer `is_suspicious`, and the WAL can replace
+/// the db, verifies all records and asks again.
 ///
 /// # Errors
 /// As [`ask`].
@@ -284,29 +314,33 @@ pub fn ask_about_few<T>(
     options: &Options,
     progress: &dyn Progress,
     question: impl Fn(&Input) -> Result<T, Error>,
-    doubtful: impl Fn(&T) -> bool,
+    is_suspicious: impl Fn(&T) -> bool,
 ) -> Result<Answered<T>, Error> {
     if options.salvage {
         return ask(path, options, progress, question);
     }
-    let few = Options { depth: Depth::Small, ..options.clone() };
+
+    let quick_check_options = Options { depth: Depth::Small, ..options.clone() };
+    let open_input = || open_shared(path, &quick_check_options, progress).map(Input);
     let (input, answer) = require_enough_memory(|| {
-        let answered = still(|| open_shared(path, &few, progress).map(Input), &question);
-        answered.map_err(|error| refused(path, error))
+        still(open_input, &question).map_err(|error| refused(path, error))
     })?;
-    let doubtful = match &answer {
-        Ok(answer) => doubtful(answer),
+
+    let may_be_damaged = match &answer {
+        Ok(answer) => is_suspicious(answer),
         Err(error) => error.kind() == ErrorKind::Damage || input.not_replayed().is_some(),
     };
-    if doubtful && input.is_replaceable() {
+    if may_be_damaged && input.is_replaceable() {
         drop(input);
         return ask(path, options, progress, question);
     }
-    finish(&input, options, answer)
+
+    attach_input_state(&input, options, answer)
 }
 
-/// Answers `question` about a compressed snapshot without unpacking it. Returns `None` if the caller must use [`ask`]
-/// instead: the input is anything else, its manifest or seek table is damaged, or `question` returns `None`.
+/// Answers `question` about a compressed snapshot without unpacking it. Returns `None` if the
+/// caller must use [`ask`] instead: the input is anything else, its manifest or seek table is
+/// damaged, or `question` returns `None`.
 ///
 /// # Errors
 /// If the file cannot be read or decrypted, or changes meanwhile.
@@ -316,55 +350,67 @@ pub(crate) fn ask_container<T>(
     progress: &dyn Progress,
     question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
-    if options.asks_for_log()
-        || options.salvage
-        || !options.doubts.is_empty()
-        || (options.chain.is_none() && may_be_continued(path))
-        || options.chain.as_ref().is_some_and(|chain| !chain.deltas.is_empty())
-    {
+    if needs_full_open(path, options) {
         return Ok(None);
     }
-    let ask = || -> Result<_, archive::Error> {
+
+    let open_and_answer = || -> Result<_, archive::Error> {
         let Some(archive) = Archive::open(path, &options.unpacking, progress)? else {
             return Ok(None);
         };
-        let container = archive.container()?.filter(Container::has_sound_ends);
-        let opened = container.as_ref().and_then(|one| Some((one, &one.manifest()?.facts)));
-        let Some((container, facts)) = opened else { return Ok(None) };
-        let answer = question(container, facts, archive.kind())?;
+        let Some(container) = archive.container()?.filter(Container::has_sound_ends) else {
+            return Ok(None);
+        };
+        let Some(manifest) = container.manifest() else { return Ok(None) };
+
+        let answer = question(&container, &manifest.facts, archive.kind())?;
         archive.check()?;
+
         let committed =
-            Committed { entries_uncommitted: 0, revision_committed: Some(facts.revision) };
+            Committed { entries_uncommitted: 0, revision_committed: Some(manifest.facts.revision) };
         Ok(answer.map(|answer| Answered { committed, ..Answered::unread(path, answer) }))
     };
-    match ask() {
-        // It may be a folder.
+
+    match open_and_answer() {
+        // It may be a directory.
         Err(error) if error.is_missing() => Ok(None),
-        asked => asked.map_err(of_archive(path)),
+        result => result.map_err(of_archive(path)),
     }
 }
 
-fn finish<T>(
+fn needs_full_open(path: &Path, options: &Options) -> bool {
+    if options.asks_for_log() || options.salvage || !options.doubts.is_empty() {
+        return true;
+    }
+
+    match &options.chain {
+        Some(delta_chain) => !delta_chain.deltas.is_empty(),
+        None => may_be_continued(path),
+    }
+}
+
+fn attach_input_state<T>(
     input: &Input,
     options: &Options,
     answer: Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    match answer {
-        Ok(answer) => {
-            let mut answered = Answered::of(input, answer);
-            // An input that stays open has the doubts of an earlier question.
-            answered.state.doubts.clone_from(&options.doubts);
-            Ok(answered)
-        }
-        Err(error) => Err(input.beside_server(named(input, error))),
-    }
+    let answer = answer.map_err(|error| input.beside_server(named(input, error)))?;
+
+    let mut answered = Answered::of(input, answer);
+    // An input that stays open has the doubts of an earlier question.
+    answered.state.doubts.clone_from(&options.doubts);
+    Ok(answered)
 }
 
-/// Adds the path and a hint to an error about pages or the key space, unless the error already has details of its own.
+/// Adds the path and a hint to an error about pages or the key space, unless the error already has
+/// details of its own.
 pub(crate) fn named(input: &Input, error: Error) -> Error {
-    if !error.is_bare() || !matches!(error.cause(), Cause::KeySpace(_) | Cause::Bolt(_)) {
+    let has_context = !error.is_bare();
+    let is_db_error = matches!(error.cause(), Cause::KeySpace(_) | Cause::Bolt(_));
+    if has_context || !is_db_error {
         return error;
     }
+
     match error.into_cause() {
         Cause::KeySpace(error) => input.name(error),
         Cause::Bolt(error) => input.explain(error),

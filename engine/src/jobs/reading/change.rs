@@ -24,31 +24,34 @@ use crate::{
 pub struct Change {
     /// `put` or `delete`.
     pub r#type: ChangeType,
-    /// Revision of the transaction. If only the WAL has the change and the number is not proven, it is 0, and `null` in JSON.
+    /// Revision of the transaction. If only the WAL has the change and the number is not proven, it
+    /// is 0, and `null` in JSON.
     #[serde(serialize_with = "zero_as_null")]
     pub revision: i64,
     /// Number of the change within the transaction; −1 and `null` if it is not proven.
-    #[serde(serialize_with = "sub_or_null")]
+    #[serde(serialize_with = "unknown_sub_revision_as_null")]
     pub sub: i64,
     /// The key; `None` if all changes of the answer are about the same key.
     #[serde(flatten, skip_serializing_if = "Option::is_none")]
     pub key: Option<KeyName>,
-    /// The record that was written. `None` for a deletion, and for a put in the WAL that keeps an unknown value; in JSON,
-    /// its fields are then `null`. Its revisions and its version are 0 and `null` if they are not proven.
-    #[serde(flatten, serialize_with = "or_nulls")]
+    /// The record that was written. `None` for a deletion, and for a put in the WAL that keeps an
+    /// unknown value; in JSON, its fields are then `null`. Its revisions and its version are 0 and
+    /// `null` if they are not proven.
+    #[serde(flatten, serialize_with = "serialize_record_or_nulls")]
     pub record: Option<Record>,
     /// When it was written.
     #[serde(flatten)]
     pub written: Bounds,
-    /// Raft index of the entry that made the change; `None` if the WAL does not contain it or several entries are
-    /// possible.
+    /// Raft index of the entry that made the change; `None` if the WAL does not contain it or
+    /// several entries are possible.
     pub raft_index: Option<u64>,
     /// The member that proposed this entry.
     pub proposer: Option<MemberId>,
     /// Whether the change comes from an entry that is not known to be committed.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub uncommitted: bool,
-    /// Minimum number of versions of the key that are missing directly before this one, although no compaction removed them.
+    /// Minimum number of versions of the key that are missing directly before this one, although no
+    /// compaction removed them.
     #[serde(skip_serializing_if = "is_zero")]
     pub missing_versions: u64,
     /// Whether the version and the create revision may be wrong, because they were computed from
@@ -61,11 +64,12 @@ pub struct Change {
     pub lease_ended: bool,
     /// See [`Change::user`].
     #[serde(rename = "user", skip_serializing_if = "Option::is_none")]
-    pub(crate) user_of_stored: Option<String>,
+    pub(crate) user_of_db_record: Option<String>,
     /// Set if the db lacks the change, and it comes from the WAL.
     #[serde(flatten)]
     pub from_wal: Option<FromWal>,
-    /// How much of the whole state is known to be committed. Only a log has this, because it has no other place for it.
+    /// How much of the whole state is known to be committed. Only a log has this, because it has no
+    /// other place for it.
     #[serde(flatten)]
     pub committed: Option<Committed>,
     /// The findings about the whole input, also only in a log.
@@ -79,19 +83,22 @@ pub struct Change {
 #[non_exhaustive]
 pub struct FromWal {
     source: &'static str,
-    /// [`Outcome::Unknown`] if the change may not have happened. Otherwise it took effect, and this is the outcome of its request.
+    /// [`Outcome::Unknown`] if the change may not have happened. Otherwise it took effect, and this
+    /// is the outcome of its request.
     pub outcome: Outcome,
-    /// The innermost branch that has the change, if the change may not have happened and other changes of its request may
-    /// exclude it.
+    /// The innermost branch that has the change, if the change may not have happened and other
+    /// changes of its request may exclude it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub branch: Option<Branch>,
-    /// The number of the nested transaction that `branch` belongs to, counted from 1; `None` for the outermost one.
+    /// The number of the nested transaction that `branch` belongs to, counted from 1; `None` for
+    /// the outermost one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub nested_transaction: Option<usize>,
     /// The etcd user or the common name of the client certificate, if the server recorded one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
-    /// Set for a range deletion that may have removed keys which the files do not name. The key of the change starts the range.
+    /// Set for a range deletion that may have removed keys which the files do not name. The key of
+    /// the change starts the range.
     #[serde(
         rename = "rangeEndBase64",
         skip_serializing_if = "Option::is_none",
@@ -104,15 +111,15 @@ pub struct FromWal {
 }
 
 impl FromWal {
-    pub(crate) fn of(logged: &Logged<'_>) -> Self {
+    pub(crate) fn of(wal_details: &Logged<'_>) -> Self {
         Self {
             source: "wal",
-            outcome: logged.outcome,
-            branch: logged.branch,
-            nested_transaction: logged.nested_transaction,
-            user: logged.user.map(|user| String::from_utf8_lossy(user).into_owned()),
-            range_end: (!logged.range_end.is_empty()).then(|| logged.range_end.to_vec()),
-            lease_unknown: logged.is_lease_unknown,
+            outcome: wal_details.outcome,
+            branch: wal_details.branch,
+            nested_transaction: wal_details.nested_transaction,
+            user: wal_details.user.map(|user| String::from_utf8_lossy(user).into_owned()),
+            range_end: (!wal_details.range_end.is_empty()).then(|| wal_details.range_end.to_vec()),
+            lease_unknown: wal_details.is_lease_unknown,
         }
     }
 
@@ -144,7 +151,7 @@ pub struct Record {
     /// Number of writes since the key was created.
     pub version: i64,
     /// Id of the lease; 0 if the key is not attached to one. In JSON lower-case hex or `null`.
-    #[serde(serialize_with = "lease")]
+    #[serde(serialize_with = "lease_as_hex_or_null")]
     pub lease: i64,
     /// Length of the value in bytes.
     pub value_bytes: usize,
@@ -158,46 +165,53 @@ pub struct Record {
 }
 
 impl Record {
-    /// Converts a put, with its value if `value` is true.
-    pub(crate) fn of(record: &mvcc::Record<'_>, value: bool) -> Self {
-        Self::of_put(&record.kv, value)
+    pub(crate) fn of(record: &mvcc::Record<'_>, includes_value: bool) -> Self {
+        Self::of_put(&record.kv, includes_value)
     }
 
-    pub(crate) fn of_put(kv: &KeyValueRef<'_>, value: bool) -> Self {
+    pub(crate) fn of_put(kv: &KeyValueRef<'_>, includes_value: bool) -> Self {
         Self {
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
             version: kv.version,
             lease: kv.lease,
             value_bytes: kv.value.len(),
-            value: value.then(|| kv.value.to_vec()),
+            value: includes_value.then(|| kv.value.to_vec()),
         }
     }
 }
 
+#[derive(Clone, Copy)]
+struct IncludedFields {
+    key: bool,
+    value: bool,
+}
+
 impl Change {
-    pub(crate) fn of(
+    fn from_record(
         record: &mvcc::Record<'_>,
-        (key, value): (bool, bool),
+        included: IncludedFields,
         committed: Committed,
         clock: &Clock,
     ) -> Self {
-        let (deletes, revision) = (record.key.tombstone, record.key.revision.main);
-        let made_by = clock.made_by(revision);
+        let is_deletion = record.key.tombstone;
+        let revision = record.key.revision.main;
+        let raft_entry = clock.made_by(revision);
+
         Self {
-            r#type: if deletes { ChangeType::Delete } else { ChangeType::Put },
+            r#type: if is_deletion { ChangeType::Delete } else { ChangeType::Put },
             revision,
             sub: record.key.revision.sub,
-            key: key.then(|| record.kv.key.into()),
-            record: (!deletes).then(|| Record::of(record, value)),
+            key: included.key.then(|| record.kv.key.into()),
+            record: (!is_deletion).then(|| Record::of(record, included.value)),
             written: clock.written(revision),
-            raft_index: made_by.map(|entry| entry.index),
-            proposer: made_by.and_then(|entry| entry.proposer),
+            raft_index: raft_entry.map(|entry| entry.index),
+            proposer: raft_entry.and_then(|entry| entry.proposer),
             uncommitted: committed.lacks(revision),
             missing_versions: 0,
             version_guessed: false,
             lease_ended: false,
-            user_of_stored: None,
+            user_of_db_record: None,
             from_wal: None,
             committed: None,
             input_findings: Vec::new(),
@@ -207,7 +221,7 @@ impl Change {
     /// The etcd user or the common name of the client certificate, if the job was asked for past
     /// changes and the WAL shows a client.
     pub fn user(&self) -> Option<&str> {
-        self.from_wal.as_ref().map_or(&self.user_of_stored, |wal| &wal.user).as_deref()
+        self.from_wal.as_ref().map_or(&self.user_of_db_record, |wal| &wal.user).as_deref()
     }
 
     /// Whether the revision is proven. Only a change from the WAL can lack that.
@@ -228,42 +242,45 @@ pub(crate) struct ChangeDescriber<'d> {
 
 impl ChangeDescriber<'_> {
     pub(crate) fn describe(&self, merged: &Merged<'_, '_>) -> Change {
-        let shown = (self.shows_keys, self.shows_values);
-        let mut change = Change::of(&merged.record, shown, self.committed, self.clock);
+        let included = IncludedFields { key: self.shows_keys, value: self.shows_values };
+        let mut change = Change::from_record(&merged.record, included, self.committed, self.clock);
         change.written = merged.written(|_| change.written);
-        change.raft_index = merged.logged.map(|logged| logged.index).or(change.raft_index);
+        change.raft_index =
+            merged.logged.map(|wal_details| wal_details.index).or(change.raft_index);
 
         match merged.only_logged() {
-            Some(logged) => add_facts_of_logged(&mut change, logged, merged.record.kv.key),
-            None => self.add_facts_of_stored(&mut change, merged),
+            Some(wal_details) => {
+                add_details_of_wal_only_change(&mut change, wal_details, merged.record.kv.key)
+            }
+            None => self.add_details_of_db_record(&mut change, merged),
         }
         change
     }
 
-    fn add_facts_of_stored(&self, change: &mut Change, merged: &Merged<'_, '_>) {
+    fn add_details_of_db_record(&self, change: &mut Change, merged: &Merged<'_, '_>) {
         change.version_guessed = self.input.has_guessed_version(&merged.record);
 
         // In a salvaged db, a record may have the revision of another request.
         let is_revision_reliable = merged.logged.is_some() || !self.input.has_holes();
-        if let Some(request) =
-            self.past.request_of(change.revision).filter(|_| is_revision_reliable)
-        {
+        if is_revision_reliable && let Some(request) = self.past.request_of(change.revision) {
             change.raft_index = Some(request.index);
             change.lease_ended = request.revokes_lease;
-            change.user_of_stored = request.user.map(|it| String::from_utf8_lossy(it).into_owned());
+            change.user_of_db_record =
+                request.user.map(|user| String::from_utf8_lossy(user).into_owned());
         }
     }
 }
 
-fn add_facts_of_logged(change: &mut Change, logged: &Logged<'_>, key: &[u8]) {
-    change.from_wal = Some(FromWal::of(logged));
-    change.uncommitted = logged.outcome == Outcome::PossiblyUncommitted;
-    change.lease_ended = logged.revokes;
+fn add_details_of_wal_only_change(change: &mut Change, wal_details: &Logged<'_>, key: &[u8]) {
+    change.from_wal = Some(FromWal::of(wal_details));
+    change.uncommitted = wal_details.outcome == Outcome::PossiblyUncommitted;
+    change.lease_ended = wal_details.revokes;
     change.proposer = None;
-    if logged.is_value_unknown {
+
+    if wal_details.is_value_unknown {
         change.record = None;
     }
-    if !logged.range_end.is_empty() {
+    if !wal_details.range_end.is_empty() {
         change.key = Some(key.into());
     }
 }
@@ -284,29 +301,36 @@ pub(crate) fn min_as_null<S: Serializer>(number: &i64, serializer: S) -> Result<
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
-fn sub_or_null<S: Serializer>(sub: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+fn unknown_sub_revision_as_null<S: Serializer>(
+    sub: &i64,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     (*sub != -1).then_some(sub).serialize(serializer)
 }
 
-/// Writes the fields of a missing record as `null`, so that every change has the same fields, and also the numbers that are not
-/// proven.
-fn or_nulls<S: Serializer>(record: &Option<Record>, serializer: S) -> Result<S::Ok, S::Error> {
+/// Writes the fields of a missing record as `null`, so that every change has the same fields, and
+/// also the numbers that are not proven.
+fn serialize_record_or_nulls<S: Serializer>(
+    record: &Option<Record>,
+    serializer: S,
+) -> Result<S::Ok, S::Error> {
     #[derive(Serialize, Default)]
     #[serde(rename_all = "camelCase")]
-    struct Fields {
+    struct RecordJson {
         #[serde(serialize_with = "zero_as_null")]
         create_revision: i64,
         #[serde(serialize_with = "zero_as_null")]
         mod_revision: i64,
         #[serde(serialize_with = "zero_as_null")]
         version: i64,
-        #[serde(serialize_with = "lease")]
+        #[serde(serialize_with = "lease_as_hex_or_null")]
         lease: i64,
         value_bytes: Option<usize>,
         #[serde(skip_serializing_if = "Option::is_none")]
         value_base64: Option<String>,
     }
-    let fields = record.as_ref().map_or_else(Fields::default, |record| Fields {
+
+    let fields = record.as_ref().map_or_else(RecordJson::default, |record| RecordJson {
         create_revision: record.create_revision,
         mod_revision: record.mod_revision,
         version: record.version,
@@ -318,7 +342,7 @@ fn or_nulls<S: Serializer>(record: &Option<Record>, serializer: S) -> Result<S::
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde calls it with a reference")]
-fn lease<S: Serializer>(id: &i64, serializer: S) -> Result<S::Ok, S::Error> {
+fn lease_as_hex_or_null<S: Serializer>(id: &i64, serializer: S) -> Result<S::Ok, S::Error> {
     match id {
         0 => serializer.serialize_none(),
         id => serializer.collect_str(&format_args!("{id:x}")),
@@ -335,10 +359,14 @@ mod tests {
         let key = RecordKey { revision: Revision { main: 7, sub: 1 }, tombstone: true };
         let kv = KeyValueRef { key: b"a", ..KeyValueRef::default() };
         let clock = Clock::default();
-        let known = Committed { entries_uncommitted: 1, revision_committed: Some(6) };
-        let deletion = Change::of(&mvcc::Record { key, kv }, (true, true), known, &clock);
+        let key_and_value = IncludedFields { key: true, value: true };
+        let committed = Committed { entries_uncommitted: 1, revision_committed: Some(6) };
+
+        let deletion =
+            Change::from_record(&mvcc::Record { key, kv }, key_and_value, committed, &clock);
         let expected = r#"{"type":"delete","revision":7,"sub":1,"key":"a","keyBase64":"YQ==","createRevision":null,"modRevision":null,"version":null,"lease":null,"valueBytes":null,"notBefore":null,"notBeforeSource":null,"notAfter":null,"notAfterSource":null,"raftIndex":null,"proposer":null,"uncommitted":true}"#;
         assert_eq!(serde_json::to_string(&deletion).unwrap(), expected);
+
         let key = RecordKey { tombstone: false, ..key };
         let kv = KeyValueRef {
             value: b"v",
@@ -348,8 +376,14 @@ mod tests {
             mod_revision: 7,
             ..kv
         };
-        let put =
-            Change::of(&mvcc::Record { key, kv }, (false, true), Committed::default(), &clock);
+        let only_value = IncludedFields { key: false, value: true };
+
+        let put = Change::from_record(
+            &mvcc::Record { key, kv },
+            only_value,
+            Committed::default(),
+            &clock,
+        );
         let expected = r#"{"type":"put","revision":7,"sub":1,"createRevision":2,"modRevision":7,"version":3,"lease":"ff","valueBytes":1,"valueBase64":"dg==","notBefore":null,"notBeforeSource":null,"notAfter":null,"notAfterSource":null,"raftIndex":null,"proposer":null}"#;
         assert_eq!(serde_json::to_string(&put).unwrap(), expected);
     }

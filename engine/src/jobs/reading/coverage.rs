@@ -6,11 +6,14 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Coverage {
-    /// The prefixes that were read and have a namespace `default`. If there are several, the answer mixes clusters.
+    /// The prefixes that were read and have a namespace `default`. If there are several, the answer
+    /// mixes clusters.
     pub clusters: Vec<String>,
-    /// The prefixes that were not read because another one was chosen, each with its number of objects.
+    /// The prefixes that were not read because another one was chosen, each with its number of
+    /// objects.
     pub other_prefixes: BTreeMap<String, u64>,
-    /// Number of objects that were not read because their keys do not name a resource, a namespace and a name.
+    /// Number of objects that were not read because their keys do not name a resource, a namespace
+    /// and a name.
     pub strays: u64,
     /// The first of these keys.
     pub first_stray: Option<Vec<u8>>,

@@ -10,7 +10,7 @@ use crate::{
     error::Error,
     formats::wal::LogEnd,
     input::clock::Bounds,
-    input::member::{Opened, Options},
+    input::member::{Lacking, Opened, Options},
     input::wal_changes::{CoveredRange, GapCause, HistoryGap, WalChanges, WalExtent, cause_of_gap},
     recovery::diagnose::cut_wal_warning,
 };
@@ -42,13 +42,17 @@ impl HistoryCoverage {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         // A continuous archive has no compacted history, and reports its gaps as findings.
-        if !(reading.searches_past || reading.salvage) || opened.is_continuous_archive() {
+        let is_requested = reading.searches_past || reading.salvage;
+        if !is_requested || opened.is_continuous_archive() {
             return Ok(None);
         }
 
         let wal =
             if reading.searches_past { WalChanges::extent_of(opened, progress)? } else { None };
-        let mut coverage = wal.map_or_else(|| Self::of_db(opened), |wal| Self::of_wal(opened, wal));
+        let mut coverage = match wal {
+            Some(wal) => Self::from_wal(opened, wal),
+            None => Self::from_db(opened),
+        };
 
         coverage.path.clone_from(&opened.located().path);
         coverage.revisions.take_if(|range| range.first > range.last);
@@ -57,7 +61,7 @@ impl HistoryCoverage {
         Ok(Some(coverage))
     }
 
-    fn of_db(opened: &Opened) -> Self {
+    fn from_db(opened: &Opened) -> Self {
         let lost_records = HistoryGap::unlimited(GapCause::LostRecords);
         let Some(revisions) = uncompacted_revisions(opened) else {
             let mut gaps = vec![lost_records];
@@ -85,50 +89,62 @@ impl HistoryCoverage {
         Self { revisions: Some(revisions), gaps, ..Self::default() }
     }
 
-    fn of_wal(opened: &Opened, wal: &WalExtent) -> Self {
-        let last = wal.entries.last.min(last_listed_index(opened).unwrap_or(u64::MAX));
+    fn from_wal(opened: &Opened, wal: &WalExtent) -> Self {
+        let last_index = wal.entries.last.min(last_listed_index(opened).unwrap_or(u64::MAX));
         let mut coverage = Self {
-            entries: Some(CoveredRange { last, ..wal.entries }),
+            entries: Some(CoveredRange { last: last_index, ..wal.entries }),
             first_entry_written: wal.first_written,
             revisions: wal.proven_revisions,
             gaps: wal.gaps.clone(),
             ..Self::default()
         };
-        if let Some(gap) = gap_at_end(opened, wal) {
+        if let Some(gap) = gap_after_last_entry(opened, wal) {
             coverage.gaps.extend(wal.uncommitted_at_end);
             coverage.gaps.push(gap);
         }
 
-        if let Some(report) = opened.report().filter(|_| !opened.has_holes())
-            && let Some(in_db) = uncompacted_revisions(opened)
+        let is_db_intact = !opened.has_holes();
+        if is_db_intact
+            && let Some(replay) = opened.report()
+            && let Some(db_revisions) = uncompacted_revisions(opened)
         {
-            coverage.fill_gaps_from_db(in_db, report.applied_to());
+            coverage.fill_gaps_from_db(db_revisions, replay.applied_to());
         }
         coverage
     }
 
-    /// An intact db has every change since its compaction, up to the entry `applied_to`.
-    fn fill_gaps_from_db(&mut self, in_db: CoveredRange<i64>, applied_to: u64) {
-        let compacted = in_db.first - 1;
-        let mut first = 1;
+    /// An intact db has every change since its compaction, up to the entry `applied_index`.
+    fn fill_gaps_from_db(&mut self, db_revisions: CoveredRange<i64>, applied_index: u64) {
+        let compact_revision = db_revisions.first - 1;
+        let mut first_covered_revision = 1;
+
         for gap in &mut self.gaps {
             let is_before_wal = gap.cause == GapCause::BeforeWal;
-            if is_before_wal || gap.last_entry.is_some_and(|last| last <= applied_to) {
-                let last_revision = gap.last_revision.unwrap_or(compacted).min(compacted);
-                gap.last_revision = Some(last_revision);
-                if is_before_wal && gap.may_have_changes() {
-                    first = last_revision + 1;
-                }
+            let is_applied_to_db = gap.last_entry.is_some_and(|index| index <= applied_index);
+            if !is_before_wal && !is_applied_to_db {
+                continue;
+            }
+
+            let last_missing_revision =
+                gap.last_revision.unwrap_or(compact_revision).min(compact_revision);
+            gap.last_revision = Some(last_missing_revision);
+            if is_before_wal && gap.may_have_changes() {
+                first_covered_revision = last_missing_revision + 1;
             }
         }
-        self.revisions = Some(CoveredRange { first, ..in_db });
+
+        self.revisions = Some(CoveredRange { first: first_covered_revision, ..db_revisions });
     }
 }
 
 /// Returns `None` if the answer does not come from a db.
 fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
-    let (current, compacted) = opened.known_revisions().filter(|_| !opened.is_wal_only())?;
-    Some(CoveredRange { first: compacted.max(0).saturating_add(1), last: current })
+    let (current_revision, compact_revision) = opened.known_revisions()?;
+    if opened.is_wal_only() {
+        return None;
+    }
+
+    Some(CoveredRange { first: compact_revision.max(0).saturating_add(1), last: current_revision })
 }
 
 fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
@@ -138,40 +154,57 @@ fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
 }
 
 fn lost_entries_after_db(opened: &Opened) -> Option<HistoryGap> {
-    let (is_cut, last_known) = match opened.report() {
-        Some(report) => (report.ends_at_damage(), Some(report.applied_to())),
+    let last_known_index = match opened.report() {
+        Some(replay) => Some(replay.applied_to()),
         None => {
-            let in_db = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
-            (has_only_lost_end_of_wal(opened), in_db.max(opened.wal()?.last_index))
+            let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
+            db_index.max(opened.wal()?.last_index)
         }
     };
 
-    let first_entry =
-        last_known.map(|index| index.saturating_add(1)).or_else(|| opened.first_index_by_name());
-    let gap = HistoryGap { first_entry, ..HistoryGap::unlimited(GapCause::LostEntries) };
-    (is_cut || may_lack_end(opened)).then_some(gap)
+    let is_known_truncated = match opened.report() {
+        Some(replay) => replay.ends_at_damage(),
+        None => has_only_lost_end_of_wal(opened),
+    };
+    if !is_known_truncated && !may_wal_be_truncated(opened) {
+        return None;
+    }
+
+    let first_entry = match last_known_index {
+        Some(index) => Some(index.saturating_add(1)),
+        None => opened.first_index_by_name(),
+    };
+    Some(HistoryGap { first_entry, ..HistoryGap::unlimited(GapCause::LostEntries) })
 }
 
-fn gap_at_end(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> {
-    let committed = opened.highest_committed_index().filter(|index| *index > wal.entries.last);
-    match committed.map(|index| cause_of_gap(opened, index)) {
-        Some(cause @ GapCause::LeaderSnapshot) => {
-            Some(HistoryGap { cause, last_entry: committed, ..wal.possible_gap_at_end })
+fn gap_after_last_entry(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> {
+    let gap = wal.possible_gap_at_end;
+    let commit_beyond_wal =
+        opened.highest_committed_index().filter(|index| *index > wal.entries.last);
+    let Some(commit_index) = commit_beyond_wal else {
+        return may_wal_be_truncated(opened).then_some(gap);
+    };
+
+    match cause_of_gap(opened, commit_index) {
+        cause @ GapCause::LeaderSnapshot => {
+            Some(HistoryGap { cause, last_entry: Some(commit_index), ..gap })
         }
-        Some(_) => Some(wal.possible_gap_at_end),
-        None => may_lack_end(opened).then_some(wal.possible_gap_at_end),
+        _ => Some(gap),
     }
 }
 
 /// Whether the files show that entries may have followed the last readable one.
-fn may_lack_end(opened: &Opened) -> bool {
-    let Some(log) = opened.raft_files().map(|files| files.as_log()) else { return false };
-    let is_bridged = opened.lacking().is_some_and(|lacking| lacking.0.bridged);
-    let ends_in_damage = match &log.behind {
-        Some(behind) => behind.ends_damaged || (behind.entries.is_empty() && !is_bridged),
-        None => matches!(log.end, LogEnd::Damaged(..)) && !is_bridged,
+fn may_wal_be_truncated(opened: &Opened) -> bool {
+    let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
+    let part_after_damage = wal.behind.as_ref();
+
+    let is_damage_bridged = opened.lacking().is_some_and(|Lacking(damage)| damage.bridged);
+    let ends_in_damage = match part_after_damage {
+        Some(part) => part.ends_damaged || (part.entries.is_empty() && !is_damage_bridged),
+        None => matches!(wal.end, LogEnd::Damaged(..)) && !is_damage_bridged,
     };
     let is_first_entry_torn =
-        log.entries.is_empty() && log.behind.is_none() && matches!(log.end, LogEnd::Torn(_));
+        wal.entries.is_empty() && part_after_damage.is_none() && matches!(wal.end, LogEnd::Torn(_));
+
     ends_in_damage || is_first_entry_torn || cut_wal_warning(opened).is_some()
 }

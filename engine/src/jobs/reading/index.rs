@@ -54,13 +54,13 @@ impl Input {
             }
         }
 
-        let space = self.key_space(progress)?;
+        let key_space = self.key_space(progress)?;
         let index = match scope {
             IndexScope::HistoryOfKey { key, revision } => {
-                Versions::of_one_key(&space, key, revision, progress)?
+                Versions::of_one_key(&key_space, key, revision, progress)?
             }
             IndexScope::AllKeys { revision } => {
-                Versions::of_one_revision(&space, revision, progress)?
+                Versions::of_one_revision(&key_space, revision, progress)?
             }
         };
         Ok(Arc::new(index))
@@ -80,8 +80,8 @@ impl KeyRange {
     }
 
     pub fn of_prefix(prefix: &[u8]) -> Self {
-        let last_raisable = prefix.iter().rposition(|byte| *byte < u8::MAX);
-        let end = last_raisable.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
+        let last_incrementable = prefix.iter().rposition(|byte| *byte < u8::MAX);
+        let end = last_incrementable.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
         Self { start: prefix.to_vec(), end }
     }
 

@@ -43,13 +43,13 @@ fn is_zero(value: &i64) -> bool {
 }
 
 impl KeyValue {
-    pub(crate) fn of(kv: &KeyValueRef<'_>, value: bool) -> Self {
+    pub(crate) fn of(kv: &KeyValueRef<'_>, includes_value: bool) -> Self {
         Self {
             key: kv.key.to_vec(),
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
             version: kv.version,
-            value: if value { kv.value.to_vec() } else { Vec::new() },
+            value: if includes_value { kv.value.to_vec() } else { Vec::new() },
             lease: kv.lease,
             value_bytes: kv.value.len(),
         }
@@ -63,15 +63,19 @@ pub(crate) fn copy_batch<'a>(
     values: Values<'_>,
     progress: &dyn Progress,
 ) -> Result<Option<Vec<KeyValue>>, Error> {
-    // A tombstone stores only its key.
-    let messages = records.map(|record| {
-        record.map(|Record { key, kv }| match key.tombstone {
-            true => KeyValueRef { mod_revision: key.revision.main, ..kv },
-            false => kv,
-        })
-    });
-
-    let mut batches = values.batches(messages, |kv| kv.key.len() + values.len_bytes(kv.value));
+    let key_values = records.map(|record| record.map(key_value_with_mod_revision));
+    let mut batches = values.batches(key_values, |kv| kv.key.len() + values.len_bytes(kv.value));
     let Some(batch) = batches.next().transpose()? else { return Ok(None) };
-    values.records(&batch, progress, |kv| KeyValue::of(&kv, true)).map(Some)
+
+    let includes_value = true;
+    values.records(&batch, progress, |kv| KeyValue::of(&kv, includes_value)).map(Some)
+}
+
+/// A tombstone stores only its key.
+fn key_value_with_mod_revision(record: Record<'_>) -> KeyValueRef<'_> {
+    if record.key.tombstone {
+        KeyValueRef { mod_revision: record.key.revision.main, ..record.kv }
+    } else {
+        record.kv
+    }
 }

@@ -37,7 +37,7 @@ pub fn require_enough_memory<T>(work: impl FnOnce() -> Result<T, Error>) -> Resu
 pub(crate) fn blame_shortage_for_errors<T>(
     work: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {
-    MemoryWatch::for_new_job().during(|| work().map_err(shortage_or))
+    MemoryWatch::for_new_job().during(|| work().map_err(prefer_out_of_memory_error))
 }
 
 /// Fails if the current job has been unable to read a file for lack of memory.
@@ -48,7 +48,7 @@ pub(crate) fn fail_after_shortage() -> Result<(), Error> {
     }
 }
 
-fn shortage_or(error: Error) -> Error {
+fn prefer_out_of_memory_error(error: Error) -> Error {
     let has_own_cause = error.kind() == ErrorKind::Interrupted || SystemFault::of(&error).is_some();
     if has_own_cause { error } else { fail_after_shortage().err().unwrap_or(error) }
 }

@@ -1,7 +1,7 @@
 //! Notices a folder whose data dir is empty while a snapshot lies beside it.
 //!
-//! `etcdctl backup` copies only the v2 store. Scripts such as kubespray's put that copy and a snapshot into one folder, which
-//! then looks like a data dir.
+//! `etcdctl backup` copies only the v2 store. Scripts such as kubespray's put that copy and a
+//! snapshot into one folder, which then looks like a data dir.
 
 use std::path::{Path, PathBuf};
 
@@ -16,59 +16,70 @@ use crate::{
 
 /// The backups that the user probably means by the data dir or member dir at `path`.
 pub(crate) fn instead_of(path: &Path, reading: &Options, progress: &dyn Progress) -> Vec<PathBuf> {
-    let member = if path.ends_with("member") { path.to_owned() } else { path.join("member") };
-    if !reading.unpacking.is_member(&member) || beside(&member, &reading.unpacking).is_empty() {
+    let unpacking = &reading.unpacking;
+    let member_dir = if path.ends_with("member") { path.to_owned() } else { path.join("member") };
+    if !unpacking.is_member(&member_dir)
+        || possible_backups_beside(&member_dir, unpacking).is_empty()
+    {
         return Vec::new();
     }
+
     Input::open(path, reading, progress).map(|input| input.sibling_backups()).unwrap_or_default()
 }
 
-/// The files beside the member dir `member` that may be backups, or its folder if that cannot be listed.
-fn beside(member: &Path, unpacking: &Unpacking) -> Vec<PathBuf> {
-    let Some(folder) = member.parent().filter(|_| member.ends_with("member")) else {
+/// Returns the data dir itself if it cannot be listed.
+fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<PathBuf> {
+    if !member_dir.ends_with("member") {
         return Vec::new();
-    };
-    let is_beside = |path: &Path| path.parent() == Some(folder);
-    match Inventory::new(unpacking, &Silent).only(&is_beside).below(folder) {
-        Ok(all) => all.into_iter().filter(Entry::may_be_backup).map(|entry| entry.path).collect(),
-        Err(_) => vec![folder.to_owned()],
+    }
+    let Some(data_dir) = member_dir.parent() else { return Vec::new() };
+
+    let is_direct_child = |path: &Path| path.parent() == Some(data_dir);
+    match Inventory::new(unpacking, &Silent).only(&is_direct_child).below(data_dir) {
+        Ok(files) => files.into_iter().filter(Entry::may_be_backup).map(|file| file.path).collect(),
+        Err(_) => vec![data_dir.to_owned()],
     }
 }
 
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
-pub(crate) fn can_replace(opened: &Opened) -> bool {
-    let backups = opened.sibling_backups();
-    let is_other = |entry: &Entry| {
-        entry.may_hold_data()
-            && entry.kind != EntryKind::SetAside
-            && !(entry.bytes.is_some() && backups.contains(&entry.path))
+pub(crate) fn can_replace(member: &Opened) -> bool {
+    let backups = member.sibling_backups();
+    if backups.is_empty() || backups.iter().any(|path| path.is_dir()) {
+        return false;
+    }
+
+    let may_hold_other_data = |file: &Entry| {
+        let is_backup = file.bytes.is_some() && backups.contains(&file.path);
+        file.may_hold_data() && file.kind != EntryKind::SetAside && !is_backup
     };
-    !backups.is_empty()
-        && !backups.iter().any(|path| path.is_dir())
-        && opened.inventory(&Silent).is_ok_and(|all| !all.iter().any(is_other))
+    member.inventory(&Silent).is_ok_and(|files| !files.iter().any(may_hold_other_data))
 }
 
 impl Opened {
     /// The backups that the user probably means, because no key was ever written to this member.
     pub(crate) fn sibling_backups(&self) -> Vec<PathBuf> {
-        let is_empty = || self.known_revisions().is_none_or(|(revision, _)| revision <= 1);
-        match &self.located().member {
-            Some((_, member)) if is_empty() && self.has_no_keys() => {
-                beside(member, &self.unpacking)
-            }
-            _ => Vec::new(),
+        let Some((_, member_dir)) = &self.located().member else { return Vec::new() };
+
+        let has_written_keys = self.known_revisions().is_some_and(|(revision, _)| revision > 1);
+        if has_written_keys || self.unapplied_wal_implies_keys() {
+            return Vec::new();
         }
+
+        possible_backups_beside(member_dir, &self.unpacking)
     }
 
-    /// Whether the log has no write of a key either. Without a db, the state does not show that.
-    fn has_no_keys(&self) -> bool {
-        self.raft_files().is_none_or(|raft| {
-            let log = raft.as_log();
-            let mut requests = log.entries.iter().filter_map(|logged| logged.request());
-            self.report().is_some()
-                || (log.restored().is_none()
-                    && requests.all(|request| request.writes().next().is_none()))
-        })
+    /// Without a db, the state does not show whether keys were written.
+    fn unapplied_wal_implies_keys(&self) -> bool {
+        let Some(raft_files) = self.raft_files() else { return false };
+        let is_wal_applied = self.report().is_some();
+        if is_wal_applied {
+            return false;
+        }
+
+        let wal = raft_files.as_log();
+        let was_created_by_restore = wal.restored().is_some();
+        let mut requests = wal.entries.iter().filter_map(|entry| entry.request());
+        was_created_by_restore || requests.any(|request| request.writes().next().is_some())
     }
 }
 
@@ -80,6 +91,7 @@ impl Input {
         if backups.is_empty() {
             return Ok(());
         }
+
         let message = format!(
             "no key was ever written to this data dir, which may be a backup of the v2 API; the keys are probably in {}",
             backups.join(" or ")

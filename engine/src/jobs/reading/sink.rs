@@ -6,9 +6,9 @@ use crate::error::{Cause, Error};
 
 /// Receives a long answer piece by piece.
 ///
-/// A job creates a sink for each attempt to read the files, and returns it after checking that the files did not
-/// change. If an attempt fails, the job drops its sink, including everything pushed to it. A sink must therefore not
-/// show anything before the job returns.
+/// A job creates a sink for each attempt to read the files, and returns it after checking that the
+/// files did not change. If an attempt fails, the job drops its sink, including everything pushed
+/// to it. A sink must therefore not show anything before the job returns.
 pub trait Sink<T> {
     /// Receives the next piece.
     ///

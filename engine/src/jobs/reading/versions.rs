@@ -1,4 +1,5 @@
-//! Finds holes in the history of a key. etcd counts the puts of each key in its `version`, so a lost record leaves a jump.
+//! Finds holes in the history of a key. etcd counts the puts of each key in its `version`, so a
+//! lost record leaves a jump.
 
 use std::hash::BuildHasher as _;
 
@@ -15,6 +16,8 @@ pub(crate) struct KeyVersion {
 }
 
 impl KeyVersion {
+    const UNKNOWN: Self = Self { create_revision: 0, version: 0 };
+
     pub(crate) fn of(put: &Record<'_>) -> Self {
         Self { create_revision: put.kv.create_revision, version: put.kv.version }
     }
@@ -24,7 +27,8 @@ impl KeyVersion {
     }
 }
 
-/// The last version of a key. The hash is kept so that a growing table does not read every key from the file again.
+/// The last version of a key. The hash is kept so that a growing table does not read every key from
+/// the file again.
 struct LastVersion<'a> {
     hash: u64,
     key: &'a [u8],
@@ -33,82 +37,102 @@ struct LastVersion<'a> {
 
 /// Follows the versions of keys through a list of changes.
 pub(crate) struct Versions<'a> {
-    last_of: HashTable<LastVersion<'a>>,
+    last_versions: HashTable<LastVersion<'a>>,
     hasher: DefaultHashBuilder,
     compact_revision: i64,
     /// The first revision of the list, if it does not begin with the first record.
-    from: Option<i64>,
+    first_revision: Option<i64>,
 }
 
 impl<'a> Versions<'a> {
-    pub(crate) fn new(compact_revision: i64, from: Option<i64>) -> Self {
+    pub(crate) fn new(compact_revision: i64, first_revision: Option<i64>) -> Self {
         Self {
-            last_of: HashTable::new(),
+            last_versions: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             compact_revision,
-            from,
+            first_revision,
         }
     }
 
-    /// Takes the next change, and returns the minimum number of versions that are missing directly before it.
+    /// Takes the next change, and returns the minimum number of versions that are missing directly
+    /// before it.
     pub(crate) fn missing_before(&mut self, change: &Merged<'_, 'a>) -> u64 {
         let record = &change.record;
         if !change.took_effect() {
-            self.replace(record.kv.key, Some(KeyVersion::default()));
+            self.replace_last_version(record.kv.key, Some(KeyVersion::UNKNOWN));
             return 0;
         }
-        let previous =
-            self.replace(record.kv.key, (!record.key.tombstone).then(|| KeyVersion::of(record)));
-        match self.from {
-            _ if !change.is_stored => missing_versions(previous, record, i64::MAX),
-            Some(from) => missing_versions(previous, record, from),
+
+        let version = if record.key.tombstone { None } else { Some(KeyVersion::of(record)) };
+        let previous = self.replace_last_version(record.kv.key, version);
+
+        if !change.is_stored {
+            return missing_versions(previous, record, i64::MAX);
+        }
+        match self.first_revision {
+            Some(first_revision) => missing_versions(previous, record, first_revision),
             None => missing_from_db(previous, record, self.compact_revision),
         }
     }
 
-    /// Records the new `version` of `key`, which is `None` after a deletion, and returns the previous one.
-    fn replace(&mut self, key: &'a [u8], version: Option<KeyVersion>) -> Option<KeyVersion> {
+    /// Records the new `version` of `key`, which is `None` after a deletion, and returns the
+    /// previous one.
+    fn replace_last_version(
+        &mut self,
+        key: &'a [u8],
+        version: Option<KeyVersion>,
+    ) -> Option<KeyVersion> {
         let hash = self.hasher.hash_one(key);
-        let entry =
-            self.last_of.entry(hash, |last| last.hash == hash && last.key == key, |last| last.hash);
-        let (previous, place) = match entry {
+        let entry = self.last_versions.entry(
+            hash,
+            |last| last.hash == hash && last.key == key,
+            |last| last.hash,
+        );
+
+        let (previous, slot) = match entry {
             Entry::Occupied(entry) => {
-                let (last, place) = entry.remove();
-                (Some(last.version), place)
+                let (last, slot) = entry.remove();
+                (Some(last.version), slot)
             }
-            Entry::Vacant(place) => (None, place),
+            Entry::Vacant(slot) => (None, slot),
         };
         if let Some(version) = version {
-            place.insert(LastVersion { hash, key, version });
+            slot.insert(LastVersion { hash, key, version });
         }
         previous
     }
 }
 
-/// Returns the minimum number of records that are missing directly before `record`. `previous` is the key's last record, unless
-/// that is a deletion. The records up to revision `complete_after` are not expected, because they are compacted or were not read.
+/// Returns the minimum number of records that are missing directly before `record`. `previous` is
+/// the key's last record, unless that is a deletion. The records up to revision `complete_after`
+/// are not expected, because they are compacted or were not read.
 pub(crate) fn missing_versions(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
     complete_after: i64,
 ) -> u64 {
-    let own = KeyVersion::of(record);
-    if record.key.tombstone || !own.is_known() || previous.is_some_and(|it| !it.is_known()) {
+    let current = KeyVersion::of(record);
+    if record.key.tombstone
+        || !current.is_known()
+        || previous.is_some_and(|previous| !previous.is_known())
+    {
         return 0;
     }
+
     let missing = match previous {
-        Some(previous) if previous.create_revision == own.create_revision => {
-            own.version.saturating_sub(previous.version).saturating_sub(1)
+        Some(previous) if previous.create_revision == current.create_revision => {
+            current.version.saturating_sub(previous.version).saturating_sub(1)
         }
         // The deletion is missing too.
-        Some(_) => own.version,
-        None if own.create_revision > complete_after => own.version.saturating_sub(1),
+        Some(_) => current.version,
+        None if current.create_revision > complete_after => current.version.saturating_sub(1),
         None => 0,
     };
     u64::try_from(missing).unwrap_or_default()
 }
 
-/// Like [`missing_versions`], if all records of the db were read. A compaction keeps the last version of each key that exists.
+/// Like [`missing_versions`], if all records of the db were read. A compaction keeps the last
+/// version of each key that exists.
 pub(crate) fn missing_from_db(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
@@ -116,7 +140,7 @@ pub(crate) fn missing_from_db(
 ) -> u64 {
     let needs_previous = record.kv.version > 1 && record.key.revision.main > compact_revision;
     let missing = missing_versions(previous, record, compact_revision);
-    missing.max(u64::from(needs_previous && previous.is_none()))
+    if needs_previous && previous.is_none() { missing.max(1) } else { missing }
 }
 
 #[cfg(test)]
@@ -127,19 +151,25 @@ mod tests {
         keyspace::schema::{RecordKey, Revision},
     };
 
-    fn put(main: i64, create_revision: i64, version: i64) -> Record<'static> {
-        let key = RecordKey { revision: Revision { main, sub: 0 }, tombstone: false };
+    fn put(revision: i64, create_revision: i64, version: i64) -> Record<'static> {
+        let key = RecordKey { revision: Revision { main: revision, sub: 0 }, tombstone: false };
         Record { key, kv: KeyValueRef { create_revision, version, ..KeyValueRef::default() } }
     }
 
     #[test]
     fn a_jump_counts_unless_a_compaction_explains_it() {
-        let first = Some(KeyVersion::of(&put(5, 5, 1)));
-        assert_eq!(missing_from_db(first, &put(9, 5, 2), -1), 0);
-        assert_eq!(missing_from_db(first, &put(9, 5, 4), -1), 2);
-        assert_eq!(missing_from_db(first, &put(9, 9, 1), -1), 1);
-        assert_eq!(missing_from_db(None, &put(9, 5, 3), -1), 2);
-        assert_eq!(missing_from_db(None, &put(9, 5, 3), 8), 1);
-        assert_eq!(missing_from_db(None, &put(9, 5, 3), 9), 0);
+        const NEVER_COMPACTED: i64 = -1;
+        let first_version = Some(KeyVersion::of(&put(5, 5, 1)));
+        let version_at_revision_9 = |version| put(9, 5, version);
+        let recreated_key = put(9, 9, 1);
+
+        assert_eq!(missing_from_db(first_version, &version_at_revision_9(2), NEVER_COMPACTED), 0);
+        assert_eq!(missing_from_db(first_version, &version_at_revision_9(4), NEVER_COMPACTED), 2);
+        assert_eq!(missing_from_db(first_version, &recreated_key, NEVER_COMPACTED), 1);
+
+        let only_record = version_at_revision_9(3);
+        for (compact_revision, expected) in [(NEVER_COMPACTED, 2), (8, 1), (9, 0)] {
+            assert_eq!(missing_from_db(None, &only_record, compact_revision), expected);
+        }
     }
 }

@@ -15,8 +15,8 @@ pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
         opened.lacking().map(|lacking| lacking.finding()),
         cut_wal_warning(opened),
         unapplied_wal(opened),
-        wal_without_restored_db(opened),
-        skipped_entries(opened),
+        missing_restored_db_finding(opened),
+        skipped_entries_finding(opened),
     ];
     findings.into_iter().flatten().collect()
 }
@@ -31,13 +31,13 @@ pub(crate) fn unapplied_wal(opened: &Opened) -> Option<Finding> {
     is_unapplied.then(|| Finding::damage(Code::DbDamaged, Place::File, message))
 }
 
-fn wal_without_restored_db(opened: &Opened) -> Option<Finding> {
+fn missing_restored_db_finding(opened: &Opened) -> Option<Finding> {
     let lacks_db = opened.report()?.base == Base::Empty && opened.wal()?.restored.is_some();
     let message = "this WAL was created by a restore, so it does not contain any data from before the restore";
     lacks_db.then(|| Finding::damage(Code::RestoredLog, Place::File, message))
 }
 
-fn skipped_entries(opened: &Opened) -> Option<Finding> {
+fn skipped_entries_finding(opened: &Opened) -> Option<Finding> {
     let report = opened.report().filter(|report| report.unsynced > 0)?;
     let entries = counted(report.unsynced, "entry", "entries");
     let message = format!("skipped {entries} after a zeroed sector in the WAL, as etcd would");

@@ -1,4 +1,5 @@
-//! Puts the changes of a WAL in order with the records of its db, and lists a change that both have only once.
+//! Puts the changes of a WAL in order with the records of its db, and lists a change that both have
+//! only once.
 
 use std::collections::HashMap;
 
@@ -8,7 +9,8 @@ use crate::{input::clock::Bounds, keyspace::mvcc::Record};
 /// A change from the db, from the WAL, or from both.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Merged<'p, 'a> {
-    /// If only the WAL has it, revisions and the version are 0 unless they are proven, and the sub revision is −1.
+    /// If only the WAL has it, revisions and the version are 0 unless they are proven, and the sub
+    /// revision is −1.
     pub record: Record<'a>,
     pub logged: Option<&'p Logged<'a>>,
     /// Whether the db has the record.
@@ -18,66 +20,89 @@ pub(crate) struct Merged<'p, 'a> {
 impl<'p, 'a> Merged<'p, 'a> {
     /// What the WAL shows, if the db lacks the change.
     pub(crate) fn only_logged(&self) -> Option<&'p Logged<'a>> {
-        self.logged.filter(|_| !self.is_stored)
+        if self.is_stored { None } else { self.logged }
     }
 
     pub(crate) fn took_effect(&self) -> bool {
         self.only_logged().is_none_or(Logged::took_effect)
     }
 
-    /// When the change was written. `by_db` gives the times of a revision; the WAL has closer ones for compacted revisions.
-    pub(crate) fn written(&self, by_db: impl FnOnce(i64) -> Bounds) -> Bounds {
-        if let Some(logged) = self.only_logged() {
-            return logged.written;
+    /// When the change was written. For compacted revisions, the WAL has closer bounds than the db.
+    pub(crate) fn written(&self, db_bounds_of_revision: impl FnOnce(i64) -> Bounds) -> Bounds {
+        if let Some(wal_details) = self.only_logged() {
+            return wal_details.written;
         }
-        let stored = by_db(self.record.key.revision.main);
-        let Some(Logged { written, .. }) = self.logged else { return stored };
-        let not_before =
-            stored.not_before.into_iter().chain(written.not_before).max_by_key(|it| it.time);
-        let not_after =
-            stored.not_after.into_iter().chain(written.not_after).min_by_key(|it| it.time);
-        match not_before.zip(not_after) {
-            Some((from, to)) if from.time > to.time => stored,
-            _ => Bounds { not_before, not_after },
+
+        let db_bounds = db_bounds_of_revision(self.record.key.revision.main);
+        match self.logged {
+            Some(wal_details) => {
+                intersect_time_bounds(db_bounds, wal_details.written).unwrap_or(db_bounds)
+            }
+            None => db_bounds,
         }
+    }
+}
+
+fn intersect_time_bounds(first: Bounds, second: Bounds) -> Option<Bounds> {
+    let not_before =
+        first.not_before.into_iter().chain(second.not_before).max_by_key(|bound| bound.time);
+    let not_after =
+        first.not_after.into_iter().chain(second.not_after).min_by_key(|bound| bound.time);
+
+    match (not_before, not_after) {
+        (Some(earliest), Some(latest)) if earliest.time > latest.time => None,
+        _ => Some(Bounds { not_before, not_after }),
     }
 }
 
 /// Takes the records of a db in order, and returns them with the changes of the WAL between them.
 pub(crate) struct Merge<'p, 'a> {
-    changes: &'p [PastChange<'a>],
-    /// The position of the first change that was not returned yet.
-    next: usize,
-    is_stored: Vec<bool>,
-    /// The position of each change with a revision, by that revision and its key.
-    by_revision: HashMap<(i64, &'a [u8]), usize>,
-    /// The position of the last change of each key.
-    last_of: HashMap<&'a [u8], usize>,
+    /// All positions below are indexes into this slice.
+    wal_changes: &'p [PastChange<'a>],
+    next_position: usize,
+    is_also_in_db: Vec<bool>,
+    position_by_revision_and_key: HashMap<(i64, &'a [u8]), usize>,
+    last_position_by_key: HashMap<&'a [u8], usize>,
 }
 
 impl<'p, 'a> Merge<'p, 'a> {
-    pub(crate) fn new(past: &'p Past<'a>) -> Self {
-        let (mut by_revision, mut last_of) = (HashMap::new(), HashMap::new());
-        for (position, PastChange { record, logged, .. }) in past.changes.iter().enumerate() {
-            let revision = record.key.revision.main;
-            if revision > 0 && logged.range_end.is_empty() {
-                by_revision.insert((revision, record.kv.key), position);
+    pub(crate) fn new(wal_history: &'p Past<'a>) -> Self {
+        let wal_changes = &wal_history.changes;
+        let mut position_by_revision_and_key = HashMap::new();
+        let mut last_position_by_key = HashMap::new();
+
+        for (position, change) in wal_changes.iter().enumerate() {
+            let key = change.record.kv.key;
+            let revision = change.record.key.revision.main;
+            let is_revision_proven = revision > 0;
+            if is_revision_proven && change.wal_details.range_end.is_empty() {
+                position_by_revision_and_key.insert((revision, key), position);
             }
-            last_of.insert(record.kv.key, position);
+            last_position_by_key.insert(key, position);
         }
-        let is_stored = vec![false; past.changes.len()];
-        Self { changes: &past.changes, next: 0, is_stored, by_revision, last_of }
+
+        Self {
+            wal_changes,
+            next_position: 0,
+            is_also_in_db: vec![false; wal_changes.len()],
+            position_by_revision_and_key,
+            last_position_by_key,
+        }
     }
 
-    /// Returns `records`, each after the changes of the WAL that precede it.
+    /// Returns `db_records`, each after the changes of the WAL that precede it.
     pub(crate) fn with(
         &mut self,
-        records: impl IntoIterator<Item = Record<'a>>,
+        db_records: impl IntoIterator<Item = Record<'a>>,
     ) -> Vec<Merged<'p, 'a>> {
         let mut merged = Vec::new();
-        for record in records {
-            self.take_before(record.key.revision.main, &mut merged);
-            merged.push(Merged { record, logged: self.find(&record), is_stored: true });
+        for record in db_records {
+            self.emit_wal_changes_before(record.key.revision.main, &mut merged);
+            merged.push(Merged {
+                record,
+                logged: self.mark_matching_wal_change(&record),
+                is_stored: true,
+            });
         }
         merged
     }
@@ -85,43 +110,59 @@ impl<'p, 'a> Merge<'p, 'a> {
     /// Returns the changes of the WAL after the last record.
     pub(crate) fn rest(&mut self) -> Vec<Merged<'p, 'a>> {
         let mut merged = Vec::new();
-        self.take_before(i64::MAX, &mut merged);
+        self.emit_wal_changes_before(i64::MAX, &mut merged);
         merged
     }
 
-    fn take_before(&mut self, revision: i64, merged: &mut Vec<Merged<'p, 'a>>) {
-        let is_earlier =
-            |it: &&PastChange<'_>| it.listed_before.unwrap_or(it.logged.before) <= revision;
-        while let Some(change) = self.changes.get(self.next).filter(is_earlier) {
-            if self.is_stored.get(self.next) == Some(&false) {
+    fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<Merged<'p, 'a>>) {
+        while let Some(change) = self.wal_changes.get(self.next_position) {
+            let following_revision =
+                change.listed_before_revision.unwrap_or(change.wal_details.before_revision);
+            if following_revision > revision {
+                break;
+            }
+
+            let is_only_in_wal = self.is_also_in_db.get(self.next_position) == Some(&false);
+            if is_only_in_wal {
                 merged.push(Merged {
                     record: change.record,
-                    logged: Some(&change.logged),
+                    logged: Some(&change.wal_details),
                     is_stored: false,
                 });
             }
-            self.next += 1;
+            self.next_position += 1;
         }
     }
 
-    /// Marks the change that wrote `record`, and returns it if that is proven.
-    fn find(&mut self, record: &Record<'a>) -> Option<&'p Logged<'a>> {
-        if self.next == self.changes.len() {
+    /// Marks the change that wrote `db_record`, and returns it if that is proven.
+    fn mark_matching_wal_change(&mut self, db_record: &Record<'a>) -> Option<&'p Logged<'a>> {
+        if self.next_position == self.wal_changes.len() {
             return None;
         }
-        let revision = record.key.revision.main;
-        if let Some(&position) = self.by_revision.get(&(revision, record.kv.key)) {
-            *self.is_stored.get_mut(position)? = true;
-            return self.changes.get(position).map(|change| &change.logged);
+
+        let key = db_record.kv.key;
+        let revision = db_record.key.revision.main;
+        if let Some(&position) = self.position_by_revision_and_key.get(&(revision, key)) {
+            *self.is_also_in_db.get_mut(position)? = true;
+            return self.wal_changes.get(position).map(|change| &change.wal_details);
         }
+
         // An equal value alone proves nothing, because a later put may have repeated it.
-        let position = *self.last_of.get(record.kv.key)?;
-        let PastChange { record: last, logged, .. } = self.changes.get(position)?;
-        let is_same =
-            (last.key.tombstone, last.kv.value) == (record.key.tombstone, record.kv.value);
-        if is_same && logged.took_effect() && logged.after < revision && revision < logged.before {
-            *self.is_stored.get_mut(position)? = true;
+        let last_position = *self.last_position_by_key.get(key)?;
+        if could_have_written(self.wal_changes.get(last_position)?, db_record) {
+            *self.is_also_in_db.get_mut(last_position)? = true;
         }
         None
     }
+}
+
+fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
+    let PastChange { record, wal_details, .. } = change;
+    let revision = db_record.key.revision.main;
+
+    let has_same_content =
+        record.key.tombstone == db_record.key.tombstone && record.kv.value == db_record.kv.value;
+    let is_revision_possible =
+        wal_details.after < revision && revision < wal_details.before_revision;
+    has_same_content && wal_details.took_effect() && is_revision_possible
 }

@@ -1,9 +1,11 @@
 //! Extends the history of a db with the older changes that its WAL still has.
 //!
-//! [`Past::read`] turns the requests of `wal_changes` into changes of single keys. [`Merge`] puts them in order with the records
-//! of the db, and [`Past::value_at`] finds the value of a key at a compacted revision. This module knows nothing about Kubernetes.
+//! [`Past::read`] turns the requests of `wal_changes` into changes of single keys. [`Merge`] puts
+//! them in order with the records of the db, and [`Past::value_at`] finds the value of a key at a
+//! compacted revision. This module knows nothing about Kubernetes.
 
 mod changes;
+mod collector;
 mod merge;
 mod period;
 mod value;

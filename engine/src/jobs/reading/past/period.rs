@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Merged, Past};
+use super::{Logged, Merged, Past};
 use crate::{
     base::time::Time,
     error::{Error, Hint},
@@ -42,37 +42,46 @@ pub(crate) struct Searched {
 }
 
 impl Searched {
-    /// `requested` is the revision of the question, where 0 is the latest, and `in_db` the one at which the db was read.
-    pub(crate) fn of(input: &Input, space: &KeySpace<'_>, requested: i64, in_db: i64) -> Self {
+    /// `requested` is the revision of the question, where 0 is the latest, and `revision_in_db` the
+    /// one at which the db was read.
+    pub(crate) fn of(
+        input: &Input,
+        key_space: &KeySpace<'_>,
+        requested: i64,
+        revision_in_db: i64,
+    ) -> Self {
         if input.is_wal_only() {
             return Self { revision: requested, compact_revision: i64::MIN };
         }
-        let revision = if requested == 0 { in_db } else { requested };
-        Self { revision, compact_revision: space.compact_revision() }
+        let revision = if requested == 0 { revision_in_db } else { requested };
+        Self { revision, compact_revision: key_space.compact_revision() }
     }
 }
 
-/// Returns the revision at which the db is read for a question about `revision`, where 0 is the latest. With `past`, that is the
-/// nearest one if only the WAL can have `revision`.
+/// Returns the revision at which the db is read for a question about `revision`, where 0 is the
+/// latest. With `searches_wal`, that is the nearest one if only the WAL can have `revision`.
 ///
 /// # Errors
 /// If the revision is compacted or in the future.
 pub(crate) fn db_revision(
     input: &Input,
-    space: &KeySpace<'_>,
+    key_space: &KeySpace<'_>,
     revision: i64,
-    past: bool,
+    searches_wal: bool,
 ) -> Result<i64, Error> {
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
-    match space.readable(Some(revision)) {
-        Err(mvcc::Error::Compacted { .. }) if has_wal && past => Ok(space.compact_revision()),
+
+    match key_space.readable(Some(revision)) {
+        Err(mvcc::Error::Compacted { .. }) if has_wal && searches_wal => {
+            Ok(key_space.compact_revision())
+        }
         Err(error @ mvcc::Error::Compacted { .. }) if has_wal => {
             Err(input.name(error).hint(Hint::Past))
         }
-        Err(mvcc::Error::Future { .. }) if has_wal && past && input.has_holes() => {
-            Ok(space.current_revision())
+        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && input.has_holes() => {
+            Ok(key_space.current_revision())
         }
-        readable => Ok(readable?),
+        result => Ok(result?),
     }
 }
 
@@ -91,71 +100,98 @@ pub(crate) struct Listed {
 pub(crate) struct Until {
     time: Time,
     /// Whether to list only the changes that are certainly earlier.
-    is_before: bool,
-    /// The last revision of the db to list.
-    last_stored: i64,
+    requires_certainty: bool,
+    last_db_revision: i64,
 }
 
 impl Until {
-    /// Returns `None` unless `reading` has a time that [`select_until`](crate::jobs::at::select_until) has left to the job.
+    /// Returns `None` unless `reading` has a time that
+    /// [`select_until`](crate::jobs::at::select_until) has left to the job.
     pub(crate) fn of(input: &Input, reading: &Options, clock: &Clock) -> Option<Self> {
-        let (time, is_before, last_stored) = match reading.moment.filter(|_| input.has_holes())? {
-            Moment::At(time) => (time, false, clock.newest_by(time).unwrap_or(i64::MAX)),
-            Moment::Before(time) => (time, true, clock.known_by(time).unwrap_or_default()),
-            Moment::Revision(_) => return None,
-        };
-        Some(Self { time, is_before, last_stored })
+        if !input.has_holes() {
+            return None;
+        }
+
+        match reading.moment? {
+            Moment::At(time) => Some(Self {
+                time,
+                requires_certainty: false,
+                last_db_revision: clock.newest_by(time).unwrap_or(i64::MAX),
+            }),
+            Moment::Before(time) => Some(Self {
+                time,
+                requires_certainty: true,
+                last_db_revision: clock.known_by(time).unwrap_or_default(),
+            }),
+            Moment::Revision(_) => None,
+        }
     }
 
-    fn has(&self, change: &Merged<'_, '_>) -> bool {
-        let Some(logged) = change.only_logged() else {
-            return change.record.key.revision.main <= self.last_stored;
+    fn includes(&self, change: &Merged<'_, '_>) -> bool {
+        let Some(wal_details) = change.only_logged() else {
+            return change.record.key.revision.main <= self.last_db_revision;
         };
-        if self.is_before {
-            logged.written.not_after.is_some_and(|latest| latest.time <= self.time)
+
+        if self.requires_certainty {
+            wal_details.written.not_after.is_some_and(|latest| latest.time <= self.time)
         } else {
-            logged.written.not_before.is_none_or(|earliest| earliest.time <= self.time)
+            wal_details.written.not_before.is_none_or(|earliest| earliest.time <= self.time)
         }
     }
 }
 
 impl Listed {
     pub(crate) fn has(&self, change: &Merged<'_, '_>) -> bool {
+        self.may_be_in_revision_range(change) && self.may_be_in_time_range(change)
+    }
+
+    fn may_be_in_revision_range(&self, change: &Merged<'_, '_>) -> bool {
         let revision = change.record.key.revision.main;
-        let (lowest, highest) = match change.only_logged() {
-            Some(logged) => (logged.after.saturating_add(1), logged.before.saturating_sub(1)),
-            None => (revision, revision),
-        };
-        let latest = change.logged.and_then(|logged| logged.written.not_after);
-        let is_too_early =
-            latest.zip(self.since).is_some_and(|(latest, since)| latest.time < since);
-        let is_too_late = (self.last_revision != 0 && lowest > self.last_revision)
-            || self.until.is_some_and(|until| !until.has(change));
-        highest >= self.first_revision && !is_too_early && !is_too_late
+        let wal_details = change.only_logged();
+        let lowest = wal_details.map_or(revision, Logged::lowest_possible_revision);
+        let highest = wal_details.map_or(revision, Logged::highest_possible_revision);
+
+        let is_open_ended = self.last_revision == 0;
+        highest >= self.first_revision && (is_open_ended || lowest <= self.last_revision)
+    }
+
+    fn may_be_in_time_range(&self, change: &Merged<'_, '_>) -> bool {
+        if let Some(since) = self.since
+            && let Some(latest) = change.logged.and_then(|details| details.written.not_after)
+            && latest.time < since
+        {
+            return false;
+        }
+
+        self.until.is_none_or(|until| until.includes(change))
     }
 }
 
 impl Past<'_> {
     /// Returns the newest revision that was certainly written by `time`.
     pub(crate) fn known_by(&self, time: Time) -> Option<i64> {
-        let is_earlier = |written: &Bounds| written.not_after.is_some_and(|it| it.time <= time);
-        self.times.iter().rfind(|(_, written)| is_earlier(written)).map(|(revision, _)| *revision)
+        let is_earlier =
+            |written: Bounds| written.not_after.is_some_and(|latest| latest.time <= time);
+        let last_earlier = self.revision_times.iter().rfind(|proven| is_earlier(proven.written))?;
+        Some(last_earlier.revision)
     }
 
-    /// Returns the newest revision that may have been written by `time`, or `None` if this is true for all revisions.
+    /// Returns the newest revision that may have been written by `time`, or `None` if this is true
+    /// for all revisions.
     pub(crate) fn newest_by(&self, time: Time) -> Option<i64> {
-        let is_later = |written: &Bounds| written.not_before.is_some_and(|it| it.time > time);
-        let (later, _) = self.times.iter().find(|(_, written)| is_later(written))?;
-        Some(later.saturating_sub(1))
+        let is_later =
+            |written: Bounds| written.not_before.is_some_and(|earliest| earliest.time > time);
+        let first_later = self.revision_times.iter().find(|proven| is_later(proven.written))?;
+        Some(first_later.revision.saturating_sub(1))
     }
 
     /// Returns when `revision` was written, by the nearest proven revisions.
     pub(crate) fn written(&self, revision: i64) -> Bounds {
-        let earlier = self.times.iter().rfind(|(own, _)| *own <= revision);
-        let later = self.times.iter().find(|(own, _)| *own >= revision);
+        let earlier = self.revision_times.iter().rfind(|proven| proven.revision <= revision);
+        let later = self.revision_times.iter().find(|proven| proven.revision >= revision);
         Bounds {
-            not_before: earlier.and_then(|(_, written)| written.not_before),
-            not_after: later.and_then(|(_, written)| written.not_after),
+            not_before: earlier.and_then(|proven| proven.written.not_before),
+            not_after: later.and_then(|proven| proven.written.not_after),
         }
     }
 }

@@ -8,8 +8,9 @@ use crate::{
 };
 
 impl<'a> Past<'a> {
-    /// Returns the record of `key` at `revision`, or `None` if the key did not exist. `stored` is the key's record at the
-    /// compaction, if that is later than `revision`. Numbers in the record are 0 if they are not proven.
+    /// Returns the record of `key` at `revision`, or `None` if the key did not exist. `db_record`
+    /// is the key's record at the compaction, if that is later than `revision`. Numbers in the
+    /// record are 0 if they are not proven.
     ///
     /// # Errors
     /// If the files do not prove the answer.
@@ -17,12 +18,13 @@ impl<'a> Past<'a> {
         &self,
         key: &[u8],
         revision: i64,
-        stored: Option<Record<'a>>,
+        db_record: Option<Record<'a>>,
     ) -> Result<Option<Record<'a>>, Error> {
-        if stored.is_some_and(|stored| stored.key.revision.main <= revision) {
-            return Ok(stored);
+        if db_record.is_some_and(|db_record| db_record.key.revision.main <= revision) {
+            return Ok(db_record);
         }
-        self.logged_value(key, revision).map_err(|reason| {
+
+        self.record_from_wal(key, revision).map_err(|reason| {
             let message = format!(
                 "cannot determine the state of {} at revision {revision}: {reason}",
                 visible(key)
@@ -31,74 +33,110 @@ impl<'a> Past<'a> {
         })
     }
 
-    fn logged_value(&self, key: &[u8], revision: i64) -> Result<Option<Record<'a>>, String> {
-        let own: Vec<_> = self.changes.iter().filter(|change| concerns(change, key)).collect();
-        let is_earlier = |it: &&PastChange<'_>| {
-            it.logged.took_effect() && it.logged.before.saturating_sub(1) <= revision
-        };
-        let last = own.iter().rposition(is_earlier);
-        let later = own.get(last.map_or(0, |last| last + 1)..).unwrap_or_default();
-        let next = later.first().copied();
-        let last_possible = later.iter().rfind(|it| it.logged.after < revision);
-        if let Some((next, last_possible)) = next.zip(last_possible) {
-            let (first, last) = (next.logged.index, last_possible.logged.index);
-            if first != last {
-                return Err(format!(
-                    "several WAL entries from {first} to {last} may have changed the key, and it is unknown which entries had taken effect at that revision"
-                ));
-            }
-            let what = if next.logged.took_effect() { "revision" } else { "outcome" };
-            return Err(format!("the {what} of WAL entry {first} is unknown"));
+    fn record_from_wal(&self, key: &[u8], revision: i64) -> Result<Option<Record<'a>>, String> {
+        let changes_of_key: Vec<_> =
+            self.changes.iter().filter(|change| affects_key(change, key)).collect();
+
+        let last_certain_position = changes_of_key.iter().rposition(|change| {
+            change.wal_details.took_effect()
+                && change.wal_details.highest_possible_revision() <= revision
+        });
+        let (earlier_changes, later_changes) =
+            changes_of_key.split_at(last_certain_position.map_or(0, |position| position + 1));
+        require_all_after_revision(later_changes, revision)?;
+
+        match earlier_changes.last() {
+            Some(last_change) => self.record_left_by(last_change, revision),
+            None if self.is_key_proven_absent(revision, later_changes.first().copied()) => Ok(None),
+            None => Err(self.explain_absence_of_writes().to_owned()),
         }
-        let Some(PastChange { record, logged, .. }) = last.and_then(|last| own.get(last)) else {
-            if self.is_absent_before(revision, next) {
-                return Ok(None);
-            }
-            if self.runs.len() > 1 {
-                return Err("some WAL entries are missing, and the others contain no writes to the key up to that revision".to_owned());
-            }
-            return Err("the WAL contains no writes to the key up to that revision".to_owned());
-        };
-        if !self.reaches(logged.run, revision) {
-            return Err(format!("the WAL may be missing changes after entry {}", logged.index));
+    }
+
+    fn record_left_by(
+        &self,
+        last_change: &PastChange<'a>,
+        revision: i64,
+    ) -> Result<Option<Record<'a>>, String> {
+        let PastChange { record, wal_details, .. } = last_change;
+        let index = wal_details.index;
+
+        if !self.entry_range_reaches(wal_details.run, revision) {
+            return Err(format!("the WAL may be missing changes after entry {index}"));
         }
-        if logged.is_value_unknown || logged.is_lease_unknown {
+        if wal_details.is_value_unknown || wal_details.is_lease_unknown {
             return Err(format!(
-                "WAL entry {} reuses the key's previous value or lease, which is unknown",
-                logged.index
+                "WAL entry {index} reuses the key's previous value or lease, which is unknown"
             ));
         }
+
         Ok((!record.key.tombstone).then_some(*record))
+    }
+
+    fn explain_absence_of_writes(&self) -> &'static str {
+        if self.has_missing_entries() {
+            "some WAL entries are missing, and the others contain no writes to the key up to that revision"
+        } else {
+            "the WAL contains no writes to the key up to that revision"
+        }
     }
 
     /// Returns whether the WAL has every change from the empty store up to `revision`.
     pub(crate) fn has_all_up_to(&self, revision: i64) -> bool {
-        self.begins_empty && self.reaches(0, revision)
+        self.starts_from_empty_store && self.entry_range_reaches(0, revision)
     }
 
-    /// Returns whether no entry is missing from the start of a run up to `revision`.
-    fn reaches(&self, run: usize, revision: i64) -> bool {
-        self.runs.get(run).is_some_and(|run| run.last_revision >= Some(revision))
+    fn entry_range_reaches(&self, entry_range: usize, revision: i64) -> bool {
+        self.entry_ranges
+            .get(entry_range)
+            .is_some_and(|entries| entries.last_revision >= Some(revision))
     }
 
-    /// Returns whether a key that the WAL does not write up to `revision` did not exist then. `next` is its first change.
-    fn is_absent_before(&self, revision: i64, next: Option<&PastChange<'_>>) -> bool {
+    /// For a key that the WAL does not write up to `revision`.
+    fn is_key_proven_absent(
+        &self,
+        revision: i64,
+        first_later_change: Option<&PastChange<'_>>,
+    ) -> bool {
         if self.has_all_up_to(revision) {
             return true;
         }
+
         // A later creation proves it, if nothing can have deleted the key in between.
-        let Some(PastChange { record, logged, .. }) = next else { return false };
-        let Some(run) = self.runs.get(logged.run) else { return false };
-        logged.took_effect()
-            && record.kv.version == 1
-            && run.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision)
-            && !run.removes_unnamed_keys
+        let Some(change) = first_later_change else { return false };
+        let Some(entries) = self.entry_ranges.get(change.wal_details.run) else {
+            return false;
+        };
+
+        let creates_key = change.wal_details.took_effect() && change.record.kv.version == 1;
+        let has_all_entries_since_revision =
+            entries.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision);
+        creates_key && has_all_entries_since_revision && !entries.removes_unnamed_keys
     }
 }
 
-fn concerns(change: &PastChange<'_>, key: &[u8]) -> bool {
-    match change.logged.range_end {
+fn require_all_after_revision(changes: &[&PastChange<'_>], revision: i64) -> Result<(), String> {
+    let Some(first_change) = changes.first() else { return Ok(()) };
+    let Some(last_ambiguous_change) =
+        changes.iter().rfind(|change| change.wal_details.after < revision)
+    else {
+        return Ok(());
+    };
+
+    let first_index = first_change.wal_details.index;
+    let last_index = last_ambiguous_change.wal_details.index;
+    if first_index != last_index {
+        return Err(format!(
+            "several WAL entries from {first_index} to {last_index} may have changed the key, and it is unknown which entries had taken effect at that revision"
+        ));
+    }
+
+    let unknown_fact = if first_change.wal_details.took_effect() { "revision" } else { "outcome" };
+    Err(format!("the {unknown_fact} of WAL entry {first_index} is unknown"))
+}
+
+fn affects_key(change: &PastChange<'_>, key: &[u8]) -> bool {
+    match change.wal_details.range_end {
         [] => change.record.kv.key == key,
-        end => change.record.kv.key <= key && is_before_end(key, end),
+        range_end => change.record.kv.key <= key && is_before_end(key, range_end),
     }
 }

@@ -1,7 +1,7 @@
 //! Decides whether an input needs a salvage.
 
 use crate::{
-    base::finding::{Code, Severity},
+    base::finding::{Code, Finding, Severity},
     base::{limits::Limits, progress::Progress},
     error::Error,
     formats::bolt::{self, ReadError},
@@ -12,23 +12,22 @@ use crate::{
     recovery::diagnose::against_log,
 };
 
-/// What is wrong with an input.
-pub(super) struct Damage {
+pub(super) struct InputDamage {
     /// The first fault that was found, as a clause.
     pub cause: String,
     /// Whether that fault is a missing part of the file, which explains all lost pages.
-    pub is_cut: bool,
-    /// Set if records that look intact may be wrong, to the reason.
-    pub distrust: Option<String>,
+    pub is_file_incomplete: bool,
+    /// Set if records that look intact may be wrong.
+    pub reason_to_distrust_records: Option<String>,
 }
 
-impl Damage {
-    fn of(cause: impl Into<String>) -> Self {
-        Self { cause: cause.into(), is_cut: false, distrust: None }
+impl InputDamage {
+    fn new(cause: impl Into<String>) -> Self {
+        Self { cause: cause.into(), is_file_incomplete: false, reason_to_distrust_records: None }
     }
 
-    /// Checks all of `input`, which was opened with `reading`. Returns `None` if a salvage would add nothing: the db is
-    /// intact, or a WAL has already replaced it.
+    /// Checks all of `input`, which was opened with `reading`. Returns `None` if a salvage would
+    /// add nothing: the db is intact, or a WAL has already replaced it.
     pub fn find(
         input: &Input,
         reading: &Options,
@@ -38,62 +37,86 @@ impl Damage {
         if input.is_backup_series() || reading.from_wal {
             return Ok(None);
         }
-        if input.report().is_some_and(|report| report.base == Base::Empty) {
-            // Without the index of the db, nothing has shown yet that the WAL reaches as far.
-            let has_records =
-                matches!(input.db_state(), Some(DbState::Damaged | DbState::Unreadable));
-            let may_be_newer = has_records && !input.has_db_index() && reading.to.is_none();
-            return Ok(may_be_newer.then(|| Self::of("the db cannot be opened")));
+
+        let wal_replay = input.report();
+        let is_rebuilt_from_wal = wal_replay.is_some_and(|replay| replay.base == Base::Empty);
+        if is_rebuilt_from_wal {
+            return Ok(may_db_be_newer_than_wal(input, reading)
+                .then(|| Self::new("the db cannot be opened")));
         }
-        if matches!(input.db_state(), Some(DbState::Missing | DbState::Blank))
-            && input.report().is_none()
-        {
-            return Ok(Some(Self::of("the db is missing or empty")));
+
+        let lacks_db = matches!(input.db_state(), Some(DbState::Missing | DbState::Blank));
+        if lacks_db && wal_replay.is_none() {
+            return Ok(Some(Self::new("the db is missing or empty")));
         }
-        if input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) {
-            return Ok(Some(Self {
-                is_cut: true,
-                ..Self::of("part of the file cannot be unpacked")
-            }));
+        if input.is_only_partly_unpacked() {
+            let damage = Self::new("part of the file cannot be unpacked");
+            return Ok(Some(Self { is_file_incomplete: true, ..damage }));
         }
-        if let Some(damage) = Self::in_db(input, progress)? {
-            return Ok(Some(damage));
+
+        match Self::find_in_db(input, progress)? {
+            Some(damage) => Ok(Some(damage)),
+            None => Self::find_mismatch_with_wal(input, reading, progress),
         }
-        if input.not_replayed().is_some_and(|why| why.damage) {
-            return Ok(Some(Self::of("the WAL does not continue from where the db ends")));
-        }
-        let findings = against_log(input, reading, progress)?.map(|against| against.findings);
-        let differing = findings.into_iter().flatten().find(|it| it.severity == Severity::Damage);
-        let damage = Self::of("the db differs from its WAL");
-        Ok(differing.map(|finding| Self { distrust: Some(finding.message), ..damage }))
     }
 
-    fn in_db(input: &Input, progress: &dyn Progress) -> Result<Option<Self>, Error> {
+    fn find_in_db(input: &Input, progress: &dyn Progress) -> Result<Option<Self>, Error> {
         let mut findings = match verify(&input.image(), Limits::default(), progress) {
             Ok(verification) => verification.findings,
             Err(ReadError::Interrupted(interrupted)) => return Err(interrupted.into()),
             Err(ReadError::Bolt(bolt::Error::NotBolt { .. })) => {
-                return Ok(Some(Self::of("both meta pages of the db are damaged")));
+                return Ok(Some(Self::new("both meta pages of the db are damaged")));
             }
-            Err(ReadError::Bolt(error)) => return Ok(Some(Self::of(error.to_string()))),
+            Err(ReadError::Bolt(error)) => return Ok(Some(Self::new(error.to_string()))),
         };
-        // Applying the WAL hides damage such as that of a meta page. A db from the leader makes the member's own irrelevant.
+
+        // Applying the WAL hides damage such as that of a meta page. A db from the leader makes the
+        // member's own irrelevant.
         if input.rebuilt().is_none() {
             findings.extend_from_slice(input.file_findings());
         }
+
         findings.retain(|finding| finding.severity == Severity::Damage);
-        let rank = |code: Code| (code != Code::MissingTail, code == Code::Digest);
-        let Some(first) = findings.iter().min_by_key(|finding| rank(finding.code)) else {
-            return Ok(None);
-        };
-        let mut damage = Self {
-            is_cut: first.code == Code::MissingTail,
-            ..Self::of(first.message_for_people())
-        };
-        if findings.iter().any(|finding| finding.code == Code::Digest) {
-            let why = "the SHA-256 checksum does not match, so any key or value may be wrong";
-            damage.distrust = Some(why.to_owned());
-        }
-        Ok(Some(damage))
+        Ok(Self::from_findings(&findings))
     }
+
+    fn from_findings(findings: &[Finding]) -> Option<Self> {
+        let most_informative = findings.iter().min_by_key(|finding| match finding.code {
+            Code::MissingTail => 0,
+            Code::Digest => 2,
+            _ => 1,
+        })?;
+
+        let mut damage = Self::new(most_informative.message_for_people());
+        damage.is_file_incomplete = most_informative.code == Code::MissingTail;
+        if findings.iter().any(|finding| finding.code == Code::Digest) {
+            let reason = "the SHA-256 checksum does not match, so any key or value may be wrong";
+            damage.reason_to_distrust_records = Some(reason.to_owned());
+        }
+        Some(damage)
+    }
+
+    fn find_mismatch_with_wal(
+        input: &Input,
+        reading: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Option<Self>, Error> {
+        if input.not_replayed().is_some_and(|reason| reason.damage) {
+            return Ok(Some(Self::new("the WAL does not continue from where the db ends")));
+        }
+
+        let Some(comparison) = against_log(input, reading, progress)? else { return Ok(None) };
+        let mismatch =
+            comparison.findings.into_iter().find(|finding| finding.severity == Severity::Damage);
+        Ok(mismatch.map(|finding| Self {
+            reason_to_distrust_records: Some(finding.message),
+            ..Self::new("the db differs from its WAL")
+        }))
+    }
+}
+
+/// Without the index of the db, nothing has shown yet that the WAL reaches as far.
+fn may_db_be_newer_than_wal(input: &Input, reading: &Options) -> bool {
+    let may_have_records = matches!(input.db_state(), Some(DbState::Damaged | DbState::Unreadable));
+    may_have_records && !input.has_db_index() && reading.to.is_none()
 }

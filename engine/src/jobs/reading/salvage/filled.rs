@@ -18,17 +18,19 @@ pub(crate) struct Filled {
     /// Number of entries that were applied after it.
     pub replayed: u64,
     pub committed: Committed,
-    /// Whether the member is the only voter and can read all of its WAL. It then commits every entry that it has.
-    pub commits_alone: bool,
+    /// Whether the member is the only voter and can read all of its WAL. It then commits every
+    /// entry that it has.
+    pub commits_every_entry: bool,
     pub mending: Mending,
 }
 
 impl Filled {
-    /// Returns `None` if the WAL has none of the lost records. For a db that `lacks_index`, a later entry is enough.
-    pub(super) fn of(
+    /// Returns `None` if the WAL has none of the lost records. For a db without its consistent
+    /// index, a later entry is enough.
+    pub(super) fn fill_from_wal(
         salvage: &Salvage<'_>,
         wal: MemberLog<'_>,
-        lacks_index: bool,
+        is_consistent_index_lost: bool,
     ) -> Result<Option<Self>, Error> {
         let Salvage { input, reading, progress, .. } = *salvage;
         let files = Files {
@@ -38,29 +40,47 @@ impl Filled {
             wal: Some(wal.raft),
             archived: None,
         };
-        let mut copies = Vec::from_iter(Copy::read(&files, progress));
+        let mut readable_copies = Vec::from_iter(Copy::read(&files, progress));
         progress.go_on()?;
-        let known = copies.iter().map(Copy::known).sum();
+
+        let commit_index = readable_copies.iter().map(Copy::known).sum();
         if wal.commit == Commit::Known {
-            copies.iter_mut().for_each(|copy| copy.end_at(known));
+            for copy in &mut readable_copies {
+                copy.end_at(commit_index);
+            }
         }
-        let joined = Family::all(&copies).pop().map(|family| family.join(progress)).transpose()?;
-        let goes_on = |it: &Joined<'_>| it.entries.last().is_some_and(|last| last.index > it.start);
-        let newest = joined
-            .into_iter()
-            .flatten()
-            .next_back()
-            .filter(|it| it.mending.from_logs > 0 || (lacks_index && goes_on(it)));
-        Ok(newest.map(|Joined { db, entries, start, mending, .. }| {
-            let after =
-                |index: u64| entries.iter().filter(|entry| entry.index > index).count() as u64;
-            let committed = Committed {
-                entries_uncommitted: after(known),
-                revision_committed: Some(mending.revision_committed),
-            };
-            let log = wal.raft.as_log();
-            let commits_alone = log.behind.is_none() && is_only_voter(log);
-            Self { db, start, replayed: after(start), committed, commits_alone, mending }
-        }))
+
+        let Some(related_copies) = Family::all(&readable_copies).pop() else { return Ok(None) };
+        let Some(newest) = related_copies.join(progress)?.into_iter().next_back() else {
+            return Ok(None);
+        };
+
+        let has_records_from_wal = newest.mending.from_logs > 0;
+        let has_newer_entries =
+            newest.entries.last().is_some_and(|entry| entry.index > newest.start);
+        let is_improvement =
+            has_records_from_wal || (is_consistent_index_lost && has_newer_entries);
+        Ok(is_improvement.then(|| Self::from_joined(newest, wal, commit_index)))
+    }
+
+    fn from_joined(joined: Joined<'_>, member_wal: MemberLog<'_>, commit_index: u64) -> Self {
+        let count_entries_after =
+            |index: u64| joined.entries.iter().filter(|entry| entry.index > index).count() as u64;
+        let committed = Committed {
+            entries_uncommitted: count_entries_after(commit_index),
+            revision_committed: Some(joined.mending.revision_committed),
+        };
+
+        let wal = member_wal.raft.as_log();
+        let is_wal_fully_readable = wal.behind.is_none();
+
+        Self {
+            db: joined.db,
+            start: joined.start,
+            replayed: count_entries_after(joined.start),
+            committed,
+            commits_every_entry: is_wal_fully_readable && is_only_voter(wal),
+            mending: joined.mending,
+        }
     }
 }

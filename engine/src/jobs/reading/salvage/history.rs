@@ -1,13 +1,14 @@
 //! Gives a filled db its old versions back.
 //!
-//! Filling a db serves a recovery, so it compacts a history that has holes. A reader wants every record that can be read.
+//! Filling a db serves a recovery, so it compacts a history that has holes. A reader wants every
+//! record that can be read.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
     io::{Seek, Write},
 };
 
-use super::tail::Position;
+use super::tail::ReplayPosition;
 use crate::{
     base::collections::map_of,
     base::progress::Progress,
@@ -23,108 +24,142 @@ use crate::{
 };
 
 /// A record of either db.
-struct Version<'a> {
+struct KeyRecord<'a> {
     item: Item<'a>,
-    main: i64,
+    revision: Revision,
     key: &'a [u8],
     is_deletion: bool,
-    is_filled: bool,
+    is_in_current_db: bool,
 }
 
-/// The content of a filled db, with the records and the compaction mark of the db that it was made from.
-pub(super) struct History<'a> {
+/// The content of a filled db, with the records and the compaction mark of the db that it was made
+/// from.
+pub(super) struct MergedHistory<'a> {
     /// All buckets in order, `key` without its records.
     buckets: BTreeMap<Vec<u8>, Records>,
-    versions: Vec<Version<'a>>,
-    /// The revisions of the records that are left out, because their keys would seem to exist.
-    pub left_out: BTreeSet<i64>,
+    key_records: Vec<KeyRecord<'a>>,
+    /// Records of these revisions are left out, because their keys would seem to exist.
+    pub omitted_revisions: BTreeSet<i64>,
 }
 
-impl<'a> History<'a> {
-    /// Adds the records of `saved` to `filled`. The newest state stays that of `filled`.
-    pub fn of(filled: Db<'a>, saved: Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        let mut all: BTreeMap<Revision, Version<'a>> = BTreeMap::new();
-        let mut live = BTreeSet::new();
-        for (db, is_filled) in [(filled, true), (saved, false)] {
-            let Some(records) = Store::new(db).bucket(bucket::KEY)? else { continue };
-            for item in records.items() {
-                progress.go_on()?;
-                let item = item?;
-                let record = Record::decode(&item)?;
-                let (key, is_deletion) = (record.kv.key, record.key.tombstone);
-                if is_filled && is_deletion {
-                    live.remove(key);
-                } else if is_filled {
-                    live.insert(key);
-                }
-                let main = record.key.revision.main;
-                let version = Version { item, main, key, is_deletion, is_filled };
-                all.entry(record.key.revision).or_insert(version);
-            }
-        }
-        let (mut versions, mut left_out) = (Vec::new(), BTreeSet::new());
-        let mut has_later = BTreeSet::new();
-        for (revision, version) in all.into_iter().rev() {
-            let keeps_state = version.is_filled
-                || has_later.contains(version.key)
-                || (version.is_deletion && !live.contains(version.key));
-            if keeps_state {
-                has_later.insert(version.key);
-                versions.push(version);
+impl<'a> MergedHistory<'a> {
+    /// The newest state stays that of `current_db`.
+    pub fn merge(
+        current_db: Db<'a>,
+        older_db: Db<'a>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let mut records_by_revision = BTreeMap::new();
+        let mut live_keys = BTreeSet::new();
+        for_each_key_record(current_db, progress, &mut |record| {
+            if record.is_deletion {
+                live_keys.remove(record.key);
             } else {
-                left_out.insert(revision.main);
+                live_keys.insert(record.key);
+            }
+            let record = KeyRecord { is_in_current_db: true, ..record };
+            records_by_revision.entry(record.revision).or_insert(record);
+        })?;
+        for_each_key_record(older_db, progress, &mut |record| {
+            records_by_revision.entry(record.revision).or_insert(record);
+        })?;
+
+        let mut key_records = Vec::new();
+        let mut omitted_revisions = BTreeSet::new();
+        let mut keys_with_later_record = BTreeSet::new();
+        for record in records_by_revision.into_values().rev() {
+            let preserves_current_state = record.is_in_current_db
+                || keys_with_later_record.contains(record.key)
+                || (record.is_deletion && !live_keys.contains(record.key));
+            if preserves_current_state {
+                keys_with_later_record.insert(record.key);
+                key_records.push(record);
+            } else {
+                omitted_revisions.insert(record.revision.main);
             }
         }
-        versions.reverse();
-        Ok(Self { buckets: small_buckets(filled, saved)?, versions, left_out })
+        key_records.reverse();
+
+        let mut buckets = copy_buckets_without_key_records(current_db)?;
+        copy_compaction_marks(older_db, buckets.entry(bucket::META.into()).or_default())?;
+
+        Ok(Self { buckets, key_records, omitted_revisions })
     }
 
-    /// Drops the records after `end`.
-    pub fn end_at(&mut self, end: Position) {
-        self.versions.retain(|version| version.main <= end.revision);
-        let settings = self.buckets.entry(bucket::META.into()).or_default();
-        settings.insert(meta::CONSISTENT_INDEX.into(), end.index.to_be_bytes().to_vec());
+    pub fn truncate_after(&mut self, last: ReplayPosition) {
+        self.key_records.retain(|record| record.revision.main <= last.revision);
+
+        let meta_bucket = self.buckets.entry(bucket::META.into()).or_default();
+        meta_bucket.insert(meta::CONSISTENT_INDEX.into(), last.index.to_be_bytes().to_vec());
     }
 
-    /// Writes the db to the empty file `out`.
-    pub fn write(&self, out: impl Write + Seek) -> Result<(), salvage::Error> {
-        let mut writer = Writer::new(out, Options::default())?;
+    pub fn write_db(&self, empty_file: impl Write + Seek) -> Result<(), salvage::Error> {
+        let mut writer = Writer::new(empty_file, Options::default())?;
+
         for (name, records) in &self.buckets {
-            let mut new = writer.bucket(name, BucketOptions::default())?;
+            let mut bucket_writer = writer.bucket(name, BucketOptions::default())?;
             for (key, value) in records {
-                new.put(key, value)?;
+                bucket_writer.put(key, value)?;
             }
             if name == bucket::KEY.as_bytes() {
-                for Version { item, .. } in &self.versions {
-                    new.put(item.key, item.value)?;
+                for record in &self.key_records {
+                    bucket_writer.put(record.item.key, record.item.value)?;
                 }
             }
-            new.close()?;
+            bucket_writer.close()?;
         }
+
         writer.finish()?.seal(TxId(2))?;
         Ok(())
     }
 }
 
-fn small_buckets(filled: Db<'_>, saved: Db<'_>) -> Result<BTreeMap<Vec<u8>, Records>, Error> {
+fn for_each_key_record<'a>(
+    db: Db<'a>,
+    progress: &dyn Progress,
+    visit: &mut dyn FnMut(KeyRecord<'a>),
+) -> Result<(), Error> {
+    let Some(key_bucket) = Store::new(db).bucket(bucket::KEY)? else { return Ok(()) };
+
+    for item in key_bucket.items() {
+        progress.go_on()?;
+        let item = item?;
+        let record = Record::decode(&item)?;
+        visit(KeyRecord {
+            item,
+            revision: record.key.revision,
+            key: record.kv.key,
+            is_deletion: record.key.tombstone,
+            is_in_current_db: false,
+        });
+    }
+    Ok(())
+}
+
+fn copy_buckets_without_key_records(db: Db<'_>) -> Result<BTreeMap<Vec<u8>, Records>, Error> {
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
-    for named in filled.root().items() {
-        let named = named?;
-        if named.key == bucket::KEY.as_bytes() {
+
+    for bucket_entry in db.root().items() {
+        let bucket_entry = bucket_entry?;
+        if bucket_entry.key == bucket::KEY.as_bytes() {
             continue;
         }
-        let records = buckets.entry(named.key.to_vec()).or_default();
-        for item in Bucket::from_item(filled, &named)?.items() {
+
+        let records = buckets.entry(bucket_entry.key.to_vec()).or_default();
+        for item in Bucket::from_item(db, &bucket_entry)?.items() {
             let item = item?;
             records.insert(item.key.to_vec(), item.value.to_vec());
         }
     }
-    let settings = buckets.entry(bucket::META.into()).or_default();
+    Ok(buckets)
+}
+
+fn copy_compaction_marks(source_db: Db<'_>, meta_bucket: &mut Records) -> Result<(), Error> {
     for name in [meta::SCHEDULED_COMPACT, meta::FINISHED_COMPACT] {
-        match Store::new(saved).value(bucket::META, name)? {
-            Some(mark) => settings.insert(name.into(), mark.to_vec()),
-            None => settings.remove(name.as_bytes()),
+        match Store::new(source_db).value(bucket::META, name)? {
+            Some(mark) => meta_bucket.insert(name.into(), mark.to_vec()),
+            None => meta_bucket.remove(name.as_bytes()),
         };
     }
-    Ok(buckets)
+    Ok(())
 }

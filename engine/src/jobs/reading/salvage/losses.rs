@@ -1,8 +1,8 @@
 //! Says what a salvaged db lacks.
 
-use std::{collections::BTreeSet, fmt::Display, path::Path};
+use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive, path::Path};
 
-use super::{Filled, damage::Damage, tail::Position};
+use super::{Filled, damage::InputDamage, tail::ReplayPosition};
 use crate::{
     base::collections::set_of,
     base::finding::{Code, Finding, Place, Severity, counted, listed},
@@ -12,257 +12,353 @@ use crate::{
     formats::bolt::Db,
     input::member::{Committed, Losses, SalvagedDb},
     input::replay,
-    keyspace::mvcc::{KeySpace, Record},
+    keyspace::mvcc::{KeyName, KeySpace, Record},
     keyspace::schema::{Store, bucket},
     keyspace::snapshot::{Depth, verify_records},
 };
 
-/// Maximum number of ranges in one sentence.
-const NAMED: usize = 10;
+const MAX_RANGES_PER_MESSAGE: usize = 10;
 
 /// Collects the losses while a salvage runs.
-pub(super) struct Account {
-    damage: Damage,
+pub(super) struct LossTracker {
+    damage: InputDamage,
     losses: Losses,
-    /// What else the answer comes from besides the db.
-    from_wal: Option<String>,
+    /// Set if the answer does not come from the db alone.
+    data_source_description: Option<String>,
     /// Each of these means that the data is not proven to be complete.
     warnings: Vec<Finding>,
-    /// Whether the compaction mark is the member's last one.
-    knows_compaction: bool,
+    is_last_compaction_known: bool,
 }
 
-impl Account {
-    pub fn new(path: &Path, damage: Damage) -> Self {
+impl LossTracker {
+    pub fn new(path: &Path, damage: InputDamage) -> Self {
         let losses = Losses { path: path.to_path_buf(), ..Losses::default() };
-        Self { damage, losses, from_wal: None, warnings: Vec::new(), knows_compaction: true }
+        Self {
+            damage,
+            losses,
+            data_source_description: None,
+            warnings: Vec::new(),
+            is_last_compaction_known: true,
+        }
     }
 
     fn warn(&mut self, message: impl Into<String>) {
         self.warnings.push(Finding::warning(Code::Salvaged, Place::File, message));
     }
 
-    /// Notes that the db has no record at all.
-    pub fn nothing_read(&mut self) {
+    pub fn note_unreadable_db(&mut self) {
         self.losses.wal_only = true;
         self.losses.committed = Some(Committed::default());
         self.warn("no record in the db can be read, so the current keys are unknown");
     }
 
-    /// Notes which pages the salvage could not read.
-    pub fn pages(&mut self, report: &Report) {
-        let lost = report.pages.lost.iter().filter(|pages| pages.count > 0);
-        let ranges =
-            joined(lost.map(|it| (it.first.0, it.first.0.saturating_add(it.count - 1))), |page| {
-                page.saturating_add(1)
-            });
-        let counts = ranges.iter().map(|(first, last)| (last - first).saturating_add(1));
-        self.losses.lost_pages = Some(counts.fold(0, u64::saturating_add));
-        if !ranges.is_empty() && !self.damage.is_cut {
-            self.damage.cause = format!("{} of the db cannot be read", named("page", &ranges));
+    pub fn note_lost_pages(&mut self, report: &Report) {
+        let page_ranges = lost_page_ranges(report);
+        let page_counts =
+            page_ranges.iter().map(|range| (range.end() - range.start()).saturating_add(1));
+        self.losses.lost_pages = Some(page_counts.fold(0, u64::saturating_add));
+
+        if !page_ranges.is_empty() && !self.damage.is_file_incomplete {
+            let pages = format_ranges("page", &page_ranges);
+            self.damage.cause = format!("{pages} of the db cannot be read");
         }
-        let settings = report.buckets.iter().find(|it| it.name == bucket::META);
-        self.knows_compaction = settings.is_some_and(|it| it.from == BucketFrom::Tree)
-            && report.source.tree.is_newest();
+
+        let meta_bucket = report.buckets.iter().find(|saved| saved.name == bucket::META);
+        let is_meta_bucket_in_tree =
+            meta_bucket.is_some_and(|saved| saved.from == BucketFrom::Tree);
+        self.is_last_compaction_known = is_meta_bucket_in_tree && report.source.tree.is_newest();
     }
 
     /// Notes what the saved records lack, if the WAL has supplied none.
-    pub fn records(&mut self, report: &Report) {
+    pub fn note_lost_records(&mut self, report: &Report) {
         let keys = &report.keys;
-        let warned = self.warnings.len();
+        let earlier_warning_count = self.warnings.len();
+
         if keys.missing_below_mark {
             self.warn(
                 "records from before the last compaction may be lost, so entire keys may be missing",
             );
         }
-        // `finish` names the revisions that have no record at all.
-        let partial = keys.holes.iter().filter_map(|hole| {
-            let (after, before) = hole.after.zip(hole.before)?;
-            (before.main.saturating_sub(after.main) <= 1).then_some((after.main, after.main))
-        });
-        let partial = joined(partial, |main| main.saturating_add(1));
-        if !partial.is_empty() {
-            self.warn(format!(
-                "additional records from {} may be lost",
-                named("revision", &partial)
-            ));
-        }
-        if !report.source.tree.is_newest() || keys.holes.iter().any(|hole| hole.before.is_none()) {
+        self.warn_of_incomplete_revisions(report);
+
+        let has_gap_at_end = keys.holes.iter().any(|gap| gap.before.is_none());
+        if !report.source.tree.is_newest() || has_gap_at_end {
             self.warn(format!("revisions after {} may be lost", report.revision));
         }
-        for doubt in set_of(keys.runs.iter().map(|run| run.doubt)) {
-            let runs = keys.runs.iter().filter(|run| run.doubt == doubt);
-            let ranges = runs.map(|run| (run.first.revision.main, run.last.revision.main));
-            let revisions = named("revision", &joined(ranges, |main| main.saturating_add(1)));
-            self.warn(match doubt {
-                Doubt::Zeros => format!("values in {revisions} contain zeros, which may indicate damage"),
+        self.warn_of_unverified_records(report);
+
+        let has_new_warnings = self.warnings.len() > earlier_warning_count;
+        let may_lack_records = keys.hole_count > 0 || report.records.lost > 0;
+        self.losses.complete = !has_new_warnings && !may_lack_records;
+    }
+
+    /// [`Self::finish`] names the revisions that have no record at all.
+    fn warn_of_incomplete_revisions(&mut self, report: &Report) {
+        let incomplete_revisions = report.keys.holes.iter().filter_map(|gap| {
+            let preceding_revision = gap.after?.main;
+            let following_revision = gap.before?.main;
+            let are_adjacent = following_revision.saturating_sub(preceding_revision) <= 1;
+            are_adjacent.then_some(preceding_revision..=preceding_revision)
+        });
+
+        let ranges = merge_revision_ranges(incomplete_revisions);
+        if !ranges.is_empty() {
+            let revisions = format_ranges("revision", &ranges);
+            self.warn(format!("additional records from {revisions} may be lost"));
+        }
+    }
+
+    fn warn_of_unverified_records(&mut self, report: &Report) {
+        let unverified_ranges = &report.keys.runs;
+
+        for reason in set_of(unverified_ranges.iter().map(|records| records.doubt)) {
+            let ranges = unverified_ranges
+                .iter()
+                .filter(|records| records.doubt == reason)
+                .map(|records| records.first.revision.main..=records.last.revision.main);
+            let revisions = format_ranges("revision", &merge_revision_ranges(ranges));
+
+            let message = match reason {
+                Doubt::Zeros => {
+                    format!("values in {revisions} contain zeros, which may indicate damage")
+                }
                 Doubt::Conflict => format!("two copies of {revisions} differ"),
                 _ => format!(
                     "records from {revisions} were found outside the page tree and may be compacted or uncommitted"
                 ),
-            });
+            };
+            self.warn(message);
         }
-        let may_lack_records = keys.hole_count > 0 || report.records.lost > 0;
-        self.losses.complete = self.warnings.len() == warned && !may_lack_records;
     }
 
-    /// Notes that a complete WAL has replaced the db.
-    pub fn rebuilt(&mut self) {
-        self.from_wal = Some("the WAL, which has every entry".to_owned());
-        (self.losses.complete, self.knows_compaction, self.damage.distrust) = (true, true, None);
+    pub fn note_rebuilt_from_wal(&mut self) {
+        self.data_source_description = Some("the WAL, which has every entry".to_owned());
+        self.losses.complete = true;
+        self.is_last_compaction_known = true;
+        self.damage.reason_to_distrust_records = None;
     }
 
-    /// Notes what the WAL has supplied, and what it could not. The records of the revisions `left_out` are not in the db.
-    pub fn filled(&mut self, filled: &Filled, left_out: &BTreeSet<i64>) {
-        let Filled { mending, committed, .. } = filled;
-        let records = counted(mending.from_logs, "record", "records");
-        self.from_wal = Some(match mending.from_logs {
-            0 => "the readable part of the db and from the WAL".to_owned(),
-            _ => format!("the readable part of the db and from {records} in the WAL"),
-        });
-        (self.losses.records_from_wal, self.losses.complete) = (mending.from_logs, true);
-        let guessed = &mut self.losses.guessed_versions;
-        guessed.records.clone_from(&mending.guessed_records);
-        guessed.keys = set_of(mending.doubtful_keys.iter().map(|key| key.0.clone()));
-        guessed.replayed_after = mending.replayed_after;
-        let open = mending.holes.iter().chain(&mending.unsettled);
-        self.warnings.extend(open.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
-        if !left_out.is_empty() {
-            let ranges =
-                joined(left_out.iter().map(|main| (*main, *main)), |it| it.saturating_add(1));
-            let revisions = named("revision", &ranges);
-            self.warn(format!(
-                "records from {revisions} are omitted because their keys were changed or deleted at an unknown revision"
-            ));
+    /// Notes what the WAL has supplied, and what it could not.
+    pub fn note_filled_from_wal(&mut self, filled: &Filled, omitted_revisions: &BTreeSet<i64>) {
+        let repair = &filled.mending;
+        self.note_records_from_wal(repair.from_logs);
+        self.losses.complete = true;
+
+        let guessed_versions = &mut self.losses.guessed_versions;
+        guessed_versions.records.clone_from(&repair.guessed_records);
+        guessed_versions.keys = set_of(repair.doubtful_keys.iter().map(|KeyName(key)| key.clone()));
+        guessed_versions.replayed_after = repair.replayed_after;
+
+        for unresolved in repair.holes.iter().chain(&repair.unsettled) {
+            self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
         }
-        if filled.replayed > 0 && !mending.holes.is_empty() {
-            self.replayed(mending.replayed_after, filled.start);
+        self.warn_of_omitted_revisions(omitted_revisions);
+
+        if filled.replayed > 0 && !repair.holes.is_empty() {
+            self.note_replay_start(repair.replayed_after, filled.start);
         }
-        if committed.entries_uncommitted > 0 && !filled.commits_alone {
-            self.losses.committed = Some(*committed);
-            let entries = counted(committed.entries_uncommitted, "WAL entry is", "WAL entries are");
+
+        let uncommitted_count = filled.committed.entries_uncommitted;
+        if uncommitted_count > 0 && !filled.commits_every_entry {
+            self.losses.committed = Some(filled.committed);
+            let entries = counted(uncommitted_count, "WAL entry is", "WAL entries are");
             self.warn(format!("{entries} included, but possibly uncommitted"));
         }
     }
 
-    /// Notes that the WAL entries after `index` were applied to a db that ends at `revision`.
-    pub fn replayed(&mut self, revision: i64, index: u64) {
-        (self.losses.replayed_after, self.losses.db_index) = (Some(revision), Some(index));
+    fn note_records_from_wal(&mut self, record_count: u64) {
+        self.losses.records_from_wal = record_count;
+
+        let records = counted(record_count, "record", "records");
+        self.data_source_description = Some(match record_count {
+            0 => "the readable part of the db and from the WAL".to_owned(),
+            _ => format!("the readable part of the db and from {records} in the WAL"),
+        });
+    }
+
+    fn warn_of_omitted_revisions(&mut self, omitted_revisions: &BTreeSet<i64>) {
+        if omitted_revisions.is_empty() {
+            return;
+        }
+
+        let ranges = omitted_revisions.iter().map(|&revision| revision..=revision);
+        let revisions = format_ranges("revision", &merge_revision_ranges(ranges));
+        self.warn(format!(
+            "records from {revisions} are omitted because their keys were changed or deleted at an unknown revision"
+        ));
+    }
+
+    pub fn note_replay_start(&mut self, db_revision: i64, consistent_index: u64) {
+        self.losses.replayed_after = Some(db_revision);
+        self.losses.db_index = Some(consistent_index);
+    }
+
+    fn forget_replay_start(&mut self) {
+        self.losses.replayed_after = None;
+        self.losses.db_index = None;
+    }
+
+    fn is_complete_so_far(&self) -> bool {
+        self.losses.complete && self.warnings.is_empty()
     }
 
     /// The state to which WAL entries were applied, if that may lack records.
-    pub fn unreliable_replay(&self) -> Option<Position> {
-        let Losses { complete, replayed_after, db_index, .. } = self.losses;
-        let start = Position { revision: replayed_after?, index: db_index? };
-        (!complete || !self.warnings.is_empty()).then_some(start)
+    pub fn start_of_unreliable_replay(&self) -> Option<ReplayPosition> {
+        if self.is_complete_so_far() {
+            return None;
+        }
+        Some(ReplayPosition { revision: self.losses.replayed_after?, index: self.losses.db_index? })
     }
 
-    /// Notes that the changes after `end` were dropped.
-    pub fn ended_at(&mut self, end: Position) {
-        if self.losses.replayed_after == Some(end.revision) {
-            (self.losses.replayed_after, self.losses.db_index) = (None, None);
+    pub fn note_truncated_history(&mut self, last_kept: ReplayPosition) {
+        let is_whole_replay_dropped = self.losses.replayed_after == Some(last_kept.revision);
+        if is_whole_replay_dropped {
+            self.forget_replay_start();
         }
+
         self.warn(format!(
             "the history ends at revision {} because the outcome of WAL entry {} may depend on lost records",
-            end.revision,
-            end.index.saturating_add(1)
+            last_kept.revision,
+            last_kept.index.saturating_add(1)
         ));
     }
 
-    /// Notes why the WAL was not applied.
-    pub fn not_applied(&mut self, why: impl Display) {
+    pub fn note_wal_not_applied(&mut self, reason: impl Display) {
         self.warn(format!(
-            "the newest changes may be missing because the WAL was not applied: {why}"
+            "the newest changes may be missing because the WAL was not applied: {reason}"
         ));
     }
 
-    /// Checks the history of the final db `source`, and puts all losses into words.
+    /// Checks the history of the final db, and puts all losses into words.
     pub fn finish(
         mut self,
-        source: Source,
-        report: Option<replay::Report>,
+        db_file: Source,
+        replay: Option<replay::Report>,
         progress: &dyn Progress,
     ) -> Result<SalvagedDb, Error> {
-        let limits = Limits::default();
-        let db = Db::from_bytes(source.bytes(), limits)?;
-        let mut missing = missing_revisions(&KeySpace::open(&Store::new(db))?, progress)?;
-        if !missing.is_empty() {
-            let revisions = named("revision", &missing);
-            let fate = if self.knows_compaction { "lost" } else { "lost or compacted" };
-            self.warn(format!(
-                "the records from {revisions} are {fate}, so any key last written before then may show an outdated value"
-            ));
+        let db = Db::from_bytes(db_file.bytes(), Limits::default())?;
+        let key_space = KeySpace::open(&Store::new(db))?;
+        self.note_missing_revisions(find_missing_revisions(&key_space, progress)?);
+
+        if let Some(reason) = self.damage.reason_to_distrust_records.take() {
+            self.warn(reason);
         }
-        missing.truncate(limits.max_findings);
-        self.losses.missing_revisions = (!self.losses.wal_only).then_some(missing);
-        if let Some(why) = self.damage.distrust.take() {
-            self.warn(why);
-        }
-        if self.losses.complete && self.warnings.is_empty() {
-            let findings = verify_records(&db, Depth::All, progress)?;
-            if let Some(damage) = findings.into_iter().find(|it| it.severity == Severity::Damage) {
+        if self.is_complete_so_far() {
+            let mut findings = verify_records(&db, Depth::All, progress)?.into_iter();
+            if let Some(damage) = findings.find(|finding| finding.severity == Severity::Damage) {
                 self.warn(damage.message);
             }
         }
-        self.losses.complete &= self.warnings.is_empty();
+
+        self.losses.complete = self.is_complete_so_far();
         if self.losses.complete {
-            (self.losses.replayed_after, self.losses.db_index) = (None, None);
+            self.forget_replay_start();
         } else {
-            if let Some(revision) = self.losses.replayed_after {
-                self.warn(format!(
-                    "revisions after {revision} were rebuilt by applying the WAL to the incomplete db and may differ from the member's revisions"
-                ));
-            }
-            self.warn(
-                "a key, object or change that is absent from this output may still have existed",
-            );
+            self.warn_of_incomplete_data();
         }
-        let findings = std::iter::once(self.headline()).chain(self.warnings).collect();
-        Ok(SalvagedDb { source, report, losses: self.losses, findings })
+
+        let findings = std::iter::once(self.summary_finding()).chain(self.warnings).collect();
+        Ok(SalvagedDb { source: db_file, report: replay, losses: self.losses, findings })
     }
 
-    fn headline(&self) -> Finding {
-        let from = self.from_wal.as_deref().unwrap_or("what is left");
-        let result = if self.losses.complete { ", and no record is missing" } else { "" };
-        let message = format!("{}; the data comes from {from}{result}", self.damage.cause);
+    fn note_missing_revisions(&mut self, ranges: Vec<RangeInclusive<i64>>) {
+        if !ranges.is_empty() {
+            let revisions = format_ranges("revision", &ranges);
+            let status = if self.is_last_compaction_known { "lost" } else { "lost or compacted" };
+            self.warn(format!(
+                "the records from {revisions} are {status}, so any key last written before then may show an outdated value"
+            ));
+        }
+
+        if !self.losses.wal_only {
+            let reported_ranges = ranges.into_iter().take(Limits::default().max_findings);
+            self.losses.missing_revisions =
+                Some(reported_ranges.map(RangeInclusive::into_inner).collect());
+        }
+    }
+
+    fn warn_of_incomplete_data(&mut self) {
+        if let Some(revision) = self.losses.replayed_after {
+            self.warn(format!(
+                "revisions after {revision} were rebuilt by applying the WAL to the incomplete db and may differ from the member's revisions"
+            ));
+        }
+        self.warn("a key, object or change that is absent from this output may still have existed");
+    }
+
+    fn summary_finding(&self) -> Finding {
+        let data_source = self.data_source_description.as_deref().unwrap_or("what is left");
+        let completeness = if self.losses.complete { ", and no record is missing" } else { "" };
+        let message =
+            format!("{}; the data comes from {data_source}{completeness}", self.damage.cause);
         Finding::damage(Code::Salvaged, Place::File, message)
     }
 }
 
-/// The ranges of revisions after the last compaction that have no record. Every revision but the first has one.
-fn missing_revisions(
-    space: &KeySpace<'_>,
+fn lost_page_ranges(report: &Report) -> Vec<RangeInclusive<u64>> {
+    let ranges = report.pages.lost.iter().filter(|pages| pages.count > 0).map(|pages| {
+        let first_page = pages.first.0;
+        first_page..=first_page.saturating_add(pages.count - 1)
+    });
+    merge_adjacent_ranges(ranges, |page| page.saturating_add(1))
+}
+
+/// The ranges of revisions after the last compaction that have no record. Every revision but the
+/// first has one.
+fn find_missing_revisions(
+    key_space: &KeySpace<'_>,
     progress: &dyn Progress,
-) -> Result<Vec<(i64, i64)>, Error> {
-    let (mut missing, mut last) = (Vec::new(), space.compact_revision().max(1));
-    for item in space.bucket().into_iter().flat_map(|records| records.items()) {
+) -> Result<Vec<RangeInclusive<i64>>, Error> {
+    let mut missing = Vec::new();
+    let mut highest_seen = key_space.compact_revision().max(1);
+
+    for item in key_space.bucket().into_iter().flat_map(|records| records.items()) {
         progress.go_on()?;
-        let main = Record::key_of(&item?)?.revision.main;
-        if main.saturating_sub(last) > 1 {
-            missing.push((last + 1, main - 1));
+
+        let revision = Record::key_of(&item?)?.revision.main;
+        if revision.saturating_sub(highest_seen) > 1 {
+            missing.push(highest_seen + 1..=revision - 1);
         }
-        last = last.max(main);
+        highest_seen = highest_seen.max(revision);
     }
     Ok(missing)
 }
 
-/// Joins the ascending `ranges` that touch or overlap. `next` returns the number after another.
-fn joined<T: Copy + Ord>(ranges: impl Iterator<Item = (T, T)>, next: fn(T) -> T) -> Vec<(T, T)> {
-    let mut joined: Vec<(T, T)> = Vec::new();
-    for (first, last) in ranges {
-        match joined.last_mut() {
-            Some((_, end)) if first <= next(*end) => *end = last.max(*end),
-            _ => joined.push((first, last)),
+fn merge_revision_ranges(
+    ascending_ranges: impl Iterator<Item = RangeInclusive<i64>>,
+) -> Vec<RangeInclusive<i64>> {
+    merge_adjacent_ranges(ascending_ranges, |revision| revision.saturating_add(1))
+}
+
+/// Merges the ranges that touch or overlap.
+fn merge_adjacent_ranges<T: Copy + Ord>(
+    ascending_ranges: impl Iterator<Item = RangeInclusive<T>>,
+    successor: fn(T) -> T,
+) -> Vec<RangeInclusive<T>> {
+    let mut merged: Vec<RangeInclusive<T>> = Vec::new();
+    for range in ascending_ranges {
+        match merged.last_mut() {
+            Some(previous) if *range.start() <= successor(*previous.end()) => {
+                let merged_end = *range.end().max(previous.end());
+                *previous = *previous.start()..=merged_end;
+            }
+            _ => merged.push(range),
         }
     }
-    joined
+    merged
 }
 
 /// Formats ranges after their `noun`: `page 7`, or `pages 7 to 9, 12`.
-fn named<T: Display + PartialEq>(noun: &str, ranges: &[(T, T)]) -> String {
-    let ending = if matches!(ranges, [(first, last)] if first == last) { "" } else { "s" };
-    let each = ranges.iter().map(|(first, last)| {
-        if first == last { first.to_string() } else { format!("{first} to {last}") }
+fn format_ranges<T: Display + PartialEq>(noun: &str, ranges: &[RangeInclusive<T>]) -> String {
+    let is_single_number = |range: &RangeInclusive<T>| range.start() == range.end();
+    let plural_suffix = if matches!(ranges, [range] if is_single_number(range)) { "" } else { "s" };
+
+    let formatted_ranges = ranges.iter().map(|range| {
+        if is_single_number(range) {
+            range.start().to_string()
+        } else {
+            format!("{} to {}", range.start(), range.end())
+        }
     });
-    format!("{noun}{ending} {}", listed(each, NAMED))
+    format!("{noun}{plural_suffix} {}", listed(formatted_ranges, MAX_RANGES_PER_MESSAGE))
 }

@@ -1,6 +1,7 @@
 //! Opens an input for a job that only reads, and salvages it if it is damaged.
 //!
-//! The salvaged db is an unnamed temporary file. That of an encrypted input stays in memory, like its plaintext.
+//! The salvaged db is an unnamed temporary file. That of an encrypted input stays in memory, like
+//! its plaintext.
 
 use std::{
     io::{BufWriter, Write as _},
@@ -8,8 +9,8 @@ use std::{
 };
 
 use super::{
-    Apart, Connected, Filled, FromWal, MemberLog, Salvage, Surveyed, damage::Damage,
-    history::History, losses::Account, tail::before_first_without_effect,
+    Apart, Connected, Filled, FromWal, MemberLog, Salvage, Surveyed, damage::InputDamage,
+    history::MergedHistory, losses::LossTracker, tail::last_reliable_position,
 };
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
@@ -26,11 +27,13 @@ use crate::{
     keyspace::snapshot::{Depth, Image},
 };
 
-/// Opens `path` like [`member::open`], checks all of it, and replaces a damaged db with what can be read of it.
+/// Opens `path` like [`member::open`], checks all of it, and replaces a damaged db with what can be
+/// read of it.
 ///
 /// # Errors
-/// As [`member::open`], and if neither a record nor a WAL is left, or a damaged db is to be read up to a raft index.
-pub(in crate::jobs::reading) fn open(
+/// As [`member::open`], and if neither a record nor a WAL is left, or a damaged db is to be read up
+/// to a raft index.
+pub(in crate::jobs::reading) fn open_or_salvage(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -44,218 +47,319 @@ pub(in crate::jobs::reading) fn open(
     let opened = match member::open(path, &reading, progress) {
         // No WAL is applied to a snapshot whose checksum fails.
         Err(member::Error::Digest { .. }) if reading.wal_dir.is_some() => {
-            member::open(path, &reading.for_file(), progress)
+            let without_wal = reading.for_file();
+            member::open(path, &without_wal, progress)
         }
-        opened => opened,
+        result => result,
     };
     let input = Input::from(opened.map_err(|error| refused(path, error))?);
-    let salvaged = salvaged(&input, &reading, progress).map_err(|error| input.root_cause(error))?;
+
+    let replacement =
+        salvage_if_damaged(&input, &reading, progress).map_err(|error| input.root_cause(error))?;
     input.settle()?;
-    Ok(match salvaged {
-        Some((file, db)) => input.into_opened().salvaged(file, db),
-        None => input.into_opened(),
+
+    let opened = input.into_opened();
+    Ok(match replacement {
+        Some(DbReplacement { damaged_file, salvaged_db }) => {
+            opened.salvaged(damaged_file, salvaged_db)
+        }
+        None => opened,
     })
 }
 
-/// Returns the damaged file of `input` and the db that replaces it, or `None` if the input is to be read as it is.
-fn salvaged(
-    input: &Input,
-    reading: &Options,
-    progress: &dyn Progress,
-) -> Result<Option<(Source, SalvagedDb)>, Error> {
-    let Some(damage) = Damage::find(input, reading, progress)? else { return Ok(None) };
-    let path = &input.located().path;
-    if reading.to.is_some() {
-        let why = "cannot select data by raft index because the db is damaged: specify a revision instead";
-        return Err(Error::new(Cause::Option(why.into())).at(path));
-    }
-    let is_member = input.located().member.is_some();
-    let file = input.db_file(reading.access)?;
-    let image = if is_member { Image::of_member(file.bytes()) } else { Image::split(file.bytes()) };
-    let wal = input.files().zip(input.raft_files()).filter(|_| is_member);
-    let wal = wal.map(|(files, raft)| MemberLog { files, raft, commit: reading.commit, to: None });
-    let salvage = Salvage { input, image, wal, reading, limits: Limits::default(), progress };
-    let mut account = Account::new(path, damage);
-    let Surveyed { plan, log, .. } = salvage.survey(false)?;
-    let state = match save(&salvage, plan) {
-        Ok((_, report)) if is_replaced(input, &report) => return Ok(None),
-        // A list of changes needs their exact revisions. Other jobs gain more from the newest values.
-        Ok((saved, report)) if reading.changes.is_some() => {
-            let state = with_wal(&salvage, saved.try_clone()?, &report, log, &mut account)?;
-            without_unreliable_tail(&salvage, state, &saved, &mut account)?
-        }
-        Ok((saved, report)) => with_wal(&salvage, saved, &report, log, &mut account)?,
-        Err(error) if matches!(error.cause(), Cause::Salvage(salvage::Error::Nothing { .. })) => {
-            // The job's own refusal says what kind of file this is.
-            let is_foreign = input.db().is_err_and(|error| error.kind() == ErrorKind::NotEtcd);
-            let has_wal = input.wal().is_some_and(|wal| wal.segments > 0);
-            if input.rebuilt().is_some() || (is_foreign && !has_wal) {
-                return Ok(None);
-            }
-            if !has_wal {
-                return Err(Cause::Incomplete(error.to_string()).into());
-            }
-            account.nothing_read();
-            let empty = empty_db().map_err(member::Error::from)?;
-            State { source: Source::from_bytes(empty), report: None }
-        }
-        Err(error) => return Err(error),
-    };
-    let db = account.finish(state.source, state.report, progress)?;
-    Ok(Some((file, db)))
-}
-
-/// Whether `input` comes from an intact WAL alone, which reaches as far as the db that `report` describes.
-fn is_replaced(input: &Input, report: &Report) -> bool {
-    input.report().is_some_and(|replay| replay.base == Base::Empty && replay.broken.is_none())
-        && input.known_revisions().is_some_and(|(revision, _)| revision >= report.revision)
+struct DbReplacement {
+    damaged_file: Source,
+    salvaged_db: SalvagedDb,
 }
 
 /// A salvaged db, and the result of applying the WAL to it.
-struct State {
-    source: Source,
-    report: Option<replay::Report>,
+struct RecoveredData {
+    db_file: Source,
+    replay: Option<replay::Report>,
 }
 
-/// Writes the readable records, without the compaction mark that would hide them from a reader.
-fn save(salvage: &Salvage<'_>, plan: Plan<'_>) -> Result<(Source, Report), Error> {
-    temporary(salvage, |out| {
+/// Returns `None` if the input is to be read as it is.
+fn salvage_if_damaged(
+    input: &Input,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<DbReplacement>, Error> {
+    let Some(damage) = InputDamage::find(input, reading, progress)? else { return Ok(None) };
+
+    let path = &input.located().path;
+    if reading.to.is_some() {
+        let message = "cannot select data by raft index because the db is damaged: specify a revision instead";
+        return Err(Error::new(Cause::Option(message.into())).at(path));
+    }
+
+    let is_data_dir = input.located().member.is_some();
+    let damaged_file = input.db_file(reading.access)?;
+    let image = if is_data_dir {
+        Image::of_member(damaged_file.bytes())
+    } else {
+        Image::split(damaged_file.bytes())
+    };
+    let wal = if is_data_dir { member_wal(input, reading) } else { None };
+    let salvage = Salvage { input, image, wal, reading, limits: Limits::default(), progress };
+
+    let mut losses = LossTracker::new(path, damage);
+    let Some(recovered) = recover_data(&salvage, &mut losses)? else { return Ok(None) };
+    let salvaged_db = losses.finish(recovered.db_file, recovered.replay, progress)?;
+
+    Ok(Some(DbReplacement { damaged_file, salvaged_db }))
+}
+
+fn member_wal<'i>(input: &'i Input, reading: &Options) -> Option<MemberLog<'i>> {
+    Some(MemberLog {
+        files: input.files()?,
+        raft: input.raft_files()?,
+        commit: reading.commit,
+        to: None,
+    })
+}
+
+fn recover_data(
+    salvage: &Salvage<'_>,
+    losses: &mut LossTracker,
+) -> Result<Option<RecoveredData>, Error> {
+    let include_freed_pages = false;
+    let Surveyed { plan, log: wal, .. } = salvage.survey(include_freed_pages)?;
+
+    let (saved_db, report) = match save_readable_records(salvage, plan) {
+        Ok(saved) => saved,
+        Err(error) if matches!(error.cause(), Cause::Salvage(salvage::Error::Nothing { .. })) => {
+            return fall_back_to_empty_db(salvage.input, &error, losses);
+        }
+        Err(error) => return Err(error),
+    };
+    if is_rebuilt_from_wal_up_to(salvage.input, report.revision) {
+        return Ok(None);
+    }
+
+    // A list of changes needs their exact revisions. Other jobs gain more from the newest values.
+    let needs_exact_revisions = salvage.reading.changes.is_some();
+    if needs_exact_revisions {
+        let recovered = add_data_from_wal(salvage, saved_db.try_clone()?, &report, wal, losses)?;
+        drop_unreliable_revisions(salvage, recovered, &saved_db, losses).map(Some)
+    } else {
+        add_data_from_wal(salvage, saved_db, &report, wal, losses).map(Some)
+    }
+}
+
+fn fall_back_to_empty_db(
+    input: &Input,
+    no_records_error: &Error,
+    losses: &mut LossTracker,
+) -> Result<Option<RecoveredData>, Error> {
+    // The job's own refusal says what kind of file this is.
+    let is_other_file_type = input.db().is_err_and(|error| error.kind() == ErrorKind::NotEtcd);
+    let has_wal = input.wal().is_some_and(|wal| wal.segments > 0);
+    if input.rebuilt().is_some() || (is_other_file_type && !has_wal) {
+        return Ok(None);
+    }
+    if !has_wal {
+        return Err(Cause::Incomplete(no_records_error.to_string()).into());
+    }
+
+    losses.note_unreadable_db();
+    let db_file = Source::from_bytes(empty_db().map_err(member::Error::from)?);
+    Ok(Some(RecoveredData { db_file, replay: None }))
+}
+
+fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
+    let is_from_intact_wal =
+        input.report().is_some_and(|replay| replay.base == Base::Empty && replay.broken.is_none());
+    is_from_intact_wal
+        && input.known_revisions().is_some_and(|(revision, _)| revision >= db_revision)
+}
+
+/// Leaves out the compaction mark, which would hide the records from a reader.
+fn save_readable_records(salvage: &Salvage<'_>, plan: Plan<'_>) -> Result<(Source, Report), Error> {
+    write_temporary_file(salvage, |file| {
         let txid = plan.txid();
-        let (unsealed, report) = plan.keeping_history().write(out, salvage.progress)?;
-        unsealed.seal(txid)?;
+        let (unsealed_db, report) = plan.keeping_history().write(file, salvage.progress)?;
+        unsealed_db.seal(txid)?;
         Ok(report)
     })
 }
 
-/// Lets `write` fill a temporary file, and opens that for reading.
-fn temporary<T>(
+fn write_temporary_file<T>(
     salvage: &Salvage<'_>,
     write: impl FnOnce(&mut BufWriter<Spool>) -> Result<T, salvage::Error>,
 ) -> Result<(Source, T), Error> {
-    let (path, reading) = (&salvage.input.located().path, salvage.reading);
-    let spool = reading.unpacking.spool().map_err(of_archive(path))?;
-    let mut out = BufWriter::with_capacity(1 << 20, spool);
-    let written = write(&mut out).map_err(|error| salvage.name(error))?;
-    out.flush().map_err(of_archive(path))?;
-    Ok((out.get_ref().source(path, reading.access).map_err(of_archive(path))?, written))
+    let Salvage { input, reading, .. } = *salvage;
+    let path = &input.located().path;
+
+    let temporary_file = reading.unpacking.spool().map_err(of_archive(path))?;
+    let mut writer = BufWriter::with_capacity(1 << 20, temporary_file);
+    let result = write(&mut writer).map_err(|error| salvage.name(error))?;
+    writer.flush().map_err(of_archive(path))?;
+
+    let readable_file = writer.get_ref().source(path, reading.access).map_err(of_archive(path))?;
+    Ok((readable_file, result))
 }
 
-/// Adds to the `saved` db what the WAL has: its lost records, and the entries after it.
-fn with_wal(
+/// Adds what the WAL has: the lost records of the db, and the entries after it.
+fn add_data_from_wal(
     salvage: &Salvage<'_>,
-    saved: Source,
+    saved_db: Source,
     report: &Report,
-    log: Option<Result<Connected<'_>, Apart>>,
-    account: &mut Account,
-) -> Result<State, Error> {
-    account.pages(report);
-    match salvage.lost_records(saved.bytes(), report, log.as_ref())? {
+    wal: Option<Result<Connected<'_>, Apart>>,
+    losses: &mut LossTracker,
+) -> Result<RecoveredData, Error> {
+    losses.note_lost_pages(report);
+
+    match salvage.lost_records(saved_db.bytes(), report, wal.as_ref())? {
         Some(FromWal::Rebuilt { db, replay }) => {
-            account.rebuilt();
-            return Ok(State { source: db, report: Some(*replay) });
+            losses.note_rebuilt_from_wal();
+            Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
-        Some(FromWal::Filled(filled)) => return with_history(salvage, &filled, &saved, account),
-        None => account.records(report),
+        Some(FromWal::Filled(filled)) => restore_old_versions(salvage, &filled, &saved_db, losses),
+        None => {
+            losses.note_lost_records(report);
+            apply_newer_wal_entries(salvage, saved_db, report.revision, wal, losses)
+        }
     }
-    let Some(log) = log else {
+}
+
+fn apply_newer_wal_entries(
+    salvage: &Salvage<'_>,
+    saved_db: Source,
+    db_revision: i64,
+    wal: Option<Result<Connected<'_>, Apart>>,
+    losses: &mut LossTracker,
+) -> Result<RecoveredData, Error> {
+    let Some(wal) = wal else {
         // The WAL of another directory is only applied to a file that can be compared with it.
-        let applied = salvage.input.report().cloned();
-        if salvage.reading.wal_dir.is_some() && applied.is_none() {
-            account
-                .not_applied("cannot verify that the WAL continues from where the damaged db ends");
+        let earlier_replay = salvage.input.report().cloned();
+        if salvage.reading.wal_dir.is_some() && earlier_replay.is_none() {
+            losses.note_wal_not_applied(
+                "cannot verify that the WAL continues from where the damaged db ends",
+            );
         }
-        return Ok(State { source: saved, report: applied });
+        return Ok(RecoveredData { db_file: saved_db, replay: earlier_replay });
     };
-    let (source, replayed) = replayed(salvage, saved, log)?;
-    match &replayed {
-        Ok(replayed) if replayed.applied > 0 => {
-            account.replayed(report.revision, replayed.consistent_index);
+
+    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, saved_db, wal)?;
+    match &result {
+        Ok(replay) if replay.applied > 0 => {
+            losses.note_replay_start(db_revision, replay.consistent_index)
         }
         Ok(_) => {}
-        Err(why) => account.not_applied(why),
+        Err(reason) => losses.note_wal_not_applied(reason),
     }
-    Ok(State { source, report: replayed.ok() })
+    Ok(RecoveredData { db_file, replay: result.ok() })
 }
 
-/// Combines the `filled` db with the old versions in the `saved` one.
-fn with_history(
+fn restore_old_versions(
     salvage: &Salvage<'_>,
     filled: &Filled,
-    saved: &Source,
-    account: &mut Account,
-) -> Result<State, Error> {
+    saved_db: &Source,
+    losses: &mut LossTracker,
+) -> Result<RecoveredData, Error> {
     let Salvage { limits, progress, .. } = *salvage;
-    let filled_db = Db::from_bytes(filled.db.bytes(), limits)?;
-    let history = History::of(filled_db, Db::from_bytes(saved.bytes(), limits)?, progress)?;
-    let state = written(salvage, &history, None)?;
+
+    let db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
+    let db_with_old_versions = Db::from_bytes(saved_db.bytes(), limits)?;
+    let history = MergedHistory::merge(db_with_wal_records, db_with_old_versions, progress)?;
+    let recovered = write_history_as_db(salvage, &history, None)?;
+
     filled.db.check()?;
-    saved.check()?;
-    account.filled(filled, &history.left_out);
-    Ok(state)
+    saved_db.check()?;
+
+    losses.note_filled_from_wal(filled, &history.omitted_revisions);
+    Ok(recovered)
 }
 
-/// Ends `state` before the first replayed entry after which its revisions may differ from the member's.
-fn without_unreliable_tail(
+/// Ends the data before the first replayed entry after which its revisions may differ from the
+/// member's.
+fn drop_unreliable_revisions(
     salvage: &Salvage<'_>,
-    state: State,
-    saved: &Source,
-    account: &mut Account,
-) -> Result<State, Error> {
+    recovered: RecoveredData,
+    saved_db: &Source,
+    losses: &mut LossTracker,
+) -> Result<RecoveredData, Error> {
     let Salvage { limits, progress, .. } = *salvage;
-    let Some((start, wal)) = account.unreliable_replay().zip(salvage.wal) else { return Ok(state) };
-    let mut entries = wal.raft.as_log().effective();
-    if let Some(report) = &state.report {
-        entries.retain(|logged| logged.entry.index <= report.applied_to());
+    let Some(replay_start) = losses.start_of_unreliable_replay() else { return Ok(recovered) };
+    let Some(wal) = salvage.wal else { return Ok(recovered) };
+
+    let mut applied_entries = wal.raft.as_log().effective();
+    if let Some(replay) = &recovered.replay {
+        applied_entries.retain(|logged| logged.entry.index <= replay.applied_to());
     }
-    let db = Db::from_bytes(state.source.bytes(), limits)?;
-    let Some(end) = before_first_without_effect(db, start, &entries, progress)? else {
-        return Ok(state);
+
+    let db = Db::from_bytes(recovered.db_file.bytes(), limits)?;
+    let Some(last_reliable) = last_reliable_position(db, replay_start, &applied_entries, progress)?
+    else {
+        return Ok(recovered);
     };
-    let mut history = History::of(db, Db::from_bytes(saved.bytes(), limits)?, progress)?;
-    history.end_at(end);
-    let earlier = written(salvage, &history, Some(end.index))?;
-    state.source.check()?;
-    saved.check()?;
-    account.ended_at(end);
-    Ok(earlier)
+
+    let mut history =
+        MergedHistory::merge(db, Db::from_bytes(saved_db.bytes(), limits)?, progress)?;
+    history.truncate_after(last_reliable);
+    let truncated = write_history_as_db(salvage, &history, Some(last_reliable.index))?;
+
+    recovered.db_file.check()?;
+    saved_db.check()?;
+
+    losses.note_truncated_history(last_reliable);
+    Ok(truncated)
 }
 
-/// Writes `history`, which has all entries of the WAL, or those up to the raft index `to`.
-fn written(salvage: &Salvage<'_>, history: &History<'_>, to: Option<u64>) -> Result<State, Error> {
-    let (source, ()) = temporary(salvage, |out| history.write(out))?;
+/// `history` has all entries of the WAL, or those up to `last_index`.
+fn write_history_as_db(
+    salvage: &Salvage<'_>,
+    history: &MergedHistory<'_>,
+    last_index: Option<u64>,
+) -> Result<RecoveredData, Error> {
+    let (db_file, ()) = write_temporary_file(salvage, |file| history.write_db(file))?;
+
     // No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
     let survey =
-        Survey::read(source.bytes(), salvage.progress).map_err(|error| salvage.name(error))?;
-    let connect = |wal| MemberLog { to, ..wal }.connect(&survey, salvage.limits);
-    let log = salvage.wal.map_or(Ok(Err(Apart::NoLog)), connect)?;
+        Survey::read(db_file.bytes(), salvage.progress).map_err(|error| salvage.name(error))?;
+    let wal = match salvage.wal {
+        Some(wal) => MemberLog { to: last_index, ..wal }.align_with_db(&survey, salvage.limits)?,
+        None => Err(Apart::NoWal),
+    };
     drop(survey);
-    let (source, replayed) = replayed(salvage, source, log)?;
-    let mut report = replayed.ok();
-    if let Some(report) = &mut report {
+
+    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, db_file, wal)?;
+    let mut replay = result.ok();
+    if let Some(replay) = &mut replay {
         // The caller has not asked for that end.
-        report.target.to = None;
+        replay.target.to = None;
     }
-    Ok(State { source, report })
+    Ok(RecoveredData { db_file, replay })
 }
 
-/// Applies `log` to the db `source`. If that is not possible, returns the db as it is, and the reason.
-fn replayed(
+struct ReplayAttempt {
+    /// Unchanged if the WAL could not be applied.
+    db_file: Source,
+    result: Result<replay::Report, Apart>,
+}
+
+fn try_to_apply_wal(
     salvage: &Salvage<'_>,
-    source: Source,
-    log: Result<Connected<'_>, Apart>,
-) -> Result<(Source, Result<replay::Report, Apart>), Error> {
-    let log = match log {
-        Ok(log) => log,
-        Err(why) => return Ok((source, Err(why))),
+    db_file: Source,
+    wal: Result<Connected<'_>, Apart>,
+) -> Result<ReplayAttempt, Error> {
+    let wal = match wal {
+        Ok(wal) => wal,
+        Err(reason) => return Ok(ReplayAttempt { db_file, result: Err(reason) }),
     };
-    let db = Db::from_bytes(source.bytes(), salvage.limits)?;
-    let replayed = match log.apply(&db, salvage.progress)? {
+
+    let db = Db::from_bytes(db_file.bytes(), salvage.limits)?;
+    let replayed = match wal.apply(&db, salvage.progress)? {
         Ok(replayed) => replayed,
-        Err(error) => return Ok((source, Err(Apart::Refused(error.to_string())))),
+        Err(error) => {
+            let reason = Apart::Refused(error.to_string());
+            return Ok(ReplayAttempt { db_file, result: Err(reason) });
+        }
     };
-    let source = match &replayed.patched {
-        Some(patched) => source.overlaid(patched.offset, &patched.writes())?,
-        None => source,
+
+    let db_file = match &replayed.patched {
+        Some(patch) => db_file.overlaid(patch.offset, &patch.writes())?,
+        None => db_file,
     };
-    Ok((source, Ok(replayed.report)))
+    Ok(ReplayAttempt { db_file, result: Ok(replayed.report) })
 }

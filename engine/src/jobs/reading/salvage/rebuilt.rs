@@ -8,22 +8,23 @@ use crate::{
     input::member::{self, Opened, WalFacts},
 };
 
-/// Returns the state that the WAL creates alone, if it has everything that the db had. `saved` is what remains of the db,
-/// as `report` describes it.
-pub(super) fn rebuilt(
+/// Returns the state that the WAL creates alone, if it has everything that the db had. `saved_db`
+/// is what remains of the db, as `report` describes it.
+pub(super) fn rebuild_from_complete_wal(
     salvage: &Salvage<'_>,
-    saved: &[u8],
+    saved_db: &[u8],
     report: &Report,
 ) -> Result<Option<Opened>, Error> {
     let Salvage { input, reading, limits, progress, .. } = *salvage;
-    let alone = member::Options {
+    let wal_only_options = member::Options {
         from_wal: true,
         wal_dir: reading.wal_dir.clone(),
         commit: reading.commit,
         ..reading.for_file()
     };
-    let opened = match member::open(&input.located().path, &alone, progress) {
-        Ok(opened) => opened,
+
+    let rebuilt = match member::open(&input.located().path, &wal_only_options, progress) {
+        Ok(rebuilt) => rebuilt,
         Err(member::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
         Err(
             error @ (member::Error::Open { .. }
@@ -33,12 +34,17 @@ pub(super) fn rebuilt(
         // The salvage goes on with what the db has.
         Err(_) => return Ok(None),
     };
-    opened.check()?;
-    let is_complete = opened.wal().is_some_and(WalFacts::is_complete)
-        && opened.report().is_some_and(|log| log.broken.is_none() && log.unsynced == 0);
-    let saved = Db::from_bytes(saved, limits)?;
-    let is_own = reading.wal_dir.is_none();
-    let replaces =
-        is_complete && is_continued_by(&saved, report, &opened.database()?, is_own, progress)?;
-    Ok(replaces.then_some(opened))
+    rebuilt.check()?;
+
+    let is_wal_complete = rebuilt.wal().is_some_and(WalFacts::is_complete)
+        && rebuilt.report().is_some_and(|replay| replay.broken.is_none() && replay.unsynced == 0);
+    let saved_db = Db::from_bytes(saved_db, limits)?;
+    if !is_wal_complete {
+        return Ok(None);
+    }
+
+    let is_members_own_wal = reading.wal_dir.is_none();
+    let has_all_saved_data =
+        is_continued_by(&saved_db, report, &rebuilt.database()?, is_members_own_wal, progress)?;
+    Ok(has_all_saved_data.then_some(rebuilt))
 }

@@ -1,6 +1,6 @@
 //! The steps of every salvage, wherever its result goes.
 
-use super::{Apart, Connected, Filled, MemberLog, rebuilt::rebuilt};
+use super::{Apart, Connected, Filled, MemberLog, rebuilt::rebuild_from_complete_wal};
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
@@ -42,52 +42,67 @@ pub(crate) enum FromWal {
 impl<'s> Salvage<'s> {
     /// Surveys the db and decides what to save of it.
     pub fn survey(&self, include_freed: bool) -> Result<Surveyed<'s>, Error> {
-        let survey = Survey::read(self.image.database(), self.progress);
-        let survey = survey.map_err(|error| self.name(error))?;
-        let log = self.wal.map(|wal| wal.connect(&survey, self.limits)).transpose()?;
-        let wanted = salvage::Options {
+        let survey =
+            Survey::read(self.image.database(), self.progress).map_err(|error| self.name(error))?;
+
+        let wal_alignment =
+            self.wal.map(|wal| wal.align_with_db(&survey, self.limits)).transpose()?;
+        let applicable_wal = wal_alignment.as_ref().and_then(|result| result.as_ref().ok());
+
+        let options = salvage::Options {
             include_freed,
-            log_follows: matches!(log, Some(Ok(_))),
-            entries_after: log.iter().flatten().map(Connected::entries_after).sum(),
-            zeros: self.zeros(),
+            log_follows: applicable_wal.is_some(),
+            entries_after: applicable_wal.map_or(0, Connected::count_entries_after_db),
+            zeros: self.meaning_of_zeroed_bytes(),
             limits: self.limits,
         };
-        let plan = Plan::new(survey, wanted, self.progress).map_err(|error| self.name(error))?;
-        Ok(Surveyed { plan, wanted, log })
+        let plan = Plan::new(survey, options, self.progress).map_err(|error| self.name(error))?;
+
+        Ok(Surveyed { plan, wanted: options, log: wal_alignment })
     }
 
-    fn zeros(&self) -> Zeros {
-        if self.input.unpacked().is_some_and(|unpacked| unpacked.checked.has_loss) {
+    fn meaning_of_zeroed_bytes(&self) -> Zeros {
+        if self.input.is_only_partly_unpacked() {
             return Zeros::Holes;
         }
+
         match self.image.trailer() {
-            Trailer::Present(digest) if digest == self.image.digest() => Zeros::Data,
+            Trailer::Present(checksum) if checksum == self.image.digest() => Zeros::Data,
             Trailer::Present(_) => Zeros::Holes,
             _ => Zeros::Unknown,
         }
     }
 
-    /// Looks in the WAL for the records that the `saved` db lacks, according to its `report`. `log` comes from the survey.
+    /// Looks in the WAL for the records that `saved_db` lacks, according to its `report`.
+    /// `wal_alignment` comes from the survey.
     pub fn lost_records(
         &self,
-        saved: &[u8],
+        saved_db: &[u8],
         report: &Report,
-        log: Option<&Result<Connected<'_>, Apart>>,
+        wal_alignment: Option<&Result<Connected<'_>, Apart>>,
     ) -> Result<Option<FromWal>, Error> {
-        let Some(wal) = self.wal.filter(|_| !report.keys_are_whole()) else { return Ok(None) };
-        if let Some(opened) = rebuilt(self, saved, report)?
-            && let Some(replay) = opened.report().cloned()
+        let Some(wal) = self.wal else { return Ok(None) };
+        if report.keys_are_whole() {
+            return Ok(None);
+        }
+
+        if let Some(rebuilt) = rebuild_from_complete_wal(self, saved_db, report)?
+            && let Some(replay) = rebuilt.report().cloned()
         {
             return Ok(Some(FromWal::Rebuilt {
-                db: opened.into_source(),
+                db: rebuilt.into_source(),
                 replay: Box::new(replay),
             }));
         }
-        let lacks_index = matches!(log, Some(Err(Apart::IndexLost)));
-        Ok(Filled::of(self, wal, lacks_index)?.map(|filled| FromWal::Filled(Box::new(filled))))
+
+        let is_consistent_index_lost =
+            matches!(wal_alignment, Some(Err(Apart::ConsistentIndexLost)));
+        let filled = Filled::fill_from_wal(self, wal, is_consistent_index_lost)?;
+        Ok(filled.map(|filled| FromWal::Filled(Box::new(filled))))
     }
 
-    /// Adds the input's path to an error of the salvage. If the input is another kind of file, says which.
+    /// Adds the input's path to an error of the salvage. If the input is another kind of file, says
+    /// which.
     pub fn name(&self, error: salvage::Error) -> Error {
         match error {
             salvage::Error::Interrupted(interrupted) => interrupted.into(),

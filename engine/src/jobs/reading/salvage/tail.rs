@@ -1,7 +1,7 @@
 //! Finds the WAL entry from which a replay on an incomplete db gives unreliable revisions.
 //!
-//! A request that wrote on the member can do nothing here, because the key that it compares or deletes is lost. Every later
-//! change then gets a revision that is too low.
+//! A request that wrote on the member can do nothing here, because the key that it compares or
+//! deletes is lost. Every later change then gets a revision that is too low.
 
 use crate::{
     base::progress::Progress,
@@ -14,49 +14,69 @@ use crate::{
 
 /// A state in the course of a replay.
 #[derive(Clone, Copy)]
-pub(super) struct Position {
+pub(super) struct ReplayPosition {
     pub revision: i64,
     /// Raft index of the last entry that it contains.
     pub index: u64,
 }
 
-/// Returns the state before the first of `entries` that can write but has no revision in `db`, or `None` if all have one.
-/// They were applied to `db` after `start`.
-pub(super) fn before_first_without_effect(
+/// Returns the state before the first of `entries` that can write but has no revision in `db`, or
+/// `None` if all have one. They were applied to `db` after `replay_start`.
+pub(super) fn last_reliable_position(
     db: Db<'_>,
-    start: Position,
+    replay_start: ReplayPosition,
     entries: &[LoggedEntry<'_>],
     progress: &dyn Progress,
-) -> Result<Option<Position>, Error> {
-    let mut first_records = Vec::new();
-    for item in Store::new(db).bucket(bucket::KEY)?.iter().flat_map(|records| records.items()) {
-        progress.go_on()?;
-        let record = Record::decode(&item?)?;
-        if record.key.revision.main > start.revision && record.key.revision.sub == 0 {
-            first_records.push(record);
-        }
-    }
-    let (mut records, mut revision) = (first_records.iter(), start.revision);
-    for logged in entries.iter().filter(|logged| logged.entry.index > start.index) {
+) -> Result<Option<ReplayPosition>, Error> {
+    let mut replayed_records =
+        first_record_of_each_revision_after(db, replay_start.revision, progress)?.into_iter();
+    let mut last_matched_revision = replay_start.revision;
+
+    for logged in entries.iter().filter(|logged| logged.entry.index > replay_start.index) {
         let Some(request) = logged.request() else { continue };
-        let revokes = request.lease_revoke.is_some();
-        if !revokes && request.writes().next().is_none() {
+        let revokes_lease = request.lease_revoke.is_some();
+        let can_change_keys = revokes_lease || request.writes().next().is_some();
+        if !can_change_keys {
             continue;
         }
-        let made = records.next().filter(|record| {
-            (revokes && record.key.tombstone) || request.writes().any(|write| makes(&write, record))
-        });
-        match made {
-            Some(record) => revision = record.key.revision.main,
-            None => return Ok(Some(Position { revision, index: logged.entry.index - 1 })),
-        }
+
+        let matches_request = |record: &Record<'_>| {
+            (revokes_lease && record.key.tombstone)
+                || request.writes().any(|write| could_produce_record(&write, record))
+        };
+        let Some(record) = replayed_records.next().filter(matches_request) else {
+            let previous_index = logged.entry.index - 1;
+            return Ok(Some(ReplayPosition {
+                revision: last_matched_revision,
+                index: previous_index,
+            }));
+        };
+        last_matched_revision = record.key.revision.main;
     }
     Ok(None)
 }
 
-/// Whether `write` can have made `record`.
-fn makes(write: &KeyWrite<'_>, record: &Record<'_>) -> bool {
-    let (key, is_deletion) = (record.kv.key, record.key.tombstone);
+fn first_record_of_each_revision_after<'a>(
+    db: Db<'a>,
+    revision: i64,
+    progress: &dyn Progress,
+) -> Result<Vec<Record<'a>>, Error> {
+    let mut first_records = Vec::new();
+    for item in Store::new(db).bucket(bucket::KEY)?.iter().flat_map(|records| records.items()) {
+        progress.go_on()?;
+
+        let record = Record::decode(&item?)?;
+        if record.key.revision.main > revision && record.key.revision.sub == 0 {
+            first_records.push(record);
+        }
+    }
+    Ok(first_records)
+}
+
+fn could_produce_record(write: &KeyWrite<'_>, record: &Record<'_>) -> bool {
+    let key = record.kv.key;
+    let is_deletion = record.key.tombstone;
+
     match write {
         KeyWrite::Put(put) => {
             !is_deletion && put.key == key && (put.ignore_value || put.value == record.kv.value)

@@ -23,32 +23,39 @@ pub(crate) struct MemberLog<'r> {
 }
 
 impl<'r> MemberLog<'r> {
-    /// Finds the entry from which the WAL continues the db, or explains why it does not. Runs before anything is saved.
-    pub(super) fn connect(
+    /// Finds the entry from which the WAL continues the db, or explains why it does not. Runs
+    /// before anything is saved.
+    pub(super) fn align_with_db(
         self,
         survey: &Survey<'_>,
         limits: Limits,
     ) -> Result<Result<Connected<'r>, Apart>, Error> {
         if self.files.segments.is_empty() {
-            return Ok(Err(Apart::NoLog));
+            return Ok(Err(Apart::NoWal));
         }
-        let Some(rest) = survey.without_keys()? else {
-            return Ok(Err(Apart::IndexLost));
+
+        let Some(db_without_keys) = survey.without_keys()? else {
+            return Ok(Err(Apart::ConsistentIndexLost));
         };
-        let store = Store::new(Db::from_bytes(&rest.db, limits)?);
+        let store = Store::new(Db::from_bytes(&db_without_keys.db, limits)?);
         let (meta, _) = MetaRecords::read(&store)?;
-        let after = meta.consistent_index.unwrap_or_default();
-        let log = self.raft.log();
-        let boot = match Boot::new(self.files, &log, Some(&meta), &self.raft.snapfiles()) {
-            Ok(boot) if boot.base == Base::Db => boot,
-            Ok(_) => return Ok(Err(Apart::Gap(after))),
+        let consistent_index = meta.consistent_index.unwrap_or_default();
+
+        let wal = self.raft.log();
+        let replay_start = match Boot::new(self.files, &wal, Some(&meta), &self.raft.snapfiles()) {
+            Ok(replay_start) if replay_start.base == Base::Db => replay_start,
+            Ok(_) => return Ok(Err(Apart::EntriesMissingAfter(consistent_index))),
             Err(error) => return Ok(Err(Apart::Refused(error.to_string()))),
         };
+
         let until = Until { commit: self.commit, to: self.to };
-        if let Err(error) = replay::target(&store, rest.revision, &log, &boot, until) {
+        if let Err(error) =
+            replay::target(&store, db_without_keys.revision, &wal, &replay_start, until)
+        {
             return Ok(Err(Apart::Refused(error.to_string())));
         }
-        Ok(Ok(Connected { raft: self.raft, log, boot, until, after }))
+
+        Ok(Ok(Connected { raft: self.raft, wal, replay_start, until, consistent_index }))
     }
 }
 
@@ -56,11 +63,11 @@ impl<'r> MemberLog<'r> {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Apart {
     #[error("there is no WAL")]
-    NoLog,
+    NoWal,
     #[error("the db's consistent index is lost, so the next WAL entry cannot be determined")]
-    IndexLost,
+    ConsistentIndexLost,
     #[error("the db ends at entry {0}, and the next entries are missing from the WAL")]
-    Gap(u64),
+    EntriesMissingAfter(u64),
     #[error("{0}")]
     Refused(String),
 }
@@ -68,23 +75,21 @@ pub(crate) enum Apart {
 /// A WAL that continues from a db.
 pub(crate) struct Connected<'r> {
     raft: &'r RaftFiles,
-    log: Log<'r>,
-    boot: Boot<'r>,
+    wal: Log<'r>,
+    replay_start: Boot<'r>,
     until: Until,
-    /// Raft index of the last entry that the db contains.
-    after: u64,
+    consistent_index: u64,
 }
 
 impl<'r> Connected<'r> {
-    /// Returns how many entries the WAL has after the last one in the db.
-    pub(super) fn entries_after(&self) -> u64 {
-        self.log.last_index().unwrap_or_default().saturating_sub(self.after)
+    pub(super) fn count_entries_after_db(&self) -> u64 {
+        self.wal.last_index().unwrap_or_default().saturating_sub(self.consistent_index)
     }
 
-    /// The entries after the last one in the db, up to the raft index `last`.
-    pub fn entries_to(&self, last: u64) -> impl Iterator<Item = &LoggedEntry<'r>> {
-        let applied = self.after.saturating_add(1)..=last;
-        self.boot.entries.iter().filter(move |logged| applied.contains(&logged.entry.index))
+    /// The entries after the last one in the db, up to `last_index`.
+    pub fn entries_to(&self, last_index: u64) -> impl Iterator<Item = &LoggedEntry<'r>> {
+        let applied = self.consistent_index.saturating_add(1)..=last_index;
+        self.replay_start.entries.iter().filter(move |logged| applied.contains(&logged.entry.index))
     }
 
     /// Applies the WAL to the saved db `db`. The inner error says why it cannot be applied.
@@ -93,8 +98,9 @@ impl<'r> Connected<'r> {
         db: &Db<'_>,
         progress: &dyn Progress,
     ) -> Result<Result<Replayed, replay::Error>, Error> {
-        let replayed = replay::replay(db, &self.log, &self.boot, self.until, progress);
+        let replayed = replay::replay(db, &self.wal, &self.replay_start, self.until, progress);
         self.raft.check()?;
+
         match replayed {
             Err(replay::Error::Interrupted(interrupted)) => Err(interrupted.into()),
             replayed => Ok(replayed),

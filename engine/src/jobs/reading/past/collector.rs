@@ -1,0 +1,307 @@
+//! Turns the requests of a WAL into changes of single keys.
+
+use std::{
+    collections::{BTreeMap, HashMap},
+    ops::Bound::{Excluded, Included, Unbounded},
+};
+
+use super::{
+    Logged, Past,
+    changes::{ContiguousEntries, PastChange, RevisionRequest, RevisionTime},
+    is_before_end,
+};
+use crate::{
+    base::{parallel, progress::Progress, time::Time},
+    error::Error,
+    formats::pb::wire::KeyValueRef,
+    input::{
+        clock::Bounds,
+        wal_changes::{BATCH, Branch, Effect, Outcome, Request, WalChanges, Write, WriteKind},
+    },
+    keyspace::{
+        mvcc::Record,
+        schema::{RecordKey, Revision},
+    },
+};
+
+const UNKNOWN_SUB_REVISION: i64 = -1;
+const NO_LEASE: i64 = 0;
+
+pub(super) struct FirstEntry {
+    pub index: u64,
+    pub written: Bounds,
+}
+
+pub(super) fn collect_changes<'a>(
+    wal: &WalChanges<'a>,
+    last_index: Option<u64>,
+    is_key_wanted: &(dyn Fn(&'a [u8]) -> bool + Sync),
+    progress: &dyn Progress,
+) -> Result<(Past<'a>, Option<FirstEntry>), Error> {
+    let mut collector = ChangeCollector::default();
+    let mut first_entry = None;
+
+    for batch_start in (0..wal.len()).step_by(BATCH) {
+        progress.go_on()?;
+
+        let positions = Vec::from_iter(batch_start..wal.len().min(batch_start + BATCH));
+        let requests = parallel::filter_map(&positions, |position| {
+            let mut request = wal.get_wanted(*position, is_key_wanted)?;
+            retain_relevant_writes(&mut request, is_key_wanted);
+            Some(request)
+        });
+
+        for request in requests {
+            let is_after_last_index = last_index.is_some_and(|last| request.index > last);
+            if request.outcome != Outcome::Overruled && !is_after_last_index {
+                first_entry
+                    .get_or_insert(FirstEntry { index: request.index, written: request.written });
+                collector.add_request(&request);
+            }
+        }
+    }
+
+    Ok((collector.history, first_entry))
+}
+
+fn retain_relevant_writes<'a>(request: &mut Request<'a>, is_key_wanted: &dyn Fn(&'a [u8]) -> bool) {
+    request.writes.retain_mut(|write| {
+        write.removed.retain(|removed| is_key_wanted(removed.key));
+
+        let affects_single_key = matches!(write.kind, WriteKind::Put | WriteKind::Delete);
+        write.effect != Effect::Unchanged && (!affects_single_key || is_key_wanted(write.key))
+    });
+}
+
+/// Takes the requests of a WAL in order.
+#[derive(Default)]
+struct ChangeCollector<'a> {
+    history: Past<'a>,
+    last_index: Option<u64>,
+    /// The earliest time at which the last entry can have been written.
+    last_entry_time: Option<Time>,
+    earlier_entries_with_same_time: u64,
+    last_proven_revision: i64,
+    /// The changes after these have no proven revision behind them yet.
+    bounded_change_count: usize,
+    /// The keys that may exist, each with its lease if that is certain.
+    lease_by_live_key: BTreeMap<&'a [u8], Option<i64>>,
+    /// The keys that were put with each lease, or with an unknown one.
+    keys_by_lease: HashMap<Option<i64>, Vec<&'a [u8]>>,
+}
+
+impl<'a> ChangeCollector<'a> {
+    fn add_request(&mut self, request: &Request<'a>) {
+        self.track_index_and_time(request);
+        if let Some(revision) = request.revision {
+            self.record_proven_revision(request, revision);
+        }
+
+        let is_branch_unknown = request.branch.is_none();
+        let may_write_on_failure = is_branch_unknown
+            && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
+        for write in &request.writes {
+            let details = self.describe_write(request, write, may_write_on_failure);
+            self.add_write(write, request.revision.unwrap_or_default(), details);
+        }
+
+        if let Some(revision) = request.revision {
+            self.last_proven_revision = revision;
+            self.bounded_change_count = self.history.changes.len();
+        }
+    }
+
+    fn track_index_and_time(&mut self, request: &Request<'a>) {
+        let expected_index = self.last_index.and_then(|index| index.checked_add(1));
+        if expected_index != Some(request.index) {
+            self.history.entry_ranges.push(ContiguousEntries::default());
+        }
+        self.last_index = Some(request.index);
+
+        let time = request.written.not_before.map(|bound| bound.time);
+        if time == self.last_entry_time {
+            self.earlier_entries_with_same_time += 1;
+        } else {
+            self.earlier_entries_with_same_time = 0;
+        }
+        self.last_entry_time = time;
+    }
+
+    fn record_proven_revision(&mut self, request: &Request<'a>, revision: i64) {
+        let history = &mut self.history;
+
+        for earlier_change in history.changes.iter_mut().skip(self.bounded_change_count) {
+            earlier_change.wal_details.before_revision = revision;
+        }
+        history.revision_times.push(RevisionTime { revision, written: request.written });
+
+        if let Some(write) = request.writes.first() {
+            history.requests.push(RevisionRequest {
+                revision,
+                index: request.index,
+                user: request.user,
+                revokes_lease: write.kind == WriteKind::RevokeLease,
+            });
+        }
+
+        if let Some(current_range) = history.entry_ranges.last_mut() {
+            current_range.first_revision.get_or_insert(revision);
+            current_range.last_revision = Some(revision);
+        }
+    }
+
+    fn describe_write(
+        &self,
+        request: &Request<'a>,
+        write: &Write<'a>,
+        may_write_on_failure: bool,
+    ) -> Logged<'a> {
+        let outcome =
+            if write.effect == Effect::Changed { request.outcome } else { Outcome::Unknown };
+
+        let undecided_nested_txn =
+            if write.effect == Effect::Unknown { write.nested } else { None };
+        let branch = match undecided_nested_txn {
+            Some(nested) => Some(nested.branch),
+            None if may_write_on_failure => write.branch,
+            None => None,
+        };
+
+        Logged {
+            index: request.index,
+            written: request.written,
+            same_time_before: self.earlier_entries_with_same_time,
+            outcome,
+            user: request.user,
+            revokes: write.kind == WriteKind::RevokeLease,
+            compared_revision: write.compared_revision,
+            branch,
+            nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
+            after: request
+                .revision
+                .map_or(self.last_proven_revision, |revision| revision.saturating_sub(1)),
+            before_revision: request
+                .revision
+                .map_or(i64::MAX, |revision| revision.saturating_add(1)),
+            run: self.history.entry_ranges.len().saturating_sub(1),
+            ..Logged::default()
+        }
+    }
+
+    fn add_write(&mut self, write: &Write<'a>, main_revision: i64, details: Logged<'a>) {
+        let revision_with = |sub: Option<i64>| Revision {
+            main: main_revision,
+            sub: sub.unwrap_or(UNKNOWN_SUB_REVISION),
+        };
+
+        match write.kind {
+            WriteKind::Put => self.add_put(write, revision_with(write.sub), details),
+            WriteKind::Delete => self.add_deletion(write.key, revision_with(write.sub), details),
+            WriteKind::DeleteRange | WriteKind::RevokeLease => {
+                let details = Logged { compared_revision: None, ..details };
+                for removed in &write.removed {
+                    self.add_deletion(removed.key, revision_with(removed.sub), details);
+                }
+
+                if write.may_remove_others || write.effect == Effect::Unknown {
+                    let uncertain = Logged { outcome: Outcome::Unknown, ..details };
+                    self.add_possible_deletions(write, revision_with(None), uncertain);
+                }
+            }
+        }
+    }
+
+    fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: Logged<'a>) {
+        let certain_lease = if details.took_effect() { write.lease } else { None };
+        self.lease_by_live_key.insert(write.key, certain_lease);
+        if write.lease != Some(NO_LEASE) {
+            self.keys_by_lease.entry(write.lease).or_default().push(write.key);
+        }
+
+        let creates_key = write.compared_revision == Some(0);
+        let kv = KeyValueRef {
+            key: write.key,
+            create_revision: write.create_revision.unwrap_or_default(),
+            mod_revision: revision.main,
+            version: write.version.or(creates_key.then_some(1)).unwrap_or_default(),
+            value: write.value.unwrap_or_default(),
+            lease: write.lease.unwrap_or_default(),
+        };
+
+        self.history.changes.push(PastChange {
+            record: Record { key: RecordKey { revision, tombstone: false }, kv },
+            wal_details: Logged {
+                is_value_unknown: write.value.is_none(),
+                is_lease_unknown: write.lease.is_none(),
+                ..details
+            },
+            listed_before_revision: None,
+        });
+    }
+
+    fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: Logged<'a>) {
+        if details.took_effect() {
+            self.lease_by_live_key.remove(key);
+        }
+
+        let kv = KeyValueRef { key, ..KeyValueRef::default() };
+        self.history.changes.push(PastChange {
+            record: Record { key: RecordKey { revision, tombstone: true }, kv },
+            wal_details: details,
+            listed_before_revision: None,
+        });
+    }
+
+    /// Adds one for each key that a range deletion or the end of a lease may have removed.
+    fn add_possible_deletions(
+        &mut self,
+        write: &Write<'a>,
+        revision: Revision,
+        details: Logged<'a>,
+    ) {
+        if let Some(current_range) = self.history.entry_ranges.last_mut() {
+            current_range.removes_unnamed_keys = true;
+        }
+
+        let affected_keys = if details.revokes {
+            self.take_keys_possibly_attached_to(write.lease)
+        } else if is_before_end(write.key, write.range_end) {
+            let keys = self.live_keys_in_range(write.key, write.range_end);
+            self.add_deletion(
+                write.key,
+                revision,
+                Logged { range_end: write.range_end, ..details },
+            );
+            keys
+        } else {
+            Vec::new()
+        };
+
+        for key in affected_keys {
+            // One possible deletion leaves the key in doubt until its next put, so later ones add
+            // nothing.
+            if self.lease_by_live_key.remove(key).is_some() {
+                self.add_deletion(key, revision, details);
+            }
+        }
+    }
+
+    fn take_keys_possibly_attached_to(&mut self, lease: Option<i64>) -> Vec<&'a [u8]> {
+        const UNKNOWN_LEASE: Option<i64> = None;
+
+        let mut keys = self.keys_by_lease.remove(&lease).unwrap_or_default();
+        keys.extend(self.keys_by_lease.remove(&UNKNOWN_LEASE).unwrap_or_default());
+
+        keys.retain(|key| {
+            let current_lease = self.lease_by_live_key.get(key);
+            current_lease == Some(&lease) || current_lease == Some(&UNKNOWN_LEASE)
+        });
+        keys
+    }
+
+    fn live_keys_in_range(&self, start: &'a [u8], range_end: &'a [u8]) -> Vec<&'a [u8]> {
+        let upper_bound = if range_end == [0] { Unbounded } else { Excluded(range_end) };
+        let entries = self.lease_by_live_key.range::<&[u8], _>((Included(start), upper_bound));
+        entries.map(|(key, _)| *key).collect()
+    }
+}
