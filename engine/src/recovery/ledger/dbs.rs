@@ -2,138 +2,159 @@
 
 use super::{
     db_pair::DbPair,
+    intact_db::{DbPosition, IntactDb},
     line::LedgerLine,
-    parts::DbAndLog,
-    proof::{ContainedLog, Proof},
-    reason::{LedgerStatus, LogEvidence, Reason},
-    stored::{Point, Stored},
+    parts::{DbAndWal, InputWithDb},
+    proof::{ContainedWal, ContainmentProof},
+    reason::{LedgerStatus, Reason, WalEvidence},
 };
 use crate::keyspace::mvcc::Error;
 
-impl Proof<'_, '_> {
-    /// Checks whether the recovered state has the writes of `db`, the intact db of `input`. If it has, it also has the WAL entries that
-    /// this db applied, so `contained_log`, which says how far the state has that WAL, is extended to them.
-    pub fn line_of_db(
+impl ContainmentProof<'_, '_> {
+    /// Checks whether the recovered data has the writes of `db`, the intact db of `input`. If it
+    /// has, it also has the WAL entries that this db applied, so `contained_wal`, which says how
+    /// far the recovered data has that WAL, is extended to them.
+    pub fn check_db(
         &self,
-        input: &DbAndLog<'_>,
-        db: &Stored<'_>,
-        contained_log: &mut Option<ContainedLog>,
+        input: &DbAndWal<'_>,
+        db: &IntactDb<'_>,
+        contained_wal: &mut Option<ContainedWal>,
     ) -> Result<LedgerLine, Error> {
-        let mut point = db.end();
-        let mut line = self.line_of_db_at(input, db, point, *contained_log)?;
-        // We have replayed the whole WAL onto `db`, also last entries that may not be committed. Those are reported with the WAL, so
-        // try again without them.
+        let mut checked_position = db.position();
+        let mut line = self.check_db_up_to(input, db, checked_position, *contained_wal)?;
+
+        // We have replayed the whole WAL onto `db`, also last entries that may not be committed.
+        // Those are reported with the WAL, so try again without them.
         if line.may_lack_writes()
-            && let Some(committed) = input.committed
+            && let Some(committed_position) = input.position_before_uncommitted
         {
-            let mut committed_line = self.line_of_db_at(input, db, committed, *contained_log)?;
+            let mut committed_line =
+                self.check_db_up_to(input, db, committed_position, *contained_wal)?;
             if !committed_line.may_lack_writes() {
-                // The check of the WAL needs to know that these last entries made other revisions than the state has.
+                // The check of the WAL needs to know that these last entries made other revisions
+                // than the recovered data has.
                 if line.is_forked() {
-                    committed_line.mark_as_forked();
+                    committed_line.mark_as_diverged();
                 }
-                (point, line) = (committed, committed_line);
+                checked_position = committed_position;
+                line = committed_line;
             }
         }
-        // Evidence from the WAL itself is stronger than that from its db. So it stays if the db adds only entries that change nothing.
-        let shows_more_entries = contained_log.is_none_or(|log| {
-            log.index < point.index && !self.lacks_only_idle_entries(input, log, point.index)
+
+        // Evidence from the WAL itself is stronger than that from its db. So it stays if the db
+        // adds only entries that change nothing.
+        let checked_index = checked_position.applied_index;
+        let db_covers_more_entries = contained_wal.is_none_or(|contained| {
+            contained.last_index < checked_index
+                && !self.lacks_only_no_op_entries(input, contained, checked_index)
         });
-        // The db only speaks for a WAL that was replayed onto it, and a db without any write speaks for nothing.
-        if input.is_replayed && !line.may_lack_writes() && !db.is_blank() && shows_more_entries {
-            *contained_log = Some(ContainedLog {
-                index: point.index,
-                is_own_log: line.shares_log_entries(),
-                evidence: LogEvidence::DbContained,
+        let is_db_evidence_for_wal =
+            input.is_wal_replayed && !line.may_lack_writes() && !db.is_blank();
+        if is_db_evidence_for_wal && db_covers_more_entries {
+            *contained_wal = Some(ContainedWal {
+                last_index: checked_index,
+                is_same_raft_log: line.shares_log_entries(),
+                evidence: WalEvidence::DbContained,
             });
         }
         Ok(line)
     }
 
-    /// Checks whether the recovered state has the writes that `db`, the db of `input`, had at `point`. `contained_log` is how far the
-    /// state has the WAL of that input.
+    /// Checks whether the recovered data has the writes that `db`, the db of `input`, had at
+    /// `position`. `contained_wal` is how far the recovered data has the WAL of that input.
     ///
-    /// The state may have compacted the revisions that would decide this. Then `db` is also compared with the next newer db that the
-    /// state is known to contain.
-    ///
-    /// `point` is a raft index with its revision. The result is one line of the recovery's report: a status and its reason.
-    fn line_of_db_at(
+    /// The recovered data may have compacted the revisions that would decide this. Then `db` is
+    /// also compared with the next newer db that the recovered data is known to contain.
+    fn check_db_up_to(
         &self,
-        input: &DbAndLog<'_>,
-        db: &Stored<'_>,
-        point: Point,
-        contained_log: Option<ContainedLog>,
+        input: &DbAndWal<'_>,
+        db: &IntactDb<'_>,
+        position: DbPosition,
+        contained_wal: Option<ContainedWal>,
     ) -> Result<LedgerLine, Error> {
         if db.is_blank() {
             return Ok(LedgerLine::new(Reason::HasNoWrites));
         }
         let pair = DbPair {
             new_history: self,
-            input,
-            old: db,
-            old_end: point,
-            new: self.state,
-            contained_log,
+            old_input: input,
+            old_db: db,
+            old_position: position,
+            new_db: self.recovered_db,
+            contained_wal,
         };
-        // A db that was rebuilt from a WAL in which a forced start overrode entries may differ from the db that the member really had.
-        // Comparing its records would raise a false alarm, so it is enough that the state has applied the same entries.
-        let has_forced_start = input.log.as_ref().is_some_and(|log| !log.overridden.is_empty());
+
+        // A db that was rebuilt from a WAL in which a forced start discarded entries may differ
+        // from the db that the member really had. Comparing its records would raise a false alarm,
+        // so it is enough that the recovered data has applied the same entries.
+        let has_forced_start =
+            input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_forced_starts.is_empty());
         if input.is_rebuilt_from_wal && has_forced_start && pair.new_has_all_entries_of_old() {
-            return Ok(LedgerLine::new(Reason::MadeByEntriesOfState));
+            return Ok(LedgerLine::new(Reason::ProducedByRecoveredEntries));
         }
+
         let line = pair.check_containment()?;
-        // Ask the next db if evidence is merely lacking, or if the state seems to contain `db` but its compaction may hide a fork.
-        let needs_second_opinion = if line.may_lack_writes() {
+        let is_inconclusive = if line.may_lack_writes() {
             line.status == LedgerStatus::Unknown && !line.cause.is_contradicted_by_entries()
         } else {
-            self.state.compacted > point.revision && !pair.new_has_all_entries_of_old()
+            let compaction_may_hide_divergence =
+                self.recovered_db.compact_revision > position.revision;
+            compaction_may_hide_divergence && !pair.new_has_all_entries_of_old()
         };
-        if needs_second_opinion
-            && let Some(next @ DbAndLog { db: Some(next_db), .. }) = self.next_contained_db(point)
-        {
-            let is_rebuilt_from_wal = false;
-            let new_history = &Proof::new(next_db, is_rebuilt_from_wal, self.inputs, self.progress);
-            let second = DbPair { new_history, new: next_db, contained_log: None, ..pair }
-                .check_containment()?;
-            return Ok(with_second_opinion(line, second, next.path.display().to_string()));
+        if !is_inconclusive {
+            return Ok(line);
         }
-        Ok(line)
+        let Some(later) = self.oldest_contained_db_from(position.revision) else { return Ok(line) };
+
+        let is_rebuilt_from_wal = false;
+        let later_history =
+            ContainmentProof::new(later.db, is_rebuilt_from_wal, self.inputs, self.progress);
+        let pair_with_later_db =
+            DbPair { new_history: &later_history, new_db: later.db, contained_wal: None, ..pair };
+        let against_later_db = pair_with_later_db.check_containment()?;
+        Ok(combine_comparisons(line, against_later_db, later.input.path.display().to_string()))
     }
 
-    /// Of the inputs whose dbs the recovered state is known to contain, the oldest one that has at least the revision of `point`. A
-    /// copy of the state itself does not count.
-    fn next_contained_db(&self, point: Point) -> Option<&DbAndLog<'_>> {
-        let with_end =
-            self.contained_dbs.iter().filter_map(|it| Some((*it, it.db.as_ref()?.end())));
-        let later =
-            with_end.filter(|(_, end)| end.revision >= point.revision && *end != self.state.end());
-        later.min_by_key(|(_, end)| (end.revision, end.index)).map(|(input, _)| input)
+    /// A copy of the recovered db itself does not count.
+    fn oldest_contained_db_from(&self, min_revision: i64) -> Option<InputWithDb<'_, '_>> {
+        self.inputs_with_contained_db
+            .iter()
+            .filter_map(|input| input.with_intact_db())
+            .filter(|candidate| candidate.db.revision >= min_revision)
+            .filter(|candidate| candidate.db.position() != self.recovered_db.position())
+            .min_by_key(|candidate| (candidate.db.revision, candidate.db.applied_index))
     }
 }
 
-/// Combines two results for one old db: `against_state` from comparing it with the recovered state, and `against_later_db` from
-/// comparing it with `later_db`, a newer db that the state contains.
+/// Combines two results for one old db: `against_recovered_db` from comparing it with the recovered
+/// data, and `against_later_db` from comparing it with `later_db`, a newer db that the recovered
+/// data contains.
 ///
-/// If that newer db has the old one's writes, the state has them too. If it shows a fork that the state's compaction has hidden, that
-/// raises a doubt. A result that only `deserves_note` is plausible but unproven, so a proven one replaces it.
-fn with_second_opinion(
-    against_state: LedgerLine,
+/// If that newer db has the old one's writes, the recovered data has them too. If it shows a fork
+/// that the recovered data's compaction has hidden, that is a possible loss. A result that only
+/// `deserves_note` is plausible but unproven, so a proven one replaces it.
+fn combine_comparisons(
+    against_recovered_db: LedgerLine,
     against_later_db: LedgerLine,
     later_db: String,
 ) -> LedgerLine {
+    let seems_contained = !against_recovered_db.may_lack_writes();
     if against_later_db.may_lack_writes() {
-        let shows_new_fork = !against_state.may_lack_writes() && against_later_db.is_forked();
-        return if shows_new_fork {
-            LedgerLine::new(Reason::ForksFrom { later_db })
-        } else {
-            against_state
-        };
+        if seems_contained && against_later_db.is_forked() {
+            return LedgerLine::new(Reason::DivergesFrom { later_db });
+        }
+        return against_recovered_db;
     }
-    if against_later_db.cause.deserves_note() {
-        if against_state.may_lack_writes() { against_later_db } else { against_state }
-    } else if against_state.may_lack_writes() || against_state.cause.deserves_note() {
-        LedgerLine::new(Reason::ContainedThrough { later_db })
+
+    let is_only_assumed_in_later_db = against_later_db.cause.deserves_note();
+    if is_only_assumed_in_later_db {
+        return if seems_contained { against_recovered_db } else { against_later_db };
+    }
+
+    let is_proven_directly = seems_contained && !against_recovered_db.cause.deserves_note();
+    if is_proven_directly {
+        against_recovered_db
     } else {
-        against_state
+        LedgerLine::new(Reason::ContainedThrough { later_db })
     }
 }

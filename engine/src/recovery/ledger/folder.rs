@@ -1,4 +1,5 @@
-//! The other files of a folder from which one backup was taken, as the caller describes them to the ledger.
+//! The other files of a folder from which one backup was taken, as the caller describes them to the
+//! ledger.
 
 use crate::input::{inventory::Entry, member::BackupFacts};
 
@@ -9,7 +10,7 @@ pub struct Sibling {
     pub role: SiblingRole,
 }
 
-/// Why a file was not taken. Unless it is skipped, the ledger compares it with the state.
+/// Why a file was not taken. Unless it is skipped, the ledger compares it with the recovered data.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum SiblingRole {
     /// It need not be read.
@@ -20,19 +21,23 @@ pub enum SiblingRole {
     Fall { from: i64, to: i64, cause: FallCause },
     /// Its revision is lower than that of the next one, but a copy may have mixed their times.
     Unordered(BackupFacts),
-    /// The `next` backup has at least its revision, and shows no restore. But the revision may have fallen and caught up.
-    Earlier { own: BackupFacts, next: Box<BackupFacts> },
+    /// The `next` backup has at least its revision, and shows no restore. But the revision may have
+    /// fallen and caught up.
+    Earlier {
+        /// Describes this backup.
+        own: BackupFacts,
+        next: Box<BackupFacts>,
+    },
     /// It may be later.
     Later,
 }
 
 impl SiblingRole {
-    /// Recovery takes one backup from a folder, and `self` says why another file there was not taken. Returns that file's
-    /// revision, time and ids if it merely seems older than the next backup, whether their file times are trusted (`Earlier`)
-    /// or not (`Unordered`). Such backups can show past restores. Returns `None` for every other reason.
-    pub fn facts(&self) -> Option<&BackupFacts> {
+    /// The revision, time and ids of a backup that merely seems older than the next one, whether
+    /// their file times are trusted or not. Such backups can show past restores.
+    pub fn facts_if_older_backup(&self) -> Option<&BackupFacts> {
         match self {
-            Self::Unordered(own) | Self::Earlier { own, .. } => Some(own),
+            Self::Unordered(facts) | Self::Earlier { own: facts, .. } => Some(facts),
             Self::Skipped(_) | Self::Unusable(_) | Self::Fall { .. } | Self::Later => None,
         }
     }

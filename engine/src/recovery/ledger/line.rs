@@ -26,8 +26,7 @@ pub(crate) enum Part {
 }
 
 impl Part {
-    /// The name by which the JSON report says which part of an input was checked for lost writes. `Log` is a WAL, `History` a
-    /// timeline in a continuous backup, and `Delta` an incremental backup.
+    /// The name in the JSON report. `History` is a timeline in a continuous archive.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Db => "db",
@@ -58,29 +57,28 @@ pub(crate) enum Origin {
     Sibling,
 }
 
-/// How a part relates to the history of the state.
+/// How a part relates to the history of the recovered data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum History {
+pub(crate) enum TimelineRelation {
     /// Nothing shows it. A restore may lie between them.
     #[default]
     Unknown,
-    /// The part has some entries of the state's own raft log, so no restore lies between them.
-    SameLog,
-    /// It has some of these entries, and later ones that differ from the state's.
-    SameLogThenForked,
-    /// It has other writes than the state at the same revisions or raft indexes.
-    Forked,
+    /// The part has some entries of the recovered data's own raft log, so no restore lies between
+    /// them.
+    SameRaftLog,
+    /// It has some of these entries, and later ones that differ from the recovered data's.
+    SameRaftLogThenDiverged,
+    /// It has other writes than the recovered data at the same revisions or raft indexes.
+    Diverged,
 }
 
-impl History {
-    /// How a db or a WAL relates to the history of the recovered state. `shares_log_entries` says that it has entries of the state's raft
-    /// log, and `is_forked` that it has other writes than the state at the same revisions or raft indexes.
-    pub(super) fn new(shares_log_entries: bool, is_forked: bool) -> Self {
-        match (shares_log_entries, is_forked) {
+impl TimelineRelation {
+    pub(super) fn new(shares_log_entries: bool, has_diverged: bool) -> Self {
+        match (shares_log_entries, has_diverged) {
             (false, false) => Self::Unknown,
-            (true, false) => Self::SameLog,
-            (true, true) => Self::SameLogThenForked,
-            (false, true) => Self::Forked,
+            (true, false) => Self::SameRaftLog,
+            (true, true) => Self::SameRaftLogThenDiverged,
+            (false, true) => Self::Diverged,
         }
     }
 }
@@ -94,19 +92,21 @@ pub struct LedgerLine {
     pub input: String,
     /// The input again, or the file or folder inside it.
     pub path: String,
-    /// `db`, `log`, `db and log`, `history`, `delta` or `file`.
+    /// `db`, `wal`, `db and wal`, `history`, `delta` or `file`.
     pub part: &'static str,
-    /// Whether the state has its writes.
+    /// Whether the recovered data has its writes.
     pub status: LedgerStatus,
     /// The evidence, or what is missing for it.
     pub reason: String,
-    /// First and last raft index of the entries that the state lacks or may lack.
+    /// First and last raft index of the entries that the recovered data lacks or may lack.
     pub entries: Option<(u64, u64)>,
-    /// First and last of the revisions that the state lacks or may lack.
+    /// First and last of the revisions that the recovered data lacks or may lack.
     pub revisions: Option<(i64, i64)>,
-    /// Number of these writes, or `None` if they cannot be counted. A log also holds writes that the server refused.
+    /// Number of these writes, or `None` if they cannot be counted. A log also holds writes that
+    /// the server refused.
     pub writes: Option<u64>,
-    /// Number of keys that would have another value with the readable ones, or `None` if they were not compared.
+    /// Number of keys that would have another value with the readable ones, or `None` if they were
+    /// not compared.
     pub keys_written: Option<u64>,
     /// The first of these keys.
     pub keys: Vec<KeyName>,
@@ -121,87 +121,101 @@ pub struct LedgerLine {
     #[serde(skip)]
     pub(crate) place: usize,
     #[serde(skip)]
-    pub(crate) history: History,
+    pub(crate) timeline: TimelineRelation,
     /// What `status` and `reason` are derived from.
     #[serde(skip)]
     pub(crate) cause: Reason,
 }
 
 impl LedgerLine {
-    /// A line of the ledger whose status and explanation follow from `cause`. If the recovered state has all writes of the file, or
-    /// that file has none, the counts of lacking writes and keys are 0. Otherwise they are unknown so far.
+    /// A line of the ledger whose status and explanation follow from `cause`. If the recovered data
+    /// has all writes of the file, or that file has none, the counts of lacking writes and keys are
+    /// zero. Otherwise they are unknown so far.
     pub(super) fn new(cause: Reason) -> Self {
         let mut line = Self::default();
         line.set_cause(cause);
         if matches!(line.status, LedgerStatus::Contained | LedgerStatus::Companion) {
-            (line.writes, line.keys_written) = (Some(0), Some(0));
+            line.writes = Some(0);
+            line.keys_written = Some(0);
         }
         line
     }
 
-    /// Replaces the cause of this line, and with it its status and its explanation.
     pub(super) fn set_cause(&mut self, cause: Reason) {
         self.status = cause.status();
         self.reason = explanation_of(&cause);
         self.cause = cause;
     }
 
-    /// Adds to this result the number of `keys` that the lacking writes affect, and the names of the first few.
-    pub(super) fn with_keys(self, keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
-        let first = keys.iter().take(MAX_LISTED).map(|key| key.as_ref().into()).collect();
-        Self { keys_written: Some(keys.len() as u64), keys: first, ..self }
+    /// Adds to this result the number of `affected_keys` that the lacking writes affect, and the
+    /// names of the first few.
+    pub(super) fn with_affected_keys(self, affected_keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
+        let listed_keys =
+            affected_keys.iter().take(MAX_LISTED).map(|key| key.as_ref().into()).collect();
+        Self { keys_written: Some(affected_keys.len() as u64), keys: listed_keys, ..self }
     }
 
-    /// Whether the recovered state lacks, or may lack, an acknowledged write of the db, WAL or file that this line reports on. Writes that
-    /// the caller chose to leave out do not count.
+    /// Whether the recovered data lacks, or may lack, an acknowledged write of the db, WAL or file
+    /// that this line reports on. Writes that the caller chose to leave out do not count.
     pub fn is_open(&self) -> bool {
         self.may_lack_writes()
     }
 
-    /// Whether the recovered state lacks writes of the file that this line reports on, or nothing proves that it has them all.
     pub(super) fn may_lack_writes(&self) -> bool {
         matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
     }
 
-    /// Whether the file that this line reports on has writes that the recovered state lacks, or data that suggests damage in that state. A
-    /// mere lack of evidence does not count.
-    pub(super) fn contradicts_state(&self) -> bool {
+    /// Whether the file that this line reports on has writes that the recovered data lacks, or data
+    /// that suggests damage in that state. A mere lack of evidence does not count.
+    pub(super) fn contradicts_recovered_data(&self) -> bool {
         self.cause.suggests_damaged_state() || self.status == LedgerStatus::LeftOut
     }
 
-    /// Whether the db or WAL that this line reports on has entries of the recovered state's raft log, so that no restore lies between them.
+    /// Whether the db or WAL that this line reports on has entries of the recovered data's raft
+    /// log, so that no restore lies between them.
     pub(crate) fn shares_log_entries(&self) -> bool {
-        matches!(self.history, History::SameLog | History::SameLogThenForked)
+        matches!(
+            self.timeline,
+            TimelineRelation::SameRaftLog | TimelineRelation::SameRaftLogThenDiverged
+        )
     }
 
-    /// Whether the db or WAL that this line reports on has other writes than the recovered state at the same revisions or raft indexes.
+    /// Whether the db or WAL that this line reports on has other writes than the recovered data at
+    /// the same revisions or raft indexes.
     pub(crate) fn is_forked(&self) -> bool {
-        matches!(self.history, History::Forked | History::SameLogThenForked)
+        matches!(
+            self.timeline,
+            TimelineRelation::Diverged | TimelineRelation::SameRaftLogThenDiverged
+        )
     }
 
-    /// Notes that the db or WAL that this line reports on has other writes than the recovered state at the same revisions or raft indexes.
-    pub(super) fn mark_as_forked(&mut self) {
-        self.history = History::new(self.shares_log_entries(), true);
+    pub(super) fn mark_as_diverged(&mut self) {
+        let has_diverged = true;
+        self.timeline = TimelineRelation::new(self.shares_log_entries(), has_diverged);
     }
 
-    /// Replaces the explanation in this result, which is about one db or WAL, by saying that the members have diverged. Its
-    /// status, which says whether the recovered state has those writes, stays, because it follows from the wrapped cause.
+    /// Replaces the explanation in this result, which is about one db or WAL, by saying that the
+    /// members have diverged. Its status, which says whether the recovered data has those writes,
+    /// stays, because it follows from the wrapped cause.
     pub(crate) fn blame_divergence(&mut self) {
         self.set_cause(Reason::Diverged(Box::new(self.cause.clone())));
     }
 
-    /// This line says whether a recovery kept the writes of some file. If the cluster which that recovery created must be
-    /// recovered in turn, the line is carried over into the new report, so that an old loss stays visible.
+    /// This line says whether a recovery kept the writes of some file. If the cluster which that
+    /// recovery created must be recovered in turn, the line is carried over into the new report, so
+    /// that an old loss stays visible.
     ///
-    /// This assigns it to the input at position `place` of the new recovery. That cluster began a new raft log, so the file no
-    /// longer shares entries with it; whether the file has diverged stays as it was.
-    pub(crate) fn move_to_recovered_cluster(&mut self, place: usize) {
-        self.place = place;
-        self.history = History::new(false, self.is_forked());
+    /// This assigns it to the input at position `input_index` of the new recovery. That cluster
+    /// began a new raft log, so the file no longer shares entries with it; whether the file has
+    /// diverged stays as it was.
+    pub(crate) fn move_to_recovered_cluster(&mut self, input_index: usize) {
+        let shares_log_entries = false;
+        self.place = input_index;
+        self.timeline = TimelineRelation::new(shares_log_entries, self.is_forked());
     }
 
-    /// Stops counting the reported file as a possible loss, because an earlier recovery has already left its writes out. The old reason
-    /// stays in the explanation.
+    /// Stops counting the reported file as a possible loss, because an earlier recovery has already
+    /// left its writes out. The old reason stays in the explanation.
     pub(crate) fn excuse_by_earlier_recovery(&mut self) {
         self.set_cause(Reason::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
     }

@@ -1,4 +1,5 @@
-//! Why a part of an input has its status. The status follows from the reason, and `sentences` has the words for each.
+//! Why a part of an input has its status. The status follows from the reason, and `sentences` has
+//! the words for each.
 
 use serde::Serialize;
 
@@ -22,28 +23,30 @@ pub enum LedgerStatus {
     Unknown,
     /// It lacks some of them.
     LeftOut,
-    /// It was not compared, for a reason that raises no doubt: for example, it is an earlier backup in a folder.
+    /// It was not compared, for a reason that raises no doubt: for example, it is an earlier backup
+    /// in a folder.
     Skipped,
 }
 
-/// What shows that the state has the entries of a log.
+/// What shows that the recovered data has the entries of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum LogEvidence {
-    /// A log that the state has applied has the same entries.
+pub enum WalEvidence {
+    /// A log that the recovered data has applied has the same entries.
     SameEntries,
     /// The cluster has removed the member of the log, and has gone on since.
     MemberRemoved,
-    /// The last writes of the log are revisions of the state, in their order.
+    /// The last writes of the log are revisions of the recovered data, in their order.
     WritesAreRevisions,
     /// The member has repaired this segment, and kept its entries.
     SegmentRepaired,
-    /// The state contains the db that applied the entries.
+    /// The recovered data contains the db that applied the entries.
     DbContained,
-    /// The state itself has applied them.
+    /// The recovered data itself has applied them.
     Applied,
-    /// The state was restored from the revision at which the log ends.
+    /// The recovered data was restored from the revision at which the log ends.
     RestoredFromItsEnd,
-    /// The state was restored from a db with the log's writes, and has since replaced those that it no longer shows.
+    /// The recovered data was restored from a db with the log's writes, and has since replaced
+    /// those that it no longer shows.
     RestoredAndOverwritten,
 }
 
@@ -57,7 +60,7 @@ pub enum Reason {
     Unreadable {
         error: String,
     },
-    OtherHistory,
+    DivergedTimeline,
     /// A restore has left its history, and the cluster has been backed up since.
     AbandonedByRestore,
     /// The members have diverged, which explains the inner reason.
@@ -66,8 +69,8 @@ pub enum Reason {
     DroppedByEarlierRecovery(Box<Reason>),
 
     // An intact db.
-    BaseOfState,
-    MadeByEntriesOfState,
+    BaseOfRecoveredData,
+    ProducedByRecoveredEntries,
     ContainedThrough {
         later_db: String,
     },
@@ -79,11 +82,11 @@ pub enum Reason {
     /// It differs only in records that a log or most other copies show to be damaged.
     DiffersOnlyByDamage,
     BeforeRestoredBackup,
-    NewerThanState,
+    NewerThanRecoveredData,
     AfterRestoredRevision {
         revision: i64,
     },
-    ForksFrom {
+    DivergesFrom {
         later_db: String,
     },
     CompactedWithoutTrace,
@@ -104,8 +107,8 @@ pub enum Reason {
     },
 
     // A damaged db.
-    DamagedButCoveredByLog,
-    DamagedButEndsWithState,
+    DamagedButCoveredByWal,
+    DamagedButEndsAtSameEntry,
     DamagedButEarlier,
     DamagedAndNewer,
     DamagedWithOtherKeys,
@@ -114,23 +117,23 @@ pub enum Reason {
     DamagedAndCompactedLater,
 
     // A log.
-    EntriesContained(LogEvidence),
+    EntriesContained(WalEvidence),
     EntriesNotFound,
     EntriesNotApplicable,
     EntriesDamaged,
     NoEntryReadable,
-    BeginsAfterState,
+    BeginsAfterRecoveredData,
     ClientsSawHigherRevisions,
     OverruledByLaterLeader,
     MissedByLaterLeader,
     FollowedByRestore,
-    AppliedToOtherHistory,
+    AppliedToDivergedTimeline,
     AppliedToUnprovenBackup,
     AppliedToUnprovenDb,
     MayBeAppliedTwice,
-    OverriddenButContained,
-    OverriddenByForcedStart,
-    OverriddenAndCompacted,
+    DiscardedButContained,
+    DiscardedByForcedStart,
+    DiscardedAndCompacted,
     SegmentContradictsDb,
 
     // A part of an archive or of a chain of deltas.
@@ -143,10 +146,10 @@ pub enum Reason {
     NotApplied {
         cause: String,
     },
-    OtherEntryChosen,
+    OtherBackupChosen,
     OtherRunChosen,
-    NoBaseReadable,
-    RevisionFallsInArchive {
+    NoBaseSnapshotReadable,
+    RevisionDropsInArchive {
         from: i64,
         to: i64,
     },
@@ -155,7 +158,7 @@ pub enum Reason {
     EmptyDirectory,
     SetAside,
     SpecialFile,
-    UnreadableCompanion {
+    UnreadableSidecarFile {
         error: String,
     },
     HasNoRecordsOrEntries,
@@ -166,53 +169,57 @@ pub enum Reason {
 
     // Another file in a folder of backups.
     Skipped(SkipCause),
-    UnusableButPassed,
-    UnusableButLogsComplete,
+    UnusableButSuperseded,
+    UnusableButWalsComplete,
     UnusableAndLater,
     EarlierBackup {
         is_sampled: bool,
     },
-    /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision than the state.
+    /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision
+    /// than the recovered data.
     OlderByRevision(Box<Reason>),
-    LaterBackupsHaveOtherHistory,
-    UnorderedWithOtherHistory,
+    LaterBackupsHaveDiverged,
+    UnorderedAndDiverged,
     UnorderedAfterRestore,
-    RevisionFallsInFolder {
+    RevisionDropsInDirectory {
         from: i64,
         to: i64,
     },
 }
 
 impl Reason {
-    /// Classifies this reason by what it means for the writes in the db, WAL or other file for which it was found.
+    /// Classifies this reason by what it means for the writes in the db, WAL or other file for
+    /// which it was found.
     ///
-    /// Two outcomes are possible losses: `LeftOut` if there is evidence of writes that the recovered state lacks, and `Unknown`
-    /// if the evidence decides nothing.
+    /// Two outcomes are possible losses: `LeftOut` if there is evidence of writes that the
+    /// recovered data lacks, and `Unknown` if the evidence decides nothing.
     ///
-    /// The others count as no loss. `Contained`: the state is shown to have all the writes. `Companion`: the file has no etcd
-    /// data. `AsAsked`: the user chose other data. `Overruled`: a later raft leader replaced the entries before they were
-    /// committed. `Skipped`: the file is passed over without proof, for example as an older backup or one of another cluster.
+    /// The others count as no loss. `Contained`: the recovered data is shown to have all the
+    /// writes. `Companion`: the file has no etcd data. `AsAsked`: the user chose other data.
+    /// `Overruled`: a later raft leader replaced the entries before they were committed. `Skipped`:
+    /// the file is passed over without proof, for example as an older backup or one of another
+    /// cluster.
     pub fn status(&self) -> LedgerStatus {
         use Reason::*;
         match self {
             HasNoWrites
-            | BaseOfState
-            | MadeByEntriesOfState
+            | BaseOfRecoveredData
+            | ProducedByRecoveredEntries
             | ContainedThrough { .. }
             | SharesRecords { .. }
             | SourceOfRestore
             | DiffersOnlyByDamage
-            | DamagedButCoveredByLog
-            | DamagedButEndsWithState
+            | DamagedButCoveredByWal
+            | DamagedButEndsAtSameEntry
             | DamagedButEarlier
             | EntriesContained(_)
-            | OverriddenButContained
+            | DiscardedButContained
             | DeltaOfContainedDb
             | EmptyDirectory => LedgerStatus::Contained,
 
             HasNoRecordsOrEntries => LedgerStatus::Companion,
 
-            OtherEntryChosen | OtherRunChosen => LedgerStatus::AsAsked,
+            OtherBackupChosen | OtherRunChosen => LedgerStatus::AsAsked,
 
             OverruledByLaterLeader => LedgerStatus::Overruled,
 
@@ -221,15 +228,15 @@ impl Reason {
             | BeforeRestoredBackup
             | SetAside
             | SpecialFile
-            | UnreadableCompanion { .. }
+            | UnreadableSidecarFile { .. }
             | Skipped(_)
-            | UnusableButPassed
-            | UnusableButLogsComplete
+            | UnusableButSuperseded
+            | UnusableButWalsComplete
             | EarlierBackup { .. }
             | OlderByRevision(_) => LedgerStatus::Skipped,
 
-            OtherHistory
-            | NewerThanState
+            DivergedTimeline
+            | NewerThanRecoveredData
             | AfterRestoredRevision { .. }
             | LeasesOrUsersAreNewer
             | RecordDiffers { .. }
@@ -238,12 +245,12 @@ impl Reason {
             | EntriesDamaged
             | ClientsSawHigherRevisions
             | MissedByLaterLeader
-            | OverriddenByForcedStart
+            | DiscardedByForcedStart
             | LaterButNotApplied { .. } => LedgerStatus::LeftOut,
 
             NoEvidence
             | Unreadable { .. }
-            | ForksFrom { .. }
+            | DivergesFrom { .. }
             | CompactedWithoutTrace
             | CompactedAcrossRestore
             | EntriesGiveOtherKeys
@@ -257,33 +264,33 @@ impl Reason {
             | DamagedAndCompactedLater
             | EntriesNotFound
             | NoEntryReadable
-            | BeginsAfterState
+            | BeginsAfterRecoveredData
             | FollowedByRestore
-            | AppliedToOtherHistory
+            | AppliedToDivergedTimeline
             | AppliedToUnprovenBackup
             | AppliedToUnprovenDb
             | MayBeAppliedTwice
-            | OverriddenAndCompacted
+            | DiscardedAndCompacted
             | SegmentContradictsDb
             | NotApplied { .. }
-            | NoBaseReadable
-            | RevisionFallsInArchive { .. }
+            | NoBaseSnapshotReadable
+            | RevisionDropsInArchive { .. }
             | NeedsUnpacking
             | DeltaWithoutSnapshot
             | NothingReadable
             | NestedTooDeeply
             | UnusableAndLater
-            | LaterBackupsHaveOtherHistory
-            | UnorderedWithOtherHistory
+            | LaterBackupsHaveDiverged
+            | UnorderedAndDiverged
             | UnorderedAfterRestore
-            | RevisionFallsInFolder { .. } => LedgerStatus::Unknown,
+            | RevisionDropsInDirectory { .. } => LedgerStatus::Unknown,
 
             Diverged(inner) => inner.status(),
         }
     }
 
-    /// Whether this reason says that an input and the recovered state disagree about data that should be equal, so that the state itself
-    /// may be damaged.
+    /// Whether this reason says that an input and the recovered data disagree about data that
+    /// should be equal, so that the recovered data itself may be damaged.
     pub fn suggests_damaged_state(&self) -> bool {
         self.is_contradicted_by_entries()
             || matches!(
@@ -294,9 +301,10 @@ impl Reason {
             )
     }
 
-    /// Whether this reason says that applying the later WAL entries to an older db does not give the keys or the revision of the
-    /// recovered state. The state itself may then have lost writes. Agreement with a newer db does not clear that doubt, because
-    /// that db may have lost the same writes.
+    /// Whether this reason says that applying the later WAL entries to an older db does not give
+    /// the keys or the revision of the recovered data. The recovered data itself may then have lost
+    /// writes. Agreement with a newer db does not clear that doubt, because that db may have lost
+    /// the same writes.
     pub fn is_contradicted_by_entries(&self) -> bool {
         matches!(
             self,
@@ -304,7 +312,8 @@ impl Reason {
         )
     }
 
-    /// Whether this reason only says that too little of a file can be read to compare it with the recovered state.
+    /// Whether this reason only says that too little of a file can be read to compare it with the
+    /// recovered data.
     pub fn is_lack_of_readable_data(&self) -> bool {
         matches!(
             self,
@@ -316,14 +325,16 @@ impl Reason {
         )
     }
 
-    /// Whether a file with this reason counts as no loss, but the user should still be told that it was not used.
+    /// Whether a file with this reason counts as no loss, but the user should still be told that it
+    /// was not used.
     pub fn deserves_note(&self) -> bool {
         match self {
             Self::AbandonedByRestore
             | Self::BeforeRestoredBackup
-            | Self::UnusableButLogsComplete
+            | Self::UnusableButWalsComplete
             | Self::Skipped(SkipCause::OtherProgram | SkipCause::LinkToListedFile) => true,
-            // `inner` is why its comparison was inconclusive. That is normal for an old backup, unless the backup is damaged.
+            // `inner` is why its comparison was inconclusive. That is normal for an old backup,
+            // unless the backup is damaged.
             Self::OlderByRevision(inner) => inner.is_lack_of_readable_data(),
             _ => false,
         }

@@ -3,12 +3,12 @@
 use super::{
     folder::SkipCause,
     line::{LedgerLine, MAX_LISTED, Part},
-    reason::{LogEvidence, Reason},
+    reason::{Reason, WalEvidence},
 };
 use crate::base::finding::{counted, first_of};
 
-/// The text that tells a user why the recovered data has, lacks or may lack the writes of one db, WAL or other file. It is
-/// printed after the path of that file, to which "it" and "this db" refer.
+/// The text that tells a user why the recovered data has, lacks or may lack the writes of one db,
+/// WAL or other file. It is printed after the path of that file, to which "it" and "this db" refer.
 pub(super) fn explanation_of(reason: &Reason) -> String {
     use Reason::*;
     const SET_BACK: &str =
@@ -21,7 +21,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         }
         HasNoWrites => "it contains no writes",
         Unreadable { error } => &format!("it cannot be read: {error}"),
-        OtherHistory => "the recovered data is on a diverged timeline",
+        DivergedTimeline => "the recovered data is on a diverged timeline",
         AbandonedByRestore => {
             "this data predates a restore, and the cluster has been backed up since then"
         }
@@ -30,12 +30,14 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             &format!("an earlier recovery already omitted this data ({})", explanation_of(inner))
         }
 
-        BaseOfState => "the recovered data is based on this db",
-        MadeByEntriesOfState => "the recovered data contains the WAL entries that produced this db",
+        BaseOfRecoveredData => "the recovered data is based on this db",
+        ProducedByRecoveredEntries => {
+            "the recovered data contains the WAL entries that produced this db"
+        }
         ContainedThrough { later_db } => &format!(
             "this db's writes are included in {later_db}, and all writes in {later_db} are included in the recovered data"
         ),
-        SharesRecords { records, creations } => &shared_records(*records, *creations),
+        SharesRecords { records, creations } => &describe_shared_records(*records, *creations),
         SourceOfRestore => {
             "applying the post-restore WAL entries to this db produces the same keys as in the recovered data"
         }
@@ -45,11 +47,11 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         BeforeRestoredBackup => {
             "the recovered data was restored from a later backup, and no conflicting keys were found"
         }
-        NewerThanState => "this db is newer than the recovered data",
+        NewerThanRecoveredData => "this db is newer than the recovered data",
         AfterRestoredRevision { revision } => &format!(
             "the recovered data comes from a cluster that was restored at revision {revision}"
         ),
-        ForksFrom { later_db } => &format!(
+        DivergesFrom { later_db } => &format!(
             "this db has diverged from {later_db}, and the timeline of the recovered data cannot be determined because the relevant revisions were compacted"
         ),
         CompactedWithoutTrace => {
@@ -80,10 +82,10 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "the recovered data has a different record at revision {revision}, and etcdsnap cannot determine which record is damaged"
         ),
 
-        DamagedButCoveredByLog => {
+        DamagedButCoveredByWal => {
             "the recovered data contains every entry of this member's WAL, and no page of this db has a later revision"
         }
-        DamagedButEndsWithState => {
+        DamagedButEndsAtSameEntry => {
             "this db is damaged, but it ends at the same WAL entry as the recovered data and contains no other records"
         }
         DamagedButEarlier => {
@@ -103,7 +105,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "this db is damaged, but its last compaction revision exceeds the revision of the recovered data"
         }
 
-        EntriesContained(evidence) => log_evidence(*evidence),
+        EntriesContained(evidence) => describe_wal_evidence(*evidence),
         EntriesNotFound => {
             "cannot confirm from the WALs or the revision history that the recovered data contains these entries"
         }
@@ -112,7 +114,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "some of these entries are damaged or missing, and there may have been more"
         }
         NoEntryReadable => "this WAL is damaged, and none of its entries can be read",
-        BeginsAfterState => {
+        BeginsAfterRecoveredData => {
             "this WAL begins after the recovered data ends, and no input contains the entries in between"
         }
         ClientsSawHigherRevisions => {
@@ -125,7 +127,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         FollowedByRestore => {
             "these entries were written before the cluster was restored, so they may be missing from the restored data"
         }
-        AppliedToOtherHistory => "these entries were applied to a db from a diverged timeline",
+        AppliedToDivergedTimeline => "these entries were applied to a db from a diverged timeline",
         AppliedToUnprovenBackup => {
             "this WAL was created by a restore, but no entry confirms that the cluster was restored from this backup. If you restored from this backup, specify the revision bump that was used"
         }
@@ -135,13 +137,13 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         MayBeAppliedTwice => {
             "the db contains writes beyond its consistent index, so the replay may have applied those entries twice"
         }
-        OverriddenButContained => {
+        DiscardedButContained => {
             "starting etcd with force-new-cluster discarded some entries, but the recovered data contains their writes"
         }
-        OverriddenByForcedStart => {
+        DiscardedByForcedStart => {
             "starting etcd with force-new-cluster discarded these entries, which may have been acknowledged"
         }
-        OverriddenAndCompacted => {
+        DiscardedAndCompacted => {
             "starting etcd with force-new-cluster discarded these entries. The relevant revisions were compacted in the recovered data, so etcdsnap cannot determine whether the db contained them"
         }
         SegmentContradictsDb => {
@@ -151,10 +153,10 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
 
         DeltaOfContainedDb => "the recovered data contains the db that this delta was applied to",
         LaterButNotApplied { cause } | NotApplied { cause } => cause,
-        OtherEntryChosen => "this file contains several backups, and a different one was selected",
+        OtherBackupChosen => "this file contains several backups, and a different one was selected",
         OtherRunChosen => "the requested point in time was recorded by another archiver run",
-        NoBaseReadable => "none of the base snapshots in this archiver run can be read",
-        RevisionFallsInArchive { from, to } => &format!(
+        NoBaseSnapshotReadable => "none of the base snapshots in this archiver run can be read",
+        RevisionDropsInArchive { from, to } => &format!(
             "the revision in this continuous archive went backwards from {from} to {to}, {SET_BACK}"
         ),
 
@@ -163,7 +165,7 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
         SpecialFile => {
             "this path is a device, another special file, or a link to a path that is already listed"
         }
-        UnreadableCompanion { error } => &format!(
+        UnreadableSidecarFile { error } => &format!(
             "this path cannot be read ({error}), but its name suggests that it is not etcd data"
         ),
         HasNoRecordsOrEntries => "this file contains no records or WAL entries",
@@ -174,11 +176,11 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "this file cannot be read because it is nested in too many tar or zip files"
         }
 
-        Skipped(cause) => skip_cause(*cause),
-        UnusableButPassed => {
+        Skipped(cause) => describe_skip_cause(*cause),
+        UnusableButSuperseded => {
             "this backup is unusable, but the recovered data is already past the backup's stated revision"
         }
-        UnusableButLogsComplete => {
+        UnusableButWalsComplete => {
             "this file cannot be read as a backup, but the WALs are complete up to the members' last write"
         }
         UnusableAndLater => "this file appears to be a later backup, but nothing in it can be read",
@@ -192,24 +194,25 @@ pub(super) fn explanation_of(reason: &Reason) -> String {
             "this backup is assumed to be older based only on its revision ({})",
             explanation_of(inner)
         ),
-        LaterBackupsHaveOtherHistory => {
+        LaterBackupsHaveDiverged => {
             &format!("the later backups are on a diverged timeline, {SET_BACK}. {WHICH_IS_WANTED}")
         }
-        UnorderedWithOtherHistory => {
+        UnorderedAndDiverged => {
             &format!("this backup has diverged from the recovered data, and {WHICH_IS_LATER}")
         }
         UnorderedAfterRestore => &format!(
             "this backup may postdate a restore that is not reflected in the recovered data, and {WHICH_IS_LATER}"
         ),
-        RevisionFallsInFolder { from, to } => &format!(
+        RevisionDropsInDirectory { from, to } => &format!(
             "the revision in this directory went backwards from {from} to {to}, {SET_BACK}. {WHICH_IS_WANTED}"
         ),
     };
     text.to_owned()
 }
 
-/// Says that a db has so many `records` in common with the state, and so many more keys with the same `create_revision`.
-fn shared_records(records: u64, creations: u64) -> String {
+/// Says that a db has so many `records` in common with the recovered data, and so many more keys
+/// with the same `create_revision`.
+fn describe_shared_records(records: u64, creations: u64) -> String {
     let mut shared = counted(records, "record", "records");
     if creations > 0 {
         shared += &format!(" and the creation of {}", counted(creations, "more key", "more keys"));
@@ -217,36 +220,34 @@ fn shared_records(records: u64, creations: u64) -> String {
     format!("the recovered data shares {shared} with this db, and no keys conflict")
 }
 
-/// Says what shows that the state has the entries of a log.
-fn log_evidence(evidence: LogEvidence) -> &'static str {
+fn describe_wal_evidence(evidence: WalEvidence) -> &'static str {
     match evidence {
-        LogEvidence::SameEntries => {
+        WalEvidence::SameEntries => {
             "the same entries were applied to the recovered data from another WAL"
         }
-        LogEvidence::MemberRemoved => {
+        WalEvidence::MemberRemoved => {
             "this member was removed, and the cluster continued without it"
         }
-        LogEvidence::WritesAreRevisions => {
+        WalEvidence::WritesAreRevisions => {
             "this WAL's last writes appear in the recovered data in the same order"
         }
-        LogEvidence::SegmentRepaired => {
+        WalEvidence::SegmentRepaired => {
             "the member repaired this segment, kept the entries before the torn write, and continued running"
         }
-        LogEvidence::DbContained => {
+        WalEvidence::DbContained => {
             "the recovered data contains the db that these entries were applied to"
         }
-        LogEvidence::Applied => "the entries in this WAL were applied to the recovered data",
-        LogEvidence::RestoredAndOverwritten => {
+        WalEvidence::Applied => "the entries in this WAL were applied to the recovered data",
+        WalEvidence::RestoredAndOverwritten => {
             "the recovered data comes from a restore of this cluster, and contains each write in this WAL or a later change of its key"
         }
-        LogEvidence::RestoredFromItsEnd => {
+        WalEvidence::RestoredFromItsEnd => {
             "the recovered data comes from a cluster that was restored to the last revision in this WAL"
         }
     }
 }
 
-/// Says why a file in a folder of backups was not read.
-fn skip_cause(cause: SkipCause) -> &'static str {
+fn describe_skip_cause(cause: SkipCause) -> &'static str {
     match cause {
         SkipCause::OtherCluster => "this backup belongs to another cluster",
         SkipCause::OtherProgram => "it belongs to another program",
@@ -262,48 +263,69 @@ fn skip_cause(cause: SkipCause) -> &'static str {
 }
 
 impl LedgerLine {
-    /// Describes this result for a user: the db, WAL or file, the writes and keys that the recovered state may lack, and the reason. For
-    /// example: `2 writes in entries 7 to 8 of PATH, affecting 1 key (a): REASON`.
+    /// Describes this result for a user: the db, WAL or file, the writes and keys that the
+    /// recovered data may lack, and the reason. For example: `2 writes in entries 7 to 8 of PATH,
+    /// affecting 1 key (a): REASON`.
     pub fn in_words(&self) -> String {
-        let range = |singular: &str, plural: &str, from: u64, to: u64| {
-            if from == to {
-                format!("{singular} {from}")
-            } else {
-                format!("{plural} {from} to {to}")
-            }
-        };
-        let path = &self.path;
-        let mut text = if let Some((from, to)) = self.entries {
-            format!("{} of {path}", range("entry", "entries", from, to))
-        } else if let Some((from, to)) = self.revisions {
-            let revisions = range("revision", "revisions", from.unsigned_abs(), to.unsigned_abs());
-            format!("{revisions} of {path}")
-        } else if self.kind == Part::File {
-            path.clone()
-        } else {
-            let part = match self.kind {
-                Part::Log => "WAL",
-                Part::DbAndLog => "db and WAL",
-                Part::History => "timeline",
-                _ => self.part,
-            };
-            format!("the {part} of {path}")
-        };
+        let mut text = self.describe_location();
         if let Some(writes @ 1..) = self.writes {
             text = format!("{} in {text}", counted(writes, "write", "writes"));
         }
-        let mut changed = Vec::new();
-        if let Some(count @ 1..) = self.keys_written {
-            let keys = Vec::from_iter(self.keys.iter().map(|key| key.0.escape_ascii().to_string()));
-            changed.push(format!("{} ({})", counted(count, "key", "keys"), first_of(count, &keys)));
+
+        let affected = self.describe_affected_data();
+        if !affected.is_empty() {
+            text += &format!(", affecting {}", affected.join(", "));
         }
-        changed.extend(self.others.iter().cloned());
-        if self.others.len() >= MAX_LISTED {
-            changed.push("and possibly more".to_owned());
-        }
-        if !changed.is_empty() {
-            text += &format!(", affecting {}", changed.join(", "));
-        }
+
         format!("{text}: {}", self.reason)
+    }
+
+    fn describe_location(&self) -> String {
+        let path = &self.path;
+        if let Some((first, last)) = self.entries {
+            return format!("{} of {path}", describe_range("entry", "entries", first, last));
+        }
+        if let Some((first, last)) = self.revisions {
+            let revisions =
+                describe_range("revision", "revisions", first.unsigned_abs(), last.unsigned_abs());
+            return format!("{revisions} of {path}");
+        }
+
+        let part_name = match self.kind {
+            Part::File => return path.clone(),
+            Part::Log => "WAL",
+            Part::DbAndLog => "db and WAL",
+            Part::History => "timeline",
+            Part::Db | Part::Delta => self.part,
+        };
+        format!("the {part_name} of {path}")
+    }
+
+    fn describe_affected_data(&self) -> Vec<String> {
+        let mut affected = Vec::new();
+        if let Some(key_count @ 1..) = self.keys_written {
+            let listed_keys =
+                Vec::from_iter(self.keys.iter().map(|key| key.0.escape_ascii().to_string()));
+            affected.push(format!(
+                "{} ({})",
+                counted(key_count, "key", "keys"),
+                first_of(key_count, &listed_keys)
+            ));
+        }
+
+        let leases_and_auth = &self.others;
+        affected.extend(leases_and_auth.iter().cloned());
+        if leases_and_auth.len() >= MAX_LISTED {
+            affected.push("and possibly more".to_owned());
+        }
+        affected
+    }
+}
+
+fn describe_range(singular: &str, plural: &str, first: u64, last: u64) -> String {
+    if first == last {
+        format!("{singular} {first}")
+    } else {
+        format!("{plural} {first} to {last}")
     }
 }

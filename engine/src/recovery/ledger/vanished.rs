@@ -1,95 +1,132 @@
-//! Finds the keys of an earlier db that the state lacks, although no entry can have deleted them.
+//! Finds the keys of an earlier db that the recovered data lacks, although no entry can have
+//! deleted them.
 //!
 //! This needs no outcome of any request, so it also holds where servers may have refused some.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{align::deletes, log_entries::request, records::each_live, stored::Stored};
+use super::{
+    intact_db::{IntactDb, RevisionRange, revision_of},
+    log_entries::request,
+    records::for_each_live_key,
+    requests::deletes_key,
+};
 use crate::{
-    base::collections::CollectTree,
-    base::progress::Progress,
-    formats::bolt::Bucket,
-    formats::pb::{requestpb::KeyWrite, wire::EntryRef},
-    keyspace::mvcc::{Error, KeyIndex, Record},
+    base::{collections::CollectTree, progress::Progress},
+    formats::{
+        bolt::Bucket,
+        pb::{requestpb::KeyWrite, wire::EntryRef},
+    },
+    keyspace::mvcc::{Error, Record},
 };
 
-/// The keys that the db `old` has at `old_revision` and the db `new` lacks, although none of the WAL `entries` deletes them or revokes a
-/// lease that they had.
+/// The keys that `old_db` has at `old_revision` and `new_db` lacks, although none of the WAL
+/// `entries` deletes them or revokes a lease that they had.
 ///
-/// `has_all_entries` says whether these are all entries between both dbs. If not, an unknown entry may have deleted any key. Then a key
-/// only counts if its record would lie on an empty leaf page of `new`, which is a sign of damage.
-pub fn vanished<'a>(
-    old: &Stored<'a>,
+/// `has_all_entries` says whether these are all entries between both dbs. If not, an unknown entry
+/// may have deleted any key. Then a key only counts if its record would lie on an empty leaf page
+/// of `new_db`, which is a sign of damage.
+pub fn find_vanished_keys<'a>(
+    old_db: &IntactDb<'a>,
     old_revision: i64,
     entries: &[EntryRef<'_>],
     has_all_entries: bool,
-    new: &Stored<'a>,
+    new_db: &IntactDb<'a>,
     progress: &dyn Progress,
 ) -> Result<BTreeSet<Vec<u8>>, Error> {
-    let suspect_ranges =
-        if has_all_entries { vec![(0, i64::MAX)] } else { ranges_of_empty_leaves(new)? };
+    let suspect_ranges = if has_all_entries {
+        vec![RevisionRange { first: 0, last: i64::MAX }]
+    } else {
+        revision_ranges_of_empty_leaves(new_db)?
+    };
     if suspect_ranges.is_empty() {
         return Ok(BTreeSet::new());
     }
-    let new_keys = KeyIndex::build(new.space.bucket(), i64::MAX, progress)?;
-    // Each missing key, with all leases that it may have had.
-    let mut missing_keys = BTreeMap::new();
-    each_live(
-        &KeyIndex::build(old.space.bucket(), old_revision, progress)?,
-        |Record { kv, .. }| {
-            let range = suspect_ranges
-                .get(suspect_ranges.partition_point(|(_, last)| *last < kv.mod_revision));
-            if range.is_some_and(|(first, _)| *first <= kv.mod_revision)
-                && new_keys.get(kv.key)?.is_none()
-            {
-                missing_keys.insert(kv.key.to_vec(), vec![kv.lease]);
-            }
-            Ok(())
-        },
-    )?;
-    let mut revoked = BTreeSet::new();
+
+    let new_keys = new_db.latest_key_index(progress)?;
+    let mut leases_by_missing_key = BTreeMap::new();
+    for_each_live_key(&old_db.key_index_at(old_revision, progress)?, |Record { kv, .. }| {
+        if is_in_any_range(&suspect_ranges, kv.mod_revision) && new_keys.get(kv.key)?.is_none() {
+            leases_by_missing_key.insert(kv.key.to_vec(), vec![kv.lease]);
+        }
+        Ok(())
+    })?;
+
+    remove_possibly_deleted_keys(&mut leases_by_missing_key, entries, progress)?;
+    Ok(leases_by_missing_key.into_keys().collect_set())
+}
+
+fn is_in_any_range(sorted_ranges: &[RevisionRange], revision: i64) -> bool {
+    let position = sorted_ranges.partition_point(|range| range.last < revision);
+    sorted_ranges.get(position).is_some_and(|range| range.first <= revision)
+}
+
+/// `leases_by_key` collects all leases that each key may have had.
+fn remove_possibly_deleted_keys(
+    leases_by_key: &mut BTreeMap<Vec<u8>, Vec<i64>>,
+    entries: &[EntryRef<'_>],
+    progress: &dyn Progress,
+) -> Result<(), Error> {
+    let mut revoked_leases = BTreeSet::new();
     for request in entries.iter().filter_map(request) {
         progress.go_on()?;
-        revoked.extend(request.lease_revoke.as_ref().map(|it| it.id).filter(|id| *id != 0));
+        if let Some(revoke) = &request.lease_revoke
+            && revoke.id != 0
+        {
+            revoked_leases.insert(revoke.id);
+        }
+
         for write in request.writes() {
             match write {
                 KeyWrite::Put(put) => {
-                    if let Some(leases) = missing_keys.get_mut(&put.key) {
+                    if let Some(leases) = leases_by_key.get_mut(&put.key) {
                         leases.push(put.lease);
                     }
                 }
                 KeyWrite::Delete(delete) => {
-                    let keys = missing_keys.range(delete.key.clone()..).map(|(key, _)| key.clone());
-                    for key in Vec::from_iter(keys.take_while(|key| deletes(delete, key))) {
-                        missing_keys.remove(&key);
+                    let keys_from_start =
+                        leases_by_key.range(delete.key.clone()..).map(|(key, _)| key.clone());
+                    let deleted_keys =
+                        Vec::from_iter(keys_from_start.take_while(|key| deletes_key(delete, key)));
+                    for key in deleted_keys {
+                        leases_by_key.remove(&key);
                     }
                 }
             }
         }
     }
-    missing_keys.retain(|_, leases| !leases.iter().any(|id| revoked.contains(id)));
-    Ok(missing_keys.into_keys().collect_set())
+
+    leases_by_key.retain(|_, leases| !leases.iter().any(|lease| revoked_leases.contains(lease)));
+    Ok(())
 }
 
-/// For each run of empty leaf pages in the bucket `key` of `db`, the revisions of the records before and after it. bbolt never keeps an
-/// empty leaf beside others, so records in that range may be lost. A run at the end reaches up to `i64::MAX`.
-fn ranges_of_empty_leaves(db: &Stored<'_>) -> Result<Vec<(i64, i64)>, Error> {
-    let (mut ranges, mut previous_revision, mut follows_empty_leaf) = (Vec::new(), 0, false);
-    for leaf in db.space.bucket().map(Bucket::leaves).into_iter().flatten() {
+/// For each run of empty leaf pages in the bucket `key` of `db`, the revisions of the records
+/// before and after it. bbolt never keeps an empty leaf beside others, so records in that range may
+/// be lost. A run at the end reaches up to `i64::MAX`.
+fn revision_ranges_of_empty_leaves(db: &IntactDb<'_>) -> Result<Vec<RevisionRange>, Error> {
+    let mut ranges = Vec::new();
+    let mut previous_revision = 0;
+    let mut follows_empty_leaf = false;
+
+    for leaf in db.key_space.bucket().map(Bucket::leaves).into_iter().flatten() {
         let leaf = leaf?;
-        let revision_at =
-            |position: usize| Ok::<_, Error>(Record::key_of(&leaf.item(position)?)?.revision.main);
-        let Some(last) = leaf.count().checked_sub(1) else {
+        let Some(last_position) = leaf.count().checked_sub(1) else {
             follows_empty_leaf = true;
             continue;
         };
-        if std::mem::take(&mut follows_empty_leaf) {
-            ranges.push((previous_revision, revision_at(0)?));
+
+        if follows_empty_leaf {
+            ranges.push(RevisionRange {
+                first: previous_revision,
+                last: revision_of(&leaf.item(0)?)?,
+            });
+            follows_empty_leaf = false;
         }
-        previous_revision = revision_at(last)?;
+        previous_revision = revision_of(&leaf.item(last_position)?)?;
     }
+
     if follows_empty_leaf && previous_revision > 0 {
-        ranges.push((previous_revision, i64::MAX));
+        ranges.push(RevisionRange { first: previous_revision, last: i64::MAX });
     }
     Ok(ranges)
 }

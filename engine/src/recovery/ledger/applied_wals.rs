@@ -1,0 +1,336 @@
+//! Checks the claim of a state that certain logs were applied to its db.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    account::{Ledger, State},
+    damaged_db::DamagedDbScan,
+    intact_db::IntactDb,
+    leases_and_auth::has_write,
+    line::{LedgerLine, TimelineRelation},
+    log_entries::{LogEntries, request},
+    parts::{DbAndWal, Error, Input},
+    proof::{ContainedWal, ContainmentProof},
+    reason::{Reason, WalEvidence},
+    requests::{
+        RevisionCondition, highest_revision_seen_by_clients, may_put_key, revision_conditions,
+    },
+    wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
+};
+use crate::{
+    formats::pb::wire::{EntryRef, KeyValueRef},
+    input::member::Opened,
+    keyspace::mvcc,
+    recovery::input_index::{InputIndex, PerInput},
+};
+
+/// A bump that is no multiple of this suggests that the backup is the wrong one.
+const USUAL_BUMP_UNIT: i64 = 1000;
+
+/// The claim that the log of an input was applied to another db than its own. The ledger checks it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppliedLog {
+    /// Index of the input.
+    pub place: usize,
+    /// The consistent index and the revision of the db before the first applied entry.
+    pub index_before: u64,
+    pub revision_before: i64,
+    /// Index of the last applied entry.
+    pub last_index: u64,
+}
+
+impl AppliedLog {
+    /// Records the last WAL replay on `opened`, for a later check that the WAL belongs to that db.
+    /// Returns `None` if no WAL was replayed.
+    pub fn of(wal_input_index: usize, opened: &Opened) -> Option<Self> {
+        let replay = opened.report()?;
+        Some(Self {
+            place: wal_input_index,
+            index_before: replay.consistent_index,
+            revision_before: replay.revision_before,
+            last_index: replay.applied_to(),
+        })
+    }
+
+    fn wal_input(self) -> InputIndex {
+        InputIndex::new(self.place)
+    }
+
+    fn starts_at_restore_of(self, wal: &LogEntries<'_>) -> bool {
+        wal.restore_index == Some(self.index_before)
+    }
+}
+
+impl Ledger {
+    /// Checks each WAL that was applied to build the `recovered` data, and records in `proof` that
+    /// the recovered data has those entries.
+    ///
+    /// A WAL of another member, or one from after a restore, may not belong to the db that it was
+    /// applied to. For each such WAL that is not proven to fit, the result has a line that reports
+    /// the doubt, by the index of its input.
+    pub(super) fn check_applied_wals(
+        &mut self,
+        proof: &mut ContainmentProof<'_, '_>,
+        recovered: &State<'_>,
+        given_inputs: &[Input<'_>],
+    ) -> Result<BTreeMap<InputIndex, LedgerLine>, Error> {
+        let inputs = proof.inputs;
+        let base = inputs.for_input(recovered.base_input());
+        let mut warnings = BTreeMap::new();
+
+        if let Some(joined_entries) = recovered.joined {
+            if let Some(last_index) =
+                applied_index_in_joined_wal(proof.recovered_db, joined_entries, base)?
+            {
+                let joined_wal_input = InputIndex::new(given_inputs.len());
+                proof.record_applied_wal(joined_wal_input, last_index);
+            }
+            return Ok(warnings);
+        }
+
+        // The db before any other input's WAL was applied to it is not available if it was opened
+        // with such a WAL.
+        let replay_on_db_file = replay_on_standalone_db_file(recovered, given_inputs);
+        let mut original_db = None;
+        if replay_on_db_file.is_none()
+            && let Some(base) = base
+        {
+            original_db = base.db.as_ref();
+            proof.record_wal_of_base(base, recovered.applied_logs.first());
+        }
+
+        for &replay in replay_on_db_file.iter().chain(recovered.applied_logs) {
+            let Some(input) = inputs.for_input(replay.wal_input()) else { continue };
+            let Some(wal) = &input.wal else { continue };
+
+            let mut wal_match =
+                proof.check_wal_continues_db(wal, replay, original_db, recovered.is_vouched)?;
+            if wal_match == WalMatch::Unknown
+                && proof.damaged_db_confirms_replay(input, replay, original_db)?
+            {
+                wal_match = WalMatch::Confirmed;
+            }
+            if let Some(warning) = warning_about_replay(replay, wal, wal_match) {
+                warnings.insert(replay.wal_input(), warning);
+            }
+
+            self.is_misjoined |= wal_match == WalMatch::Contradicted;
+            // Without a confirmed match, the real cluster may have had any revision.
+            self.is_top_revision_unknown |= wal_match != WalMatch::Confirmed;
+            if wal_match != WalMatch::Confirmed || wal.restore_index.is_some() {
+                self.raise_highest_revision(highest_revision_seen_by_clients(wal));
+            }
+            proof.record_applied_wal(replay.wal_input(), replay.last_index);
+        }
+        Ok(warnings)
+    }
+}
+
+/// The raft index up to which `recovered_db` counts as having applied `entries`. Both were joined
+/// from the intact parts of several damaged inputs, of which `base` has the newest db. Returns
+/// `None` if the recovered data's revisions contradict the entries.
+///
+/// If the log ends before the recovered data does, the recovered data has normally applied all of
+/// it, unless there was a forced start, or the db belongs to another cluster.
+fn applied_index_in_joined_wal(
+    recovered_db: &IntactDb<'_>,
+    entries: &[EntryRef<'_>],
+    base: Option<&DbAndWal<'_>>,
+) -> Result<Option<u64>, Error> {
+    let applied_index = recovered_db.applied_index;
+    if entries.last().is_some_and(|entry| entry.index == applied_index) {
+        let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, entries)?;
+        return Ok((wal_match != WalMatch::Contradicted).then_some(applied_index));
+    }
+
+    // A forced start in the lost end of the WAL drops uncommitted entries. So an entry counts only
+    // if it was committed, or if its writes are found in the recovered data.
+    let may_have_forced_start = !recovered_db.removed_members.is_empty();
+    if may_have_forced_start {
+        let commit_index =
+            base.and_then(|base| base.wal.as_ref()).map_or(0, |wal| wal.commit_index);
+        let last_found_index =
+            find_last_applied_write(recovered_db, entries)?.map_or(0, |write| write.raft_index);
+        return Ok(Some(last_found_index.max(commit_index).min(applied_index)));
+    }
+
+    // Someone may have copied an old db into a cluster that had just started. Then the WAL begins
+    // at index 1, and the db has none of its puts, although the db's index is higher.
+    let starts_at_bootstrap = entries.first().is_some_and(|entry| entry.index == 1);
+    let has_put = entries.iter().filter_map(request).any(|request| may_put_key(&request));
+    let is_db_from_other_cluster =
+        starts_at_bootstrap && has_put && find_last_applied_write(recovered_db, entries)?.is_none();
+    Ok((!is_db_from_other_cluster).then_some(applied_index))
+}
+
+/// The caller may have given a db file together with the WAL of some member.
+fn replay_on_standalone_db_file(
+    recovered: &State<'_>,
+    given_inputs: &[Input<'_>],
+) -> Option<AppliedLog> {
+    let base = given_inputs.for_input(recovered.base_input())?.opened.ok()?;
+    let is_data_dir = base.located().member.is_some();
+    if is_data_dir { None } else { AppliedLog::of(recovered.base, base) }
+}
+
+/// Warns about entries that were applied to another db than their own, unless they are proven to
+/// continue it. Either way they count as a part of the recovered raft log.
+fn warning_about_replay(
+    replay: AppliedLog,
+    wal: &LogEntries<'_>,
+    wal_match: WalMatch,
+) -> Option<LedgerLine> {
+    let reason = match wal_match {
+        WalMatch::Confirmed => return None,
+        WalMatch::Contradicted => Reason::AppliedToDivergedTimeline,
+        WalMatch::Unknown if replay.starts_at_restore_of(wal) => Reason::AppliedToUnprovenBackup,
+        WalMatch::Unknown => Reason::AppliedToUnprovenDb,
+    };
+
+    let has_applied_entries = replay.index_before < replay.last_index;
+    let applied_range = has_applied_entries.then(|| (replay.index_before + 1, replay.last_index));
+    Some(LedgerLine {
+        entries: applied_range,
+        timeline: TimelineRelation::SameRaftLog,
+        ..LedgerLine::new(reason)
+    })
+}
+
+impl<'a> ContainmentProof<'_, 'a> {
+    fn record_applied_wal(&mut self, input_index: InputIndex, last_index: u64) {
+        let contained = ContainedWal::in_same_raft_log(last_index, WalEvidence::Applied);
+        self.record_contained_wal(input_index, contained);
+    }
+
+    /// The WAL of the db that the recovery began with is a part of the recovered raft log, unless a
+    /// restore has begun a new log after it.
+    fn record_wal_of_base(&mut self, base: &DbAndWal<'_>, next_replay: Option<&AppliedLog>) {
+        let is_followed_by_restore = next_replay.is_some_and(|replay| {
+            let next_wal =
+                self.inputs.for_input(replay.wal_input()).and_then(|input| input.wal.as_ref());
+            next_wal.is_some_and(|wal| replay.starts_at_restore_of(wal))
+        });
+
+        if base.is_wal_replayed && !is_followed_by_restore {
+            let last_index =
+                next_replay.map_or(self.recovered_db.applied_index, |replay| replay.index_before);
+            self.record_applied_wal(base.input_index, last_index);
+        }
+    }
+
+    /// `wal` was applied to a db from another input. Checks whether both have one timeline. A
+    /// conflict with another applied WAL is a contradiction too.
+    ///
+    /// `original_db` is that db as it was before, unless the user gave it together with the WAL.
+    fn check_wal_continues_db(
+        &self,
+        wal: &LogEntries<'_>,
+        replay: AppliedLog,
+        original_db: Option<&IntactDb<'_>>,
+        is_restore_confirmed: bool,
+    ) -> Result<WalMatch, mvcc::Error> {
+        if self.first_conflict_after(wal, 0).is_some() {
+            return Ok(WalMatch::Contradicted);
+        }
+
+        let entries_before_replay = wal.up_to(replay.index_before);
+        let starts_on_empty_db = replay.revision_before <= 1
+            && wal.has_entry(1)
+            && wal.restore_index.is_none()
+            && !has_write(entries_before_replay);
+        if starts_on_empty_db
+            || self.prove_by_shared_entries(wal).is_some_and(|contained| contained.is_same_raft_log)
+        {
+            return Ok(WalMatch::Confirmed);
+        }
+
+        // The WAL of a restored cluster has no entry from before the restore that could be compared
+        // with the db.
+        if replay.starts_at_restore_of(wal) {
+            // A restore keeps the revision, or people add a round number to it. Any other distance
+            // suggests the wrong backup.
+            let is_round_bump_from =
+                |revision: i64| (replay.revision_before - revision) % USUAL_BUMP_UNIT == 0;
+            let is_bump_plausible = original_db.is_none_or(|db| {
+                is_round_bump_from(db.revision) || is_round_bump_from(db.key_space.last_record())
+            });
+            let is_proven = is_restore_confirmed
+                || (is_bump_plausible && self.clients_saw_replayed_revisions(wal, replay)?);
+            return Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown });
+        }
+
+        // If the WAL reaches back to the db's consistent index, its writes up to there must match
+        // the db's last revisions.
+        if wal.has_entry(replay.index_before) {
+            let wal_match = match_wal_with_db(
+                self.recovered_db,
+                replay.revision_before,
+                entries_before_replay,
+            )?;
+            if wal_match != WalMatch::Unknown {
+                return Ok(wal_match);
+            }
+        }
+
+        let is_proven = self.clients_saw_replayed_revisions(wal, replay)?;
+        Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown })
+    }
+
+    /// Whether the clients in `wal` saw the same revisions that replaying it, as `replay`
+    /// describes, has given the recovered data.
+    ///
+    /// Their transactions compare keys with revisions. If most of those that lie after the start of
+    /// the replay exist in the recovered data, with the same keys, then the WAL was applied to the
+    /// right db.
+    fn clients_saw_replayed_revisions(
+        &self,
+        wal: &LogEntries<'_>,
+        replay: AppliedLog,
+    ) -> Result<bool, mvcc::Error> {
+        let mut versions_seen_by_clients = BTreeSet::new();
+        for request in wal.after(replay.index_before).iter().filter_map(request) {
+            for RevisionCondition { revision, key } in revision_conditions(&request) {
+                if revision > replay.revision_before {
+                    versions_seen_by_clients.insert((revision, key.to_vec()));
+                }
+            }
+        }
+        if versions_seen_by_clients.is_empty() {
+            return Ok(false);
+        }
+
+        let mut matching_records = 0;
+        for item in self.recovered_db.raw_records() {
+            let kv = KeyValueRef::decode(item?.value).unwrap_or_default();
+            let is_from_replay = kv.mod_revision > replay.revision_before;
+            if is_from_replay
+                && versions_seen_by_clients.contains(&(kv.mod_revision, kv.key.to_vec()))
+            {
+                matching_records += 1;
+            }
+        }
+
+        Ok(2 * matching_records > versions_seen_by_clients.len())
+    }
+
+    /// Whether the damaged db of `input` still has records that equal those which its WAL made when
+    /// it was applied to `original_db`. That proves that the WAL continues this backup. It only
+    /// counts if no revision bump was assumed, because any backup gives the same revisions with a
+    /// bump that was chosen to fit.
+    fn damaged_db_confirms_replay(
+        &self,
+        input: &DbAndWal<'a>,
+        replay: AppliedLog,
+        original_db: Option<&IntactDb<'_>>,
+    ) -> Result<bool, mvcc::Error> {
+        let Some(damaged_db) = input.damaged_db else { return Ok(false) };
+        let is_replayed_without_bump =
+            original_db.is_some_and(|db| db.revision == replay.revision_before);
+        if !is_replayed_without_bump {
+            return Ok(false);
+        }
+
+        let page_scan = DamagedDbScan::read(self, damaged_db)?;
+        Ok(page_scan.confirms_records_after(replay.revision_before))
+    }
+}

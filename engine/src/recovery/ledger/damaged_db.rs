@@ -1,0 +1,332 @@
+//! The line of a damaged db, from the leaves that can still be read.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    intact_db::{IntactDb, RevisionRange},
+    leases_and_auth::RecordId,
+    leaves::{
+        compact_revision_in_meta_bucket, consistent_index_in_meta_bucket,
+        is_difference_from_disk_damage,
+    },
+    line::{LedgerLine, MAX_LISTED},
+    proof::ContainmentProof,
+    reason::Reason,
+};
+use crate::{
+    base::limits::Limits,
+    formats::{
+        bolt::{
+            Item,
+            page_set::PageSet,
+            salvage::{Pages, scan},
+        },
+        pb::wire::KeyValueRef,
+    },
+    keyspace::{
+        mvcc::{Error, Record, is_readable as is_client_key},
+        schema::{MetaRecords, Store},
+        snapshot::Image,
+    },
+};
+
+/// Damage changes the keys of a few records. More show another history.
+const MAX_RECORDS_CHANGED_BY_DAMAGE: usize = 4;
+
+/// The records on all leaves of a file, whether its tree reaches them or not.
+#[derive(Default)]
+pub struct DamagedDbScan<'a> {
+    /// The highest revision that can be read, or `None` without any record.
+    pub highest_revision: Option<i64>,
+    /// The first and the last revision after the recovered data's. A revision counts if its record
+    /// or its neighbour confirms it.
+    later_revisions: Option<RevisionRange>,
+    /// The keys of those revisions.
+    later_keys: BTreeSet<&'a [u8]>,
+    /// The newest revision at which the recovered data has an equal record.
+    newest_shared_revision: i64,
+    /// The revisions at which the recovered data has another key.
+    revisions_with_other_key: BTreeSet<i64>,
+    /// The first records that the recovered data has with other content, by their keys in the
+    /// bucket.
+    disputed_records: BTreeMap<&'a [u8], DisputedRecord<'a>>,
+    /// What the tree says, if its ends and its small buckets can be read.
+    readable_db: Option<IntactDb<'a>>,
+    /// The consistent index and the term in its tree, if they can be read.
+    consistent_index: Option<u64>,
+    term: Option<u64>,
+    /// Whether both meta pages are intact, so that no later commit can be hidden.
+    has_both_meta_pages: bool,
+    /// The highest consistent index in any root page, also in a free one. It may be from before a
+    /// restore.
+    highest_index_in_any_root: Option<u64>,
+    /// The highest revision of a compaction in any root page, also in a free one.
+    pub compact_revision: Option<i64>,
+}
+
+/// A record of which the damaged file and the recovered data have different copies.
+struct DisputedRecord<'a> {
+    damaged_db_value: &'a [u8],
+    recovered_kv: KeyValueRef<'a>,
+}
+
+impl<'a> DamagedDbScan<'a> {
+    /// Scans every page of `db_file`, whether its tree reaches that page or not. It notes the
+    /// highest revision and consistent index that it finds, and compares each plausible record with
+    /// the recovered data, which `proof` has.
+    pub fn read(proof: &ContainmentProof<'_, 'a>, db_file: &'a [u8]) -> Result<Self, Error> {
+        let pages = Pages::open(db_file);
+        let mut page_scan = Self::from_readable_metadata(db_file);
+
+        for leaf in scan(&pages, &PageSet::new(pages.count()), proof.progress)? {
+            proof.progress.go_on()?;
+            let mut previous_revision: Option<i64> = None;
+            for item in leaf.open(&pages).items() {
+                let Ok(key) = Record::key_of(&item) else {
+                    page_scan.read_if_meta_bucket(&item);
+                    continue;
+                };
+                let revision = key.revision.main;
+                page_scan.highest_revision = page_scan.highest_revision.max(Some(revision));
+
+                let follows_previous_record =
+                    previous_revision.is_none_or(|previous| revision - previous <= 1);
+                previous_revision = Some(revision);
+
+                // A tombstone does not repeat its revision in its value, so only its neighbour can
+                // confirm it.
+                let Ok(kv) = KeyValueRef::decode(item.value) else { continue };
+                let is_revision_plausible =
+                    kv.mod_revision == revision || (key.tombstone && follows_previous_record);
+                if is_revision_plausible {
+                    page_scan.compare_record(
+                        proof.recovered_db,
+                        &pages,
+                        item,
+                        Record { key, kv },
+                    )?;
+                }
+            }
+        }
+        Ok(page_scan)
+    }
+
+    fn read_if_meta_bucket(&mut self, item: &Item<'_>) {
+        self.highest_index_in_any_root =
+            self.highest_index_in_any_root.max(consistent_index_in_meta_bucket(item));
+        self.compact_revision = self.compact_revision.max(compact_revision_in_meta_bucket(item));
+    }
+
+    /// Begins the examination of `db_file` with what an ordinary bbolt read still gives: the
+    /// consistent index, the term, and the compacted revision, which the db must have reached. What
+    /// cannot be read stays unset.
+    ///
+    /// The revision, members and leases go into `readable_db` only if both meta pages are intact,
+    /// because a lost one may hide a later commit.
+    fn from_readable_metadata(db_file: &'a [u8]) -> Self {
+        let mut page_scan = Self::default();
+        let Ok(db) = Image::split(db_file).db(Limits::default()) else { return page_scan };
+
+        if let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) {
+            page_scan.consistent_index = meta.consistent_index;
+            page_scan.term = meta.term;
+            page_scan.highest_revision =
+                Some(meta.compact_revision()).filter(|revision| *revision > 0);
+        }
+
+        page_scan.has_both_meta_pages = db.metas().slots.iter().all(Result::is_ok);
+        if page_scan.has_both_meta_pages {
+            page_scan.readable_db = IntactDb::read(db).ok();
+        }
+        page_scan
+    }
+
+    /// Notes whether `recovered_db` lacks, shares or contradicts `record`, which was decoded from
+    /// `item` on the damaged `pages`. Of the contradicting records, only the first few are kept for
+    /// a vote among the members; a tombstone has no value to vote on.
+    fn compare_record(
+        &mut self,
+        recovered_db: &IntactDb<'a>,
+        pages: &Pages<'_>,
+        item: Item<'a>,
+        record: Record<'a>,
+    ) -> Result<(), Error> {
+        let revision = record.key.revision.main;
+        let kv = record.kv;
+        if revision > recovered_db.revision {
+            self.add_later_record(revision, kv.key);
+            return Ok(());
+        }
+
+        let Some(recovered_item) = recovered_db.raw_record(item.key)? else { return Ok(()) };
+        // Another page has taken the place of a part of this value, so it says nothing.
+        if item.value != recovered_item.value
+            && is_difference_from_disk_damage(pages, item.value, recovered_item.value)
+        {
+            return Ok(());
+        }
+
+        let recovered_kv = Record::decode(&recovered_item)?.kv;
+        if recovered_kv.key != kv.key {
+            self.revisions_with_other_key.insert(revision);
+        }
+
+        let are_equal = recovered_kv.key == kv.key
+            && recovered_kv.lease == kv.lease
+            && recovered_db.value_equals(&recovered_kv, kv.value);
+        if are_equal {
+            self.newest_shared_revision = self.newest_shared_revision.max(revision);
+        } else if self.disputed_records.len() < MAX_LISTED && !record.key.tombstone {
+            self.disputed_records
+                .insert(item.key, DisputedRecord { damaged_db_value: item.value, recovered_kv });
+        }
+        Ok(())
+    }
+
+    fn add_later_record(&mut self, revision: i64, key: &'a [u8]) {
+        let range =
+            self.later_revisions.get_or_insert(RevisionRange { first: revision, last: revision });
+        range.first = range.first.min(revision);
+        range.last = range.last.max(revision);
+
+        if is_client_key(key) {
+            self.later_keys.insert(key);
+        }
+    }
+
+    /// Decides whether the recovered data has all writes of this damaged db, and returns the result
+    /// as a line of the ledger. `is_covered_by_wal` says whether the recovered data has all WAL
+    /// entries that its server can have written to it.
+    pub fn check_containment(
+        &self,
+        proof: &ContainmentProof<'_, '_>,
+        is_covered_by_wal: bool,
+    ) -> Result<LedgerLine, Error> {
+        if let Some(RevisionRange { first, last }) = self.later_revisions {
+            let line =
+                LedgerLine::new(Reason::DamagedAndNewer).with_affected_keys(&self.later_keys);
+            return Ok(LedgerLine { revisions: Some((first, last)), ..line });
+        }
+        if self.revisions_with_other_key.len() > MAX_RECORDS_CHANGED_BY_DAMAGE {
+            return Ok(LedgerLine::new(Reason::DamagedWithOtherKeys));
+        }
+
+        let unverified_keys = self.keys_with_unverified_value(proof)?;
+        if !unverified_keys.is_empty() {
+            return Ok(LedgerLine::new(Reason::DamagedWithOtherValues)
+                .with_affected_keys(&unverified_keys));
+        }
+
+        let reason = if is_covered_by_wal {
+            Reason::DamagedButCoveredByWal
+        } else if self.ends_with_same_entry(proof.recovered_db) {
+            Reason::DamagedButEndsAtSameEntry
+        } else if self.is_earlier_than(proof.recovered_db) {
+            Reason::DamagedButEarlier
+        } else {
+            Reason::DamagedWithUnknownEnd
+        };
+        Ok(LedgerLine::new(reason))
+    }
+
+    /// The keys whose value in the recovered data may be corrupt, because this damaged db has
+    /// another record at the same revision. `disputed_records` has both versions of such records.
+    ///
+    /// `proof` gives access to all dbs and WALs of the recovery. The recovered data's version is
+    /// trusted if at least two members have it and fewer have the other one, or if a WAL, which has
+    /// checksums, has its put.
+    fn keys_with_unverified_value(
+        &self,
+        proof: &ContainmentProof<'_, '_>,
+    ) -> Result<BTreeSet<&'a [u8]>, Error> {
+        let mut unverified_keys = BTreeSet::new();
+        // The checksums of the WAL then cover every recovered value.
+        if proof.is_rebuilt_from_wal {
+            return Ok(unverified_keys);
+        }
+
+        for (encoded_revision, DisputedRecord { damaged_db_value, recovered_kv }) in
+            &self.disputed_records
+        {
+            let record_id = RecordId::for_revision(encoded_revision.to_vec());
+            let is_verified = proof.members_confirm_record(&record_id, Some(damaged_db_value))?
+                || proof.is_put_in_applied_wal(recovered_kv);
+            if !is_verified {
+                unverified_keys.insert(recovered_kv.key);
+            }
+        }
+        Ok(unverified_keys)
+    }
+
+    /// Whether this damaged db is shown to end with the same raft entry as `recovered_db`, and to
+    /// have no other keys, leases or users. Then it has no write of its own.
+    fn ends_with_same_entry(&self, recovered_db: &IntactDb<'_>) -> bool {
+        // etcd 3.4, which stores no term, changes its leases without a new index.
+        let index_covers_lease_changes = recovered_db.term.is_some();
+        let has_same_leases_and_auth = match &self.readable_db {
+            Some(readable_db) => {
+                readable_db.revision == recovered_db.revision
+                    && readable_db
+                        .leases_and_auth
+                        .differences_from(&recovered_db.leases_and_auth)
+                        .is_empty()
+            }
+            None => index_covers_lease_changes,
+        };
+
+        // A free root page with a higher index shows that the active root is stale, unless a
+        // restore has reset the index.
+        let has_stale_root = self.highest_index_in_any_root > Some(recovered_db.applied_index)
+            && !recovered_db.is_known_to_be_restored();
+        let is_last_commit_visible = self.has_both_meta_pages && !has_stale_root;
+
+        let is_same_timeline =
+            self.newest_shared_revision > 0 && self.revisions_with_other_key.is_empty();
+        let has_same_last_entry = self.consistent_index == Some(recovered_db.applied_index)
+            && self.term == recovered_db.term;
+        is_last_commit_visible
+            && has_same_leases_and_auth
+            && is_same_timeline
+            && has_same_last_entry
+    }
+
+    /// Whether this damaged db is just an earlier version of `recovered_db`, so that its unreadable
+    /// pages hide no lost write.
+    ///
+    /// Its bbolt `readable_db` must still show its last revision, no scanned page may have a higher
+    /// one, and the recovered data must have an equal record at that revision. One raft log must
+    /// also be able to lead from there to the recovered data, without `--force-new-cluster`.
+    fn is_earlier_than(&self, recovered_db: &IntactDb<'_>) -> bool {
+        let Some(readable_db) = &self.readable_db else { return false };
+        self.highest_revision == Some(readable_db.revision)
+            && self.newest_shared_revision == readable_db.revision
+            && readable_db.revision < recovered_db.revision
+            && readable_db.may_precede_without_forced_start(readable_db.position(), recovered_db)
+    }
+
+    /// Whether this damaged file has records that equal those of the recovered data after
+    /// `revision`, and no other keys or later revisions. Then its member numbered its writes as the
+    /// recovered data does. A few records with other values are put down to the damage.
+    pub fn confirms_records_after(&self, revision: i64) -> bool {
+        self.newest_shared_revision > revision
+            && self.revisions_with_other_key.is_empty()
+            && self.disputed_records.len() <= MAX_RECORDS_CHANGED_BY_DAMAGE
+            && self.later_revisions.is_none()
+    }
+
+    /// Whether this damaged file has records with a higher revision than the recovered data has.
+    pub fn has_later_records(&self) -> bool {
+        self.later_revisions.is_some()
+    }
+
+    /// The raft index of the last entry that this damaged db has applied, if that can be read.
+    /// Normally that is its consistent index. But a lost bbolt meta page may have pointed to a
+    /// later commit, so then every root page in the file counts, also a free one.
+    pub fn last_applied_index(&self) -> Option<u64> {
+        if self.has_both_meta_pages && self.consistent_index.is_some() {
+            self.consistent_index
+        } else {
+            self.consistent_index.max(self.highest_index_in_any_root)
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Checks whether the WAL entries between two dbs lead from the old one to the new one.
+
+use super::{
+    db_pair::DbPair,
+    line::LedgerLine,
+    reason::Reason,
+    records::RecordComparison,
+    simulation::{SimulationResult, simulate_and_compare},
+    vanished::find_vanished_keys,
+    wal_match::WalMatch,
+};
+use crate::keyspace::mvcc::Error;
+
+/// What the entries between the old db and the new one show.
+pub(super) enum EntryEvidence {
+    /// Those after the old db's index lead to the new one.
+    NewContinuesOld,
+    /// Those after a restore of the old db do.
+    NewRestoredFromOld,
+    /// They lead to other keys than the new db has.
+    Contradiction(Box<LedgerLine>),
+    Inconclusive,
+}
+
+/// A raft index from which the new db's entries may continue the old db.
+struct SimulationStart {
+    raft_index: u64,
+    evidence_if_keys_match: EntryEvidence,
+}
+
+impl DbPair<'_> {
+    /// Applies the new db's WAL entries to the keys of the old db, and checks that they lead to the
+    /// keys of the new db. `wal_match` says whether the entries before the old db's index have made
+    /// the old db.
+    pub fn check_entries_between_dbs(
+        &self,
+        comparison: &RecordComparison<'_>,
+        last_write_revision: i64,
+        wal_match: WalMatch,
+    ) -> Result<EntryEvidence, Error> {
+        let Self { new_history, old_db, new_db, old_position, .. } = *self;
+        if old_db.compact_revision > last_write_revision {
+            return Ok(EntryEvidence::Inconclusive);
+        }
+
+        for start in self.possible_simulation_starts(comparison, last_write_revision, wal_match) {
+            let later = new_history.entries_after(start.raft_index);
+            if !later.is_complete {
+                continue;
+            }
+            if later.entries.is_empty() && last_write_revision == new_db.revision {
+                return Ok(EntryEvidence::Inconclusive);
+            }
+
+            let start_revision = comparison.bumped_revision.unwrap_or(old_position.revision);
+            let simulation = simulate_and_compare(
+                old_db,
+                last_write_revision,
+                start_revision,
+                &later.entries,
+                new_db,
+                new_history.progress,
+            )?;
+            let matches_except_for_missing_keys =
+                simulation.revision == new_db.revision && simulation.differing_keys.is_empty();
+            if matches_except_for_missing_keys && simulation.missing_keys.is_empty() {
+                return Ok(start.evidence_if_keys_match);
+            }
+
+            // No write can prove that the restore itself created the old db, but its raft index
+            // then lies before the first write in the restored cluster's WAL.
+            let is_old_freshly_restored = start.raft_index == old_position.applied_index
+                && wal_match == WalMatch::Unknown
+                && new_history.is_before_first_write_since_restore(start.raft_index);
+            let is_correct_start = wal_match == WalMatch::Confirmed
+                || matches_except_for_missing_keys
+                || (is_old_freshly_restored && simulation.revision > new_db.revision);
+            if simulation.is_certain && is_correct_start {
+                return Ok(EntryEvidence::Contradiction(Box::new(
+                    self.describe_mismatch(&simulation),
+                )));
+            }
+        }
+
+        self.check_for_vanished_keys(last_write_revision, wal_match)
+    }
+
+    /// The beginning of a restored raft log, in case the old db is the restored backup, and the old
+    /// db's own raft index.
+    fn possible_simulation_starts(
+        &self,
+        comparison: &RecordComparison<'_>,
+        last_write_revision: i64,
+        wal_match: WalMatch,
+    ) -> Vec<SimulationStart> {
+        // A restore with `--bump-revision` shows the backup's revision. Without it, only a lower
+        // bound is known.
+        let matches_restored_revision = match comparison.restored_revision {
+            Some(restored_revision) => restored_revision == last_write_revision,
+            None => last_write_revision >= self.new_db.min_revision_at_bootstrap(),
+        };
+        let old_may_be_restored_backup =
+            wal_match != WalMatch::Confirmed && matches_restored_revision;
+
+        let mut starts = Vec::new();
+        if old_may_be_restored_backup && let Some(raft_index) = self.new_history.restore_index() {
+            starts.push(SimulationStart {
+                raft_index,
+                evidence_if_keys_match: EntryEvidence::NewRestoredFromOld,
+            });
+        }
+        if wal_match != WalMatch::Contradicted {
+            starts.push(SimulationStart {
+                raft_index: self.old_position.applied_index,
+                evidence_if_keys_match: EntryEvidence::NewContinuesOld,
+            });
+        }
+        starts
+    }
+
+    fn describe_mismatch(&self, simulation: &SimulationResult) -> LedgerLine {
+        let reason = if simulation.revision == self.new_db.revision {
+            Reason::EntriesGiveOtherKeys
+        } else {
+            Reason::EntriesGiveOtherRevision {
+                expected: simulation.revision,
+                found: self.new_db.revision,
+            }
+        };
+
+        let affected_keys = &simulation.missing_keys | &simulation.differing_keys;
+        LedgerLine::new(reason).with_affected_keys(&affected_keys)
+    }
+
+    /// Looks for keys that the old db had at `last_write_revision`, and that the new db lacks
+    /// although no WAL entry deletes them. They are a `Contradiction`: the new db has lost data.
+    /// This is only checked if the new db has compacted past that revision, so that the tombstones
+    /// may be gone.
+    fn check_for_vanished_keys(
+        &self,
+        last_write_revision: i64,
+        wal_match: WalMatch,
+    ) -> Result<EntryEvidence, Error> {
+        let Self { new_history, old_db, new_db, old_position, .. } = *self;
+        if new_db.compact_revision <= last_write_revision {
+            return Ok(EntryEvidence::Inconclusive);
+        }
+
+        // All entries between both dbs can only be known if they are proven to have one raft log.
+        let is_same_raft_log = wal_match == WalMatch::Confirmed;
+        let start_index = if is_same_raft_log { old_position.applied_index } else { 0 };
+        let later = new_history.entries_after(start_index);
+        let has_all_entries = later.is_complete && is_same_raft_log;
+
+        let vanished_keys = find_vanished_keys(
+            old_db,
+            last_write_revision,
+            &later.entries,
+            has_all_entries,
+            new_db,
+            new_history.progress,
+        )?;
+        if vanished_keys.is_empty() {
+            return Ok(EntryEvidence::Inconclusive);
+        }
+
+        let line = LedgerLine::new(Reason::KeysVanished).with_affected_keys(&vanished_keys);
+        Ok(EntryEvidence::Contradiction(Box::new(line)))
+    }
+}

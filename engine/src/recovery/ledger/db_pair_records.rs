@@ -1,0 +1,211 @@
+//! Decides what it means that the records of two dbs differ: damage, lost writes, or a diverged
+//! timeline.
+
+use std::collections::BTreeSet;
+
+use super::{
+    db_pair::DbPair,
+    leases_and_auth::{RecordId, describe_leases_and_auth},
+    leaves::is_difference_from_disk_damage,
+    line::{LedgerLine, TimelineRelation},
+    reason::Reason,
+    records::RecordComparison,
+};
+use crate::{
+    formats::{bolt::salvage::Pages, pb::wire::KeyValueRef},
+    keyspace::{
+        mvcc::{Error, Record, is_readable as is_client_key},
+        schema::bucket,
+    },
+};
+
+impl DbPair<'_> {
+    /// The new db is shown to lack writes of the old one if records differ, if the old db is ahead,
+    /// or if the new db was restored from an earlier revision.
+    pub fn find_loss_in_records(
+        &self,
+        comparison: &RecordComparison<'_>,
+        last_write_revision: i64,
+        may_share_log: bool,
+    ) -> Result<Option<LedgerLine>, Error> {
+        if let Some(line) = self.explain_differing_records(comparison, may_share_log)? {
+            return Ok(Some(line));
+        }
+
+        if last_write_revision > self.new_db.revision {
+            return self
+                .describe_old_writes_after(self.new_db.revision, Reason::NewerThanRecoveredData)
+                .map(Some);
+        }
+
+        if let Some(restored_revision) = comparison.restored_revision
+            && restored_revision < last_write_revision
+        {
+            let reason = Reason::AfterRestoredRevision { revision: restored_revision };
+            let line = self.describe_old_writes_after(restored_revision, reason)?;
+            return Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }));
+        }
+        Ok(None)
+    }
+
+    /// Reports a difference at a common revision as damage or as a diverged timeline. Returns
+    /// `None` if there is none, or if the old db is shown to be the damaged one.
+    fn explain_differing_records(
+        &self,
+        comparison: &RecordComparison<'_>,
+        may_share_log: bool,
+    ) -> Result<Option<LedgerLine>, Error> {
+        let Some(differing_revision) = comparison.first_differing_revision else { return Ok(None) };
+
+        // On diverged timelines everything differs. One other value, with equal records after it,
+        // is damage.
+        let differs_in_one_value = !comparison.has_diverged && comparison.differing_keys.len() == 1;
+        let agrees_later = differing_revision < comparison.newest_shared_revision;
+        let has_same_index = self.old_db.applied_index == self.new_db.applied_index;
+        let is_same_raft_log = self.new_has_all_entries_of_old()
+            || (may_share_log && differs_in_one_value && (agrees_later || has_same_index));
+        if is_same_raft_log && self.are_new_records_correct(&comparison.disputed_records)? {
+            return Ok(None);
+        }
+
+        let is_damage = is_same_raft_log || (differs_in_one_value && agrees_later);
+        if is_damage {
+            return self
+                .describe_damaged_record(comparison, differing_revision, is_same_raft_log)
+                .map(Some);
+        }
+
+        // The timelines have diverged after the last equal record before the difference. At least
+        // the old db's last write is its own.
+        let last_equal_revision = if comparison.newest_shared_revision < differing_revision {
+            comparison.newest_shared_revision.max(1)
+        } else {
+            differing_revision - 1
+        };
+        let diverged_after = last_equal_revision.min(self.old_db.revision - 1);
+        let line = self.describe_old_writes_after(diverged_after, Reason::DivergedTimeline)?;
+        Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }))
+    }
+
+    /// Whether the new db has the right copy of every disputed record, in which it differs from the
+    /// old db. For each record, the first evidence decides: the old db's page is visibly
+    /// overwritten, a WAL has the put of only one of the two values, or the members vote.
+    pub fn are_new_records_correct(
+        &self,
+        disputed_records: &BTreeSet<RecordId>,
+    ) -> Result<bool, Error> {
+        let is_covered_by_wal_checksums =
+            self.new_history.is_rebuilt_from_wal && self.new_has_all_entries_of_old();
+        if is_covered_by_wal_checksums {
+            return Ok(true);
+        }
+
+        for record_id in disputed_records {
+            if !self.is_new_record_correct(record_id)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    fn is_new_record_correct(&self, record_id: &RecordId) -> Result<bool, Error> {
+        let old_value = self.old_db.comparable_value(record_id)?;
+        let new_value = self.new_db.comparable_value(record_id)?;
+
+        if record_id.bucket == bucket::KEY
+            && let Some(old_value) = old_value
+            && let Some(new_value) = new_value
+        {
+            let old_pages = self.old_input.raw_db_file.map(Pages::open);
+            if old_pages
+                .is_some_and(|pages| is_difference_from_disk_damage(&pages, old_value, new_value))
+            {
+                return Ok(true);
+            }
+
+            if let Ok(old_kv) = KeyValueRef::decode(old_value)
+                && let Ok(new_kv) = KeyValueRef::decode(new_value)
+            {
+                let is_old_in_wal = self.new_history.is_put_in_applied_wal(&old_kv);
+                let is_new_in_wal = self.new_history.is_put_in_applied_wal(&new_kv);
+                if is_old_in_wal != is_new_in_wal {
+                    return Ok(is_new_in_wal);
+                }
+            }
+        }
+
+        self.new_history.members_confirm_record(record_id, old_value)
+    }
+
+    /// Reports that the compared records first differ at `revision` because one of the two dbs is
+    /// damaged, and nothing proves which. `is_same_raft_log` says whether both may come from one
+    /// raft log. If the old db is an earlier backup and most files agree with the new db, that is
+    /// only a possible loss, and otherwise a loss.
+    fn describe_damaged_record(
+        &self,
+        comparison: &RecordComparison<'_>,
+        revision: i64,
+        is_same_raft_log: bool,
+    ) -> Result<LedgerLine, Error> {
+        let is_old_a_backup = self.old_input.member_id().is_none();
+        let is_earlier_backup =
+            is_old_a_backup && self.old_position.revision <= self.new_db.revision;
+
+        let mut is_old_outnumbered = is_same_raft_log && is_earlier_backup;
+        for record_id in &comparison.disputed_records {
+            let old_value = self.old_db.comparable_value(record_id)?;
+            is_old_outnumbered &= self.new_history.most_dbs_confirm_record(record_id, old_value)?;
+        }
+
+        let reason = if is_old_outnumbered {
+            Reason::RecordDiffersFromMostFiles { revision }
+        } else {
+            Reason::RecordDiffers { revision }
+        };
+        Ok(LedgerLine::new(reason).with_affected_keys(&comparison.differing_keys))
+    }
+
+    /// Reports with this `reason` what the old db wrote after `revision`, and the new db lacks: the
+    /// number of transactions, their keys, and the leases, users and roles that differ. The number
+    /// is unknown if the old db has compacted some of those revisions.
+    fn describe_old_writes_after(
+        &self,
+        revision: i64,
+        reason: Reason,
+    ) -> Result<LedgerLine, Error> {
+        let mut written_keys = BTreeSet::new();
+        let mut transaction_count = 0;
+        let mut last_counted_revision = revision;
+        for item in self.old_db.raw_records() {
+            let record = Record::decode(&item?)?;
+            let record_revision = record.key.revision.main;
+            if record_revision <= revision || !is_client_key(record.kv.key) {
+                continue;
+            }
+
+            written_keys.insert(record.kv.key);
+            // One transaction writes several records with the same revision.
+            if record_revision != last_counted_revision {
+                last_counted_revision = record_revision;
+                transaction_count += 1;
+            }
+        }
+
+        let mut lost_leases_and_auth =
+            self.old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
+        let new_has_later_writes = revision != self.new_db.revision;
+        if new_has_later_writes {
+            // These may have added leases or users, which are no loss.
+            lost_leases_and_auth
+                .retain(|record_id| self.old_db.leases_and_auth.contains(record_id));
+        }
+
+        let is_count_complete = self.old_db.compact_revision <= revision;
+        Ok(LedgerLine {
+            revisions: Some((revision.saturating_add(1), self.old_db.revision)),
+            writes: is_count_complete.then_some(transaction_count),
+            others: describe_leases_and_auth(&lost_leases_and_auth),
+            ..LedgerLine::new(reason).with_affected_keys(&written_keys)
+        })
+    }
+}

@@ -1,0 +1,184 @@
+//! Looks for writes of a log that the recovered data has missed, where the log's last writes do not
+//! lead to the recovered data's last revision.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
+
+use super::{
+    log_entries::{LogEntries, request},
+    proof::ContainmentProof,
+    records::for_each_live_key,
+    requests::{RevisionCondition, deletes_key, may_put_key, revision_conditions},
+    simulation::simulate_and_compare,
+    wal_match::find_last_applied_write,
+};
+use crate::{
+    formats::pb::{
+        requestpb::{InternalRaftRequest, KeyWrite},
+        wire::{EntryRef, KeyValueRef},
+    },
+    keyspace::mvcc::{Error, Record},
+};
+
+impl ContainmentProof<'_, '_> {
+    /// Whether the recovered data can have applied the WAL `entries` right after `revision`,
+    /// although a search has found none of their puts in it.
+    ///
+    /// If it has not compacted the later revisions, each revision that a simulation of the entries
+    /// gives must be a tombstone. Otherwise the compaction must cover all their puts, and the live
+    /// keys must not contradict them.
+    pub fn may_have_applied(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
+        if revision >= self.recovered_db.compact_revision {
+            return self.are_simulated_revisions_all_tombstones(entries, revision);
+        }
+
+        let requests = Vec::from_iter(entries.iter().filter_map(request));
+        let put_count = requests.iter().filter(|request| may_put_key(request)).count() as u64;
+        let last_put_revision = revision.saturating_add_unsigned(put_count);
+        let put_revisions = revision + 1..=last_put_revision;
+
+        let are_all_puts_compacted = last_put_revision <= self.recovered_db.compact_revision;
+        let is_contradicted = self.do_live_keys_contradict(&requests, put_revisions)?;
+        Ok(are_all_puts_compacted
+            && !is_contradicted
+            && !self.has_missed_write(entries, revision)?)
+    }
+
+    fn are_simulated_revisions_all_tombstones(
+        &self,
+        entries: &[EntryRef<'_>],
+        start_revision: i64,
+    ) -> Result<bool, Error> {
+        let db = self.recovered_db;
+        let end_revision =
+            simulate_and_compare(db, start_revision, start_revision, entries, db, self.progress)?
+                .revision;
+
+        for previous_revision in start_revision..end_revision {
+            let record = db.first_record_at(previous_revision + 1)?;
+            let is_tombstone = record.is_some_and(|record| record.key.tombstone);
+            if !is_tombstone {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// No key that the `requests` did not put may have one of the revisions that they would have
+    /// made.
+    fn do_live_keys_contradict(
+        &self,
+        requests: &[InternalRaftRequest],
+        put_revisions: RangeInclusive<i64>,
+    ) -> Result<bool, Error> {
+        let must_exist_by_put_key = which_put_keys_must_exist(requests);
+        let live_keys = self.recovered_db.latest_key_index(self.progress)?;
+
+        let mut has_unexpected_key = false;
+        for_each_live_key(&live_keys, |Record { kv, .. }| {
+            let has_revision_of_a_put = put_revisions.contains(&kv.mod_revision)
+                || put_revisions.contains(&kv.create_revision);
+            has_unexpected_key |=
+                has_revision_of_a_put && !must_exist_by_put_key.contains_key(kv.key);
+            Ok(())
+        })?;
+
+        let mut lacks_expected_key = false;
+        for (key, must_exist) in must_exist_by_put_key {
+            lacks_expected_key |= must_exist && live_keys.get(key)?.is_none();
+        }
+
+        Ok(has_unexpected_key || lacks_expected_key)
+    }
+
+    /// Whether the recovered data has the last writes of `wal`, but has missed an earlier one, so
+    /// that a key still has an outdated value. Returns `false` if the last writes are not found.
+    pub fn lacks_earlier_write_of(&self, wal: &LogEntries<'_>) -> Result<bool, Error> {
+        let entries = wal.up_to(self.recovered_db.applied_index);
+        let Some(last_applied) = find_last_applied_write(self.recovered_db, entries)? else {
+            return Ok(false);
+        };
+        self.has_missed_write(wal.up_to(last_applied.raft_index), last_applied.revision)
+    }
+
+    /// Whether a key in the recovered data is outdated: one of the WAL `entries` must have
+    /// overwritten or deleted it, but it still has its old value. Keys that changed after
+    /// `revision` are not checked.
+    ///
+    /// The entries are read from the newest to the oldest. A key is up to date once the put of its
+    /// present value is found. If another write to it is found first, and cannot have failed, the
+    /// recovered data has missed that write. The search ends where authentication or an alarm may
+    /// have made etcd refuse requests.
+    fn has_missed_write(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
+        let live_keys = self.recovered_db.latest_key_index(self.progress)?;
+        let mut up_to_date_keys = BTreeSet::new();
+
+        for request in entries.iter().rev().filter_map(request) {
+            let earlier_writes_may_be_refused = self.recovered_db.may_refuse_writes
+                || request.alarm.is_some()
+                || request.auth_disable.is_some();
+            if earlier_writes_may_be_refused {
+                break;
+            }
+            self.progress.go_on()?;
+
+            for write in request.writes() {
+                let key = match write {
+                    KeyWrite::Put(put) => &put.key,
+                    KeyWrite::Delete(delete) => &delete.key,
+                };
+                let Some(Record { kv, .. }) = live_keys.get(key)? else { continue };
+                if kv.mod_revision > revision || up_to_date_keys.contains(kv.key) {
+                    continue;
+                }
+
+                if let KeyWrite::Put(put) = write {
+                    if put.ignore_value || self.recovered_db.value_equals(&kv, &put.value) {
+                        up_to_date_keys.insert(kv.key);
+                        continue;
+                    }
+                    let may_fail_on_expired_lease = put.lease != 0;
+                    if may_fail_on_expired_lease {
+                        continue;
+                    }
+                }
+
+                if must_succeed_on(&request, &kv) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(false)
+    }
+}
+
+/// A transaction must have succeeded if it only compares the revision that the key still has, as
+/// Kubernetes does.
+fn must_succeed_on(request: &InternalRaftRequest, kv: &KeyValueRef<'_>) -> bool {
+    let Some(txn) = &request.txn else { return true };
+    let key_is_unchanged = RevisionCondition { revision: kv.mod_revision, key: kv.key };
+    txn.outermost().compare.len() == 1 && revision_conditions(request).eq([key_is_unchanged])
+}
+
+fn which_put_keys_must_exist(requests: &[InternalRaftRequest]) -> BTreeMap<&[u8], bool> {
+    let mut must_exist_by_key = BTreeMap::new();
+    for write in requests.iter().flat_map(|request| request.writes()) {
+        match write {
+            KeyWrite::Put(put) => {
+                let can_expire = put.lease != 0;
+                must_exist_by_key.insert(put.key.as_slice(), !can_expire);
+            }
+            KeyWrite::Delete(delete) => {
+                for (key, must_exist) in must_exist_by_key.range_mut(delete.key.as_slice()..) {
+                    if !deletes_key(delete, key) {
+                        break;
+                    }
+                    *must_exist = false;
+                }
+            }
+        }
+    }
+    must_exist_by_key
+}

@@ -1,0 +1,278 @@
+//! The lines of what the inventory finds beside an input's own files.
+
+use std::path::Path;
+
+use super::{
+    account::Ledger,
+    folder::{FallCause, Sibling},
+    line::{Origin, Part},
+    parts::{Error, Input},
+    proof::ContainmentProof,
+    reason::Reason,
+};
+use crate::{
+    base::limits::Limits,
+    input::{
+        archive::real_path,
+        inventory::{Entry, EntryKind, Needs, is_server_copy},
+        member::{self, Opened, Options},
+    },
+    keyspace::{mvcc, snapshot::verify},
+};
+
+/// How many archives may lie in each other. One can contain itself.
+const MAX_NESTING_DEPTH: usize = 2;
+
+/// Judges the files that lie in or beside one input, its main input.
+#[derive(Clone, Copy)]
+pub(super) struct NearbyFiles<'s> {
+    pub proof: &'s ContainmentProof<'s, 's>,
+    pub main_input: &'s Opened,
+    /// If the main input was taken from a folder: the other files there.
+    pub siblings: &'s [Sibling],
+    /// Whether the recovered data has all that the member of `main_input` ever applied.
+    pub has_all_writes_of_main_input: bool,
+    /// The inputs that the caller gave.
+    pub given_inputs: &'s [Input<'s>],
+    pub options: &'s Options,
+    /// In how many archives the main input lies.
+    nesting_depth: usize,
+    /// Set while it judges a backup beside a fall of the revision.
+    pub revision_drop_cause: Option<FallCause>,
+}
+
+impl<'s> NearbyFiles<'s> {
+    pub fn new(
+        proof: &'s ContainmentProof<'s, 's>,
+        input: &Input<'s>,
+        main_input: &'s Opened,
+        has_all_writes_of_main_input: bool,
+        given_inputs: &'s [Input<'s>],
+        options: &'s Options,
+    ) -> Self {
+        Self {
+            proof,
+            main_input,
+            siblings: input.siblings,
+            has_all_writes_of_main_input,
+            given_inputs,
+            options,
+            nesting_depth: 0,
+            revision_drop_cause: None,
+        }
+    }
+
+    /// A copy of this context for checking one of two consecutive backups between which the
+    /// revision goes backwards. `cause` is the likely reason, which decides whether the backup's
+    /// writes count as given up by a deliberate restore.
+    pub fn with_revision_drop(&self, cause: FallCause) -> Self {
+        Self { revision_drop_cause: Some(cause), ..*self }
+    }
+
+    /// Checks the files in a data dir that etcd does not read and, for a backup that was chosen
+    /// from a directory, the other files there. Files that are checked with another input are left
+    /// out.
+    pub fn report_all(&self, ledger: &mut Ledger) -> Result<(), Error> {
+        let unused_files =
+            self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
+        for file in &unused_files {
+            let is_checked_elsewhere =
+                self.is_in_other_input(&file.path) || self.is_sibling_of_inner_input(&file.path);
+            if !is_checked_elsewhere {
+                self.report_unused_file(ledger, file)?;
+            }
+        }
+
+        for sibling in self.siblings {
+            let path = &sibling.entry.path;
+            let is_already_handled = unused_files.iter().any(|file| file.path == *path);
+            if !is_already_handled && !self.is_in_other_input(path) {
+                self.report_sibling(ledger, sibling)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn report_unused_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), Error> {
+        let first_line = ledger.lines.len();
+        match self.siblings.iter().find(|sibling| sibling.entry == *file) {
+            Some(sibling) => self.report_sibling(ledger, sibling)?,
+            None => self.report_file_or_dir(ledger, file)?,
+        }
+
+        let needs_decryption_key = file.needs_to_open() == Some(Needs::Key);
+        let is_unreadable = file.read_error().is_some() || needs_decryption_key;
+        for line in &mut ledger.lines[first_line..] {
+            line.origin = if is_unreadable { Origin::Unread } else { Origin::Stray };
+        }
+        Ok(())
+    }
+
+    /// The inputs that the user gave, except the one whose nearby files are being checked, and any
+    /// directory that contains it.
+    fn other_inputs(&self) -> impl Iterator<Item = &Input<'_>> {
+        let main_path = real_path(&self.main_input.located().path);
+        self.given_inputs.iter().filter(move |input| !main_path.starts_with(real_path(input.path)))
+    }
+
+    /// Whether `path` is, or lies below, another path that the user gave. The caller then skips it,
+    /// so that it is not reported twice.
+    fn is_in_other_input(&self, path: &Path) -> bool {
+        let path = real_path(path);
+        self.other_inputs().any(|input| path.starts_with(real_path(input.path)))
+    }
+
+    /// Whether the file at `path`, in the data dir `main_input`, is checked elsewhere and must not
+    /// be reported twice. That is so if the data dir contains a folder of backups, one of them is
+    /// an input of the recovery too, and `path` is among its `siblings`, the other files in that
+    /// folder.
+    fn is_sibling_of_inner_input(&self, path: &Path) -> bool {
+        let main_path = real_path(&self.main_input.located().path);
+        let nested_inputs =
+            self.other_inputs().filter(|input| real_path(input.path).starts_with(&main_path));
+        nested_inputs.flat_map(|input| input.siblings).any(|Sibling { entry, .. }| {
+            entry.path.file_name() == path.file_name() && real_path(&entry.path) == real_path(path)
+        })
+    }
+
+    /// Checks whether the recovered data has the writes in the file or folder `entry`, and reports
+    /// the result in `ledger`.
+    ///
+    /// A member's data dir is opened and compared as a whole. So is a `Run`, a folder of snapshots
+    /// and WAL entries from a continuous backup. What this tool moved away at the user's request
+    /// (`SetAside`) and special files such as devices are only listed. Something unreadable counts
+    /// as a possible loss if it may hold etcd data.
+    pub fn report_file_or_dir(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
+        let path = &entry.path;
+        match (&entry.kind, entry.read_error()) {
+            (EntryKind::SetAside, _) => {
+                ledger.add_line_with_reason(path, Part::File, Reason::SetAside)
+            }
+            (EntryKind::Special, _) => {
+                ledger.add_line_with_reason(path, Part::File, Reason::SpecialFile)
+            }
+            (_, Some(error)) if entry.may_hold_data() => ledger.report_unreadable(path, error),
+            (_, Some(error)) => {
+                let reason = Reason::UnreadableSidecarFile { error: error.to_owned() };
+                ledger.add_line_with_reason(path, Part::File, reason);
+            }
+            (EntryKind::Member | EntryKind::Run, None) => match self.open_path(path)? {
+                Ok(opened) => self.report_opened_input(ledger, &opened, self.is_intact(&opened))?,
+                Err(error) => ledger.report_unreadable(path, &error.to_string()),
+            },
+            (_, None) => self.report_file(ledger, entry)?,
+        }
+        Ok(())
+    }
+
+    /// Checks whether the recovered data has the writes in `file`, and reports the result in
+    /// `ledger`. If the file opens as an intact backup, or as a packed one, it is compared as a
+    /// backup. Otherwise its raw bytes are searched.
+    fn report_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), Error> {
+        let path = &file.path;
+        // An interrupted defragmentation leaves a db that looks intact, but lacks records.
+        let is_unfinished_defrag =
+            path.file_name().is_some_and(|name| name.as_encoded_bytes().starts_with(b"db.tmp"));
+        let is_from_other_program = file.kind == EntryKind::Foreign;
+        // A file without records is suspicious if it looks like etcd data, unless it is one of
+        // etcd's temporary copies of a db.
+        let mut should_have_data =
+            file.may_hold_data() && !is_server_copy(path) && !is_from_other_program;
+
+        if file.may_be_backup() && !is_unfinished_defrag && !is_from_other_program {
+            match self.open_path(path)? {
+                Ok(opened) => {
+                    let is_intact = self.is_intact(&opened);
+                    if is_intact || opened.unpacked().is_some() {
+                        return self.report_opened_input(ledger, &opened, is_intact);
+                    }
+                }
+                Err(member::Error::NotEtcd { .. }) => should_have_data = false,
+                Err(member::Error::Archive { source, .. }) => {
+                    ledger.report_unreadable(path, &source.to_string());
+                    return Ok(());
+                }
+                Err(error) => {
+                    ledger.report_unreadable(path, &error.to_string());
+                    return Ok(());
+                }
+            }
+        }
+
+        self.scan_raw_file(ledger, file, should_have_data)
+    }
+
+    /// Opens the member or the backup at `path`. The inner error says why that failed, and the
+    /// outer one is an interruption.
+    fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, Error> {
+        let mut options = self.options.clone();
+        // The user's choice of one backup within a tar or zip file was meant for another path.
+        options.unpacking.choose_entry(None);
+        let opened = member::open(path, &options, self.proof.progress);
+        self.proof.progress.go_on().map_err(mvcc::Error::from)?;
+        Ok(opened)
+    }
+
+    /// Checks whether the recovered data has the writes of `opened`, a data dir or a backup that
+    /// was found in or beside a path that the user gave, and reports the result in `ledger`. If it
+    /// is a tar or zip file, the other files in it are checked too.
+    ///
+    /// If it is from before a deliberate restore, its writes are no loss. One note then replaces
+    /// the result, and it no longer casts doubt on the highest revision that clients may have seen
+    /// (`is_top_revision_unknown`).
+    fn report_opened_input(
+        &self,
+        ledger: &mut Ledger,
+        opened: &Opened,
+        is_intact: bool,
+    ) -> Result<(), Error> {
+        let path = &opened.located().path;
+        let include_applied_entries = true;
+        let archived_wal = opened.run_log(include_applied_entries, self.options)?;
+        let input = Input { path, opened: Ok(opened), is_sound: is_intact, siblings: &[] };
+
+        let first_line = ledger.lines.len();
+        let was_highest_revision_unknown = ledger.is_top_revision_unknown;
+        let has_all_writes =
+            ledger.report_nearby_input(self.proof, &input, archived_wal.as_ref(), self.options)?;
+        if ledger.may_restore_explain_losses_from(first_line)
+            && self.is_abandoned_by_restore(&input, ledger.has_proven_loss_from(first_line))?
+        {
+            ledger.replace_lines_from(first_line, path, Part::File, Reason::AbandonedByRestore);
+            ledger.is_top_revision_unknown = was_highest_revision_unknown;
+        }
+
+        // The inventory has listed the files of a member dir already, but not those in a tar or zip
+        // file.
+        let may_contain_more_files = opened.unpacked().is_some();
+        if !may_contain_more_files {
+            return Ok(());
+        }
+        if self.nesting_depth >= MAX_NESTING_DEPTH {
+            ledger.is_top_revision_unknown = true;
+            ledger.add_line_with_reason(path, Part::File, Reason::NestedTooDeeply);
+            return Ok(());
+        }
+
+        let nested_files = NearbyFiles::new(
+            self.proof,
+            &input,
+            opened,
+            has_all_writes,
+            self.given_inputs,
+            self.options,
+        );
+        ledger.report_unused_parts(&NearbyFiles {
+            nesting_depth: self.nesting_depth + 1,
+            ..nested_files
+        })
+    }
+
+    /// Whether `opened` was unpacked without a loss, and its db passes the checks of pages, records
+    /// and digest.
+    fn is_intact(&self, opened: &Opened) -> bool {
+        opened.unpacked().is_none_or(|unpacked| !unpacked.checked.has_loss)
+            && verify(&opened.image(), Limits::default(), self.proof.progress)
+                .is_ok_and(|verification| verification.is_usable())
+    }
+}

@@ -1,0 +1,287 @@
+//! The evidence for a log that has no db and ended long ago: its member was removed, or its cluster
+//! was recovered.
+
+use std::{
+    collections::{BTreeMap, HashSet},
+    ops::Range,
+};
+
+use super::{
+    intact_db::{RevisionRange, is_revision_bump, revision_of},
+    leases_and_auth::changes_auth,
+    log_entries::{LogEntries, are_consecutive, request},
+    proof::{ContainedWal, ContainmentProof},
+    reason::WalEvidence,
+    records::{ROUND_BUMP_UNIT, estimate_revision_before_bump},
+    requests::{
+        MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_revision_seen_by_clients,
+        may_write_keys, revision_conditions,
+    },
+    wal_match::{WalMatch, find_raft_index_of_revision, match_wal_with_db},
+};
+use crate::{
+    formats::pb::{
+        kvpb::DeleteRangeRequest,
+        requestpb::{InternalRaftRequest, KeyWrite},
+        wire::KeyValueRef,
+    },
+    keyspace::mvcc::{Error, Record},
+};
+
+impl ContainmentProof<'_, '_> {
+    /// `wal` has no db. If the recovered data's cluster has removed that member in an orderly way
+    /// and gone on, raft has kept each of its acknowledged entries. The result then says that the
+    /// recovered data has this whole WAL.
+    pub fn prove_by_member_removal(&self, wal: &LogEntries<'_>) -> Option<ContainedWal> {
+        let recovered_db = self.recovered_db;
+        let last_entry = wal.entries.last()?;
+        let is_member_removed = recovered_db.removed_members.contains(&wal.owner?);
+
+        // A restore forgets the removed members, but one with the old token gives their ids again.
+        let highest_seen_revision = highest_revision_seen_by_clients(wal);
+        let is_same_raft_log = recovered_db.min_revision_at_bootstrap()
+            <= highest_seen_revision.max(1)
+            && highest_seen_revision <= recovered_db.revision
+            && recovered_db.term.is_none_or(|term| last_entry.term <= term);
+        let has_cluster_continued = wal.last_known_index < recovered_db.applied_index
+            && self.first_conflict_after(wal, 0).is_none();
+
+        // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
+        // voters rule that out, and so do ordinary removals.
+        let common_voters = wal.voters.intersection(&recovered_db.voters).count();
+        let has_no_forced_start = common_voters > 1
+            || (!wal.voters.is_empty() && self.has_removed_voters_normally(&wal.voters));
+
+        let is_contained =
+            is_member_removed && is_same_raft_log && has_cluster_continued && has_no_forced_start;
+        is_contained.then(|| {
+            ContainedWal::in_same_raft_log(wal.last_known_index, WalEvidence::MemberRemoved)
+        })
+    }
+
+    /// `wal` has no db. If a restore in the recovered data's past began at the very revision at
+    /// which this WAL ends, it kept all of its writes. The result then says that the recovered data
+    /// has this whole WAL.
+    pub fn prove_by_later_restore(
+        &self,
+        wal: &LogEntries<'_>,
+    ) -> Result<Option<ContainedWal>, Error> {
+        let Some(last_entry) = wal.entries.last() else { return Ok(None) };
+        let fully_contained = |evidence| ContainedWal {
+            last_index: last_entry.index,
+            is_same_raft_log: false,
+            evidence,
+        };
+
+        // Users and roles have no revisions, so a revision does not show that the restore had the
+        // last changes of them.
+        let requests_newest_first = wal.entries.iter().rev().filter_map(request);
+        let mut after_last_key_write =
+            requests_newest_first.take_while(|request| !may_write_keys(request));
+        if after_last_key_write.any(|request| changes_auth(&request)) {
+            return Ok(None);
+        }
+
+        let mut previous_revision = 1;
+        for item in self.recovered_db.raw_records() {
+            let item = item?;
+            let revision = revision_of(&item)?;
+            if is_revision_bump(&item)
+                && self.was_restored_from_end_of(wal, previous_revision..revision)?
+            {
+                return Ok(Some(fully_contained(WalEvidence::RestoredFromItsEnd)));
+            }
+
+            // The next restore compacts the record of a bump away, so only the jump remains.
+            let is_compacted_bump = revision - previous_revision > ROUND_BUMP_UNIT
+                && revision <= self.recovered_db.compact_revision;
+            if is_compacted_bump
+                && self.has_overwritten_last_writes_of(wal, previous_revision..revision)?
+            {
+                return Ok(Some(fully_contained(WalEvidence::RestoredAndOverwritten)));
+            }
+            previous_revision = revision;
+        }
+        Ok(None)
+    }
+
+    /// Whether `wal` made the recovered data's revisions before the `bump_gap` of a revision bump,
+    /// and the recovered data would be the same with and without its remaining writes.
+    fn has_overwritten_last_writes_of(
+        &self,
+        wal: &LogEntries<'_>,
+        bump_gap: Range<i64>,
+    ) -> Result<bool, Error> {
+        let Some(last_matched_index) =
+            find_raft_index_of_revision(self.recovered_db, bump_gap.start, &wal.entries)?
+        else {
+            return Ok(false);
+        };
+        let remaining_requests =
+            Vec::from_iter(wal.after(last_matched_index).iter().filter_map(request));
+        if remaining_requests.iter().any(changes_auth) {
+            return Ok(false);
+        }
+
+        // With a round bump, the gap shows how many more revisions the restored db can have had.
+        let hidden_revisions = (bump_gap.end - bump_gap.start) % ROUND_BUMP_UNIT;
+        let plain_puts = remaining_requests.iter().filter(|request| request.put.is_some()).count();
+        if plain_puts as i64 >= hidden_revisions {
+            return Ok(false);
+        }
+
+        let mut unexplained_changes = KeyChanges::from_requests(&remaining_requests);
+        for item in self.recovered_db.raw_records() {
+            let record = Record::decode(&item?)?;
+            let is_written_after_restore = record.key.revision.main >= bump_gap.end;
+            if is_written_after_restore {
+                unexplained_changes.put_keys.remove(record.kv.key);
+            } else if unexplained_changes.would_replace(&record.kv) {
+                // The compaction would have removed this record if the write had been applied.
+                return Ok(false);
+            }
+        }
+
+        // The compaction has also removed the tombstones of keys that the restored cluster deleted.
+        if let Some(restored_wal) = self.find_restored_wal_with_revision(bump_gap.end)? {
+            for request in restored_wal.entries.iter().filter_map(request) {
+                if let Some(delete) = &request.delete_range {
+                    unexplained_changes.put_keys.retain(|key| !deletes_key(delete, key));
+                }
+            }
+        }
+        Ok(unexplained_changes.put_keys.is_empty())
+    }
+
+    /// Finds the input whose WAL began with a restore, and has the put of the recovered data's
+    /// `revision`.
+    fn find_restored_wal_with_revision(
+        &self,
+        revision: i64,
+    ) -> Result<Option<&LogEntries<'_>>, Error> {
+        let Some(Record { kv, .. }) = self.recovered_db.first_record_at(revision)? else {
+            return Ok(None);
+        };
+        let is_matching_put = |write: KeyWrite<'_>| match write {
+            KeyWrite::Put(put) => {
+                put.key == kv.key && self.recovered_db.value_equals(&kv, &put.value)
+            }
+            KeyWrite::Delete(_) => false,
+        };
+
+        let wals = self.inputs.iter().filter_map(|input| input.wal.as_ref());
+        let mut wals_begun_by_restore = wals.filter(|wal| wal.restore_index.is_some());
+        Ok(wals_begun_by_restore.find(|wal| {
+            let mut requests = wal.entries.iter().filter_map(request);
+            requests.any(|request| request.writes().any(is_matching_put))
+        }))
+    }
+
+    /// A restore with a revision bump has left a `bump_gap` in the recovered data's revisions, from
+    /// the last older record to the bumped revision. Returns whether the restored backup had
+    /// exactly the writes of `wal`.
+    ///
+    /// People choose round bumps, so the last digits of the bumped revision give the restored one.
+    /// The WAL's last writes must not contradict the recovered data's records up to that revision.
+    /// The revisions that clients named in their requests may also give a range for the WAL's last
+    /// revision. The restored one must then not lie above it. Without such a range, the last writes
+    /// must match.
+    fn was_restored_from_end_of(
+        &self,
+        wal: &LogEntries<'_>,
+        bump_gap: Range<i64>,
+    ) -> Result<bool, Error> {
+        let possible_final_revisions = estimate_final_revision(wal);
+        let lowest_final_revision =
+            possible_final_revisions.map_or(bump_gap.start, |range| range.first);
+        let restored_revision = estimate_revision_before_bump(lowest_final_revision, bump_gap.end);
+
+        // Without a write after the bump, nothing shows that the restored cluster was ever used.
+        let has_writes_after_bump = bump_gap.end < self.recovered_db.revision;
+        if !bump_gap.contains(&restored_revision) || !has_writes_after_bump {
+            return Ok(false);
+        }
+
+        let wal_match = match_wal_with_db(self.recovered_db, restored_revision, &wal.entries)?;
+        // The revision of a later WAL of the same cluster may end in the same digits by chance.
+        let may_be_later_wal = wal_match == WalMatch::Unknown && !self.has_wal_of_recovered_db();
+        if wal_match == WalMatch::Contradicted || may_be_later_wal {
+            return Ok(false);
+        }
+
+        Ok(match possible_final_revisions {
+            Some(range) => restored_revision <= range.last,
+            None => wal_match == WalMatch::Confirmed,
+        })
+    }
+}
+
+/// Estimates the revision at the end of `wal`, if its last writes succeeded.
+///
+/// It looks backwards for a put whose revision a later transaction has named in a compare, and
+/// counts the writes since. The result is a range, because revoking a lease makes a revision only
+/// if the lease had keys.
+fn estimate_final_revision(wal: &LogEntries<'_>) -> Option<RevisionRange> {
+    let last_contiguous_entries = wal.entries.chunk_by(are_consecutive).next_back()?;
+    let mut revisions_seen_by_clients = BTreeMap::<Vec<u8>, i64>::new();
+    let mut later_writes = 0;
+    let mut later_lease_revokes = 0;
+
+    for request in last_contiguous_entries.iter().rev().filter_map(request) {
+        let revision_of_request = request.writes().find_map(|write| match write {
+            KeyWrite::Put(put) => revisions_seen_by_clients.get(&put.key),
+            KeyWrite::Delete(_) => None,
+        });
+        if let Some(revision) = revision_of_request {
+            let lowest = revision + later_writes;
+            return Some(RevisionRange { first: lowest, last: lowest + later_lease_revokes });
+        }
+
+        later_writes += i64::from(may_write_keys(&request));
+        later_lease_revokes += i64::from(request.lease_revoke.is_some());
+        for RevisionCondition { revision, key } in revision_conditions(&request) {
+            if (1..MAX_PLAUSIBLE_REVISION).contains(&revision) {
+                revisions_seen_by_clients.insert(key.to_vec(), revision);
+            }
+        }
+    }
+    None
+}
+
+/// What some requests do to keys, if all of them succeed.
+#[derive(Default)]
+struct KeyChanges<'r> {
+    put_keys: HashSet<&'r [u8]>,
+    deletions: Vec<&'r DeleteRangeRequest>,
+    revoked_leases: Vec<i64>,
+}
+
+impl<'r> KeyChanges<'r> {
+    fn from_requests(requests: &'r [InternalRaftRequest]) -> Self {
+        let mut changes = Self::default();
+        for request in requests {
+            if let Some(revoke) = &request.lease_revoke {
+                changes.revoked_leases.push(revoke.id);
+            }
+
+            for write in request.writes() {
+                match write {
+                    KeyWrite::Put(put) => {
+                        changes.put_keys.insert(&put.key);
+                    }
+                    KeyWrite::Delete(delete) => {
+                        changes.put_keys.retain(|key| !deletes_key(delete, key));
+                        changes.deletions.push(delete);
+                    }
+                }
+            }
+        }
+        changes
+    }
+
+    fn would_replace(&self, kv: &KeyValueRef<'_>) -> bool {
+        self.put_keys.contains(kv.key)
+            || self.revoked_leases.contains(&kv.lease)
+            || self.deletions.iter().any(|delete| deletes_key(delete, kv.key))
+    }
+}

@@ -1,0 +1,207 @@
+//! Searches the bytes of an unused file for WAL entries or records that the recovered data lacks.
+
+use std::path::Path;
+
+use super::{
+    account::Ledger,
+    damaged_db::DamagedDbScan,
+    line::Part,
+    log_entries::LogEntries,
+    member_lines::EarlierResults,
+    nearby_files::NearbyFiles,
+    parts::{DbAndWal, Error},
+    proof::ContainedWal,
+    reason::{Reason, WalEvidence},
+};
+use crate::{
+    formats::wal::{Log, LogEnd, Segment, SegmentName},
+    input::{
+        datadir,
+        inventory::{Entry, EntryKind, Needs, is_server_copy},
+        member,
+    },
+};
+
+impl NearbyFiles<'_> {
+    /// Searches a `file` that is no intact backup for writes that the recovered data lacks. It is
+    /// read as a WAL segment, or else scanned for bbolt pages with records.
+    ///
+    /// A new cluster must begin above every revision that clients have seen. So the highest
+    /// revision in the file is noted too, or that the file may hide a higher one.
+    pub fn scan_raw_file(
+        &self,
+        ledger: &mut Ledger,
+        file: &Entry,
+        should_have_data: bool,
+    ) -> Result<(), Error> {
+        let path = &file.path;
+        let access = self.options.access;
+        // A main input that was rebuilt in memory has no files beside it.
+        let open_result = self
+            .main_input
+            .open_beside(path, access)
+            .or_else(|_| self.options.unpacking.source(path, access));
+        let content = match open_result {
+            Ok(content) => content,
+            Err(error) => {
+                ledger.report_unreadable(path, &error.to_string());
+                return Ok(());
+            }
+        };
+
+        let is_wal_segment =
+            datadir::foreign(content.bytes()).is_some_and(|file_type| file_type.is_segment());
+        if is_wal_segment {
+            self.report_wal_segment(ledger, path, content.bytes())?;
+        } else {
+            let page_scan = DamagedDbScan::read(self.proof, content.bytes())?;
+            let is_copy_of_contained_db =
+                self.has_all_writes_of_main_input && self.is_copy_of_main_db(file);
+
+            // A truncated backup may have lost all its later records, and still have the root page
+            // that names its last compaction.
+            if let Some(compact_revision) = page_scan.compact_revision
+                && file.kind == EntryKind::Backup
+                && compact_revision > self.proof.recovered_db.revision
+                && !page_scan.has_later_records()
+            {
+                ledger.raise_highest_revision(compact_revision);
+                ledger.is_top_revision_unknown = true;
+                ledger.add_line_with_reason(path, Part::File, Reason::DamagedAndCompactedLater);
+            } else if let Some(highest_revision) = page_scan.highest_revision {
+                let line = page_scan.check_containment(self.proof, is_copy_of_contained_db)?;
+                ledger.raise_highest_revision(highest_revision);
+                ledger.is_top_revision_unknown |= line.may_lack_writes();
+                ledger.add_line(path, Part::File, line);
+            } else if should_have_data && !is_copy_of_contained_db {
+                ledger.is_top_revision_unknown = true;
+                ledger.add_line_with_reason(
+                    path,
+                    Part::File,
+                    reason_for_file_without_records(file),
+                );
+            } else {
+                // This may be a server's text log, which grows meanwhile. So a change of it is no
+                // error.
+                ledger.add_line_with_reason(path, Part::File, Reason::HasNoRecordsOrEntries);
+                return Ok(());
+            }
+        }
+
+        content
+            .check()
+            .map_err(|change| member::Error::Moved { path: path.clone(), source: change })?;
+        Ok(())
+    }
+
+    /// Whether the extra file `entry` in the data dir `main_input` can only be a copy of that
+    /// member's db, and so has no writes of its own.
+    ///
+    /// etcd leaves temporary copies beside the db, the repair instructions that this tool prints
+    /// leave `db.aside` there, and an interrupted `etcdctl snapshot save` leaves an `Unfinished`
+    /// file.
+    fn is_copy_of_main_db(&self, entry: &Entry) -> bool {
+        let Some(files) = self.main_input.files() else { return false };
+        let path = &entry.path;
+        let has_name_of_copy = is_server_copy(path) || path.ends_with("snap/db.aside");
+        entry.kind == EntryKind::Unfinished
+            || (has_name_of_copy && path.parent() == files.db.parent())
+    }
+
+    /// Checks whether the recovered data has the writes in the WAL segment `bytes`, and reports the
+    /// result in `ledger`. The segment lies at `path`, where etcd does not read it. If it shows
+    /// writes that the recovered data's db should have but lacks, that db may be damaged.
+    fn report_wal_segment(
+        &self,
+        ledger: &mut Ledger,
+        path: &Path,
+        bytes: &[u8],
+    ) -> Result<(), Error> {
+        let placeholder_name = SegmentName { sequence: 0, index: 0 };
+        let segment = Log::read(&[Segment { name: placeholder_name, bytes }]);
+        let kept_by_repair = self.entries_kept_by_repair(path, &segment);
+
+        let segment_read_past_damage = segment.rejoined();
+        // One segment does not show the members, so assume that there were several.
+        let is_only_voter = false;
+        let wal = LogEntries::of(&segment_read_past_damage, is_only_voter);
+        let mut contained_wal = self.proof.prove_by_shared_entries(&wal);
+        if contained_wal.is_none() && self.proof.first_conflict_after(&wal, 0).is_none() {
+            contained_wal = kept_by_repair;
+        }
+
+        let input = DbAndWal { path: path.to_owned(), wal: Some(wal), ..DbAndWal::default() };
+        let first_line = ledger.lines.len();
+        let earlier_results = EarlierResults { contained_wal, ..EarlierResults::default() };
+        let seems_contained = ledger.report_db_and_wal(self.proof, &input, earlier_results)?;
+
+        let has_matched_only_last_writes = seems_contained && contained_wal.is_none();
+        if has_matched_only_last_writes && let Some(wal) = &input.wal {
+            // Check the earlier writes too: first as `verify` compares a db with its WAL, and then
+            // for a db that has gone on since the segment ended.
+            let recovered_db = self.proof.recovered_db;
+            let lacks_earlier_write = member::lacks_writes(
+                recovered_db.bolt_db,
+                recovered_db.applied_index,
+                &segment_read_past_damage,
+            )? || self.proof.lacks_earlier_write_of(wal)?;
+            if lacks_earlier_write {
+                ledger.replace_lines_from(
+                    first_line,
+                    path,
+                    Part::Log,
+                    Reason::SegmentContradictsDb,
+                );
+            }
+        }
+        Ok(())
+    }
+
+    /// Recognises a harmless `*.broken` WAL segment, and returns up to which entry the recovered
+    /// data has it. `segment` is the content of the file at `path`, which was found in the data dir
+    /// `main_input`. `None` means that nothing is proven.
+    ///
+    /// A server that finds a torn WAL record copies the segment to `*.broken`, cuts the original
+    /// there, and goes on. It purges the original later, but never the copy. So if this member made
+    /// the copy, and the recovered data has all writes of this member, then it has the readable
+    /// entries of the copy too.
+    fn entries_kept_by_repair(&self, path: &Path, segment: &Log<'_>) -> Option<ContainedWal> {
+        let member_files = self.main_input.files()?;
+        let member_wal = self.main_input.wal()?;
+        let original_name =
+            SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
+        let last_entry = segment.entries.last()?.entry;
+
+        let is_from_this_member = path.parent() == Some(&member_files.wal_dir)
+            && segment.metadata.is_some_and(|ids| Some(ids) == member_wal.metadata);
+        let needed_repair = !matches!(segment.end, LogEnd::Clean(_));
+
+        let (oldest_segment, _) = member_files.segments.first()?;
+        let is_original_purged = original_name.sequence < oldest_segment.sequence
+            && last_entry.index < oldest_segment.index
+            && Some(last_entry.term) <= member_wal.term;
+
+        let is_contained = self.has_all_writes_of_main_input
+            && is_from_this_member
+            && needed_repair
+            && is_original_purged;
+        is_contained
+            .then(|| ContainedWal::in_same_raft_log(last_entry.index, WalEvidence::SegmentRepaired))
+    }
+}
+
+/// The reason to report for a file `file` that should have data, but in whose raw bytes no record
+/// and no WAL entry was found. If it is known to be a WAL segment, it must be a compressed one,
+/// because a plain one would have been read.
+fn reason_for_file_without_records(file: &Entry) -> Reason {
+    let is_compressed_wal_segment = file.kind == EntryKind::Segment;
+    let needs_external_program = matches!(file.needs_to_open(), Some(Needs::Program { .. }));
+
+    if is_compressed_wal_segment || needs_external_program {
+        Reason::NeedsUnpacking
+    } else if file.kind == EntryKind::Delta {
+        Reason::DeltaWithoutSnapshot
+    } else {
+        Reason::NothingReadable
+    }
+}

@@ -1,0 +1,71 @@
+//! What the requests in a WAL can change, and which revisions their clients have seen.
+
+use super::log_entries::{LogEntries, request};
+use crate::formats::pb::{
+    kvpb::{DeleteRangeRequest, TargetUnion},
+    requestpb::{AlarmAction, InternalRaftRequest, KeyWrite},
+    txnpb::TxnRequest,
+};
+
+/// Both branches of a transaction count.
+pub fn may_write_keys(request: &InternalRaftRequest) -> bool {
+    request.writes().next().is_some()
+}
+
+pub fn may_put_key(request: &InternalRaftRequest) -> bool {
+    request.writes().any(|write| matches!(write, KeyWrite::Put(_)))
+}
+
+pub fn changes_alarm(request: &InternalRaftRequest) -> bool {
+    request.alarm.as_ref().is_some_and(|alarm| alarm.action != AlarmAction::Get as i32)
+}
+
+/// Whether the range of `delete` covers `key`. As in etcd, an empty `range_end` means one key, and
+/// a zero byte means no upper limit.
+pub fn deletes_key(delete: &DeleteRangeRequest, key: &[u8]) -> bool {
+    match delete.range_end.as_slice() {
+        [] => delete.key == key,
+        range_end => delete.key.as_slice() <= key && (range_end == [0] || key < range_end),
+    }
+}
+
+/// A revision that a client names in a condition of a transaction.
+#[derive(PartialEq, Eq)]
+pub struct RevisionCondition<'r> {
+    pub revision: i64,
+    pub key: &'r [u8],
+}
+
+pub fn revision_conditions(
+    request: &InternalRaftRequest,
+) -> impl Iterator<Item = RevisionCondition<'_>> {
+    let nested_txns = request.txn.iter().flat_map(TxnRequest::iter);
+    let compares = nested_txns.flat_map(|(_, _, txn)| &txn.compare);
+    compares.filter_map(|compare| match compare.target_union {
+        Some(TargetUnion::ModRevision(revision) | TargetUnion::CreateRevision(revision)) => {
+            Some(RevisionCondition { revision, key: &compare.key })
+        }
+        _ => None,
+    })
+}
+
+/// A higher number is no revision that a client has seen. A million writes a second take 280 years
+/// to reach it.
+pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
+
+/// The highest revision that a client has named in `wal`, in a compare or a compaction. It is 0 if
+/// there is none.
+pub fn highest_revision_seen_by_clients(wal: &LogEntries<'_>) -> i64 {
+    let mut highest_revision = None;
+    for request in wal.entries.iter().filter_map(request) {
+        let compared_revisions = revision_conditions(&request).map(|condition| condition.revision);
+        let compact_revision = request.compaction.as_ref().map(|compaction| compaction.revision);
+
+        for revision in compared_revisions.chain(compact_revision) {
+            if revision < MAX_PLAUSIBLE_REVISION {
+                highest_revision = highest_revision.max(Some(revision));
+            }
+        }
+    }
+    highest_revision.unwrap_or_default()
+}

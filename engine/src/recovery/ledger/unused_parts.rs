@@ -1,0 +1,180 @@
+//! Reports what an input holds besides the data that was read from it: other runs of a continuous
+//! archive, and deltas.
+
+use std::path::Path;
+
+use super::{
+    account::Ledger,
+    intact_db::IntactDb,
+    line::{LedgerLine, Origin, Part},
+    nearby_files::NearbyFiles,
+    parts::{Error, Input},
+    reason::Reason,
+};
+use crate::input::{
+    archive::{Unapplied, UnappliedKind},
+    continuous::Run,
+    member::{Opened, RunLog},
+};
+
+impl Ledger {
+    /// Reports on everything that an input holds outside the data that was read from it: unused
+    /// files in its data dir, the other backups of its folder, and deltas that were not applied. A
+    /// continuous archive has one run for each start of its writer, and the runs that were not read
+    /// are reported too. `nearby_files` names the input. What another given input accounts for is
+    /// left out.
+    pub(super) fn report_unused_parts(
+        &mut self,
+        nearby_files: &NearbyFiles<'_>,
+    ) -> Result<(), Error> {
+        let NearbyFiles { proof, main_input, given_inputs, .. } = *nearby_files;
+        nearby_files.report_all(self)?;
+
+        let first_line = self.lines.len();
+        self.report_other_archiver_runs(nearby_files)?;
+        for unapplied_file in &main_input.unapplied {
+            let is_checked_elsewhere = given_inputs
+                .iter()
+                .any(|input| is_read_by_other_input(input, &unapplied_file.path, main_input));
+            if !is_checked_elsewhere {
+                self.report_unapplied_file(unapplied_file, proof.recovered_db.revision);
+            }
+        }
+
+        // Other runs and deltas are parts of the input itself, unlike the files near it.
+        for line in &mut self.lines[first_line..] {
+            line.origin = Origin::Unapplied;
+        }
+        Ok(())
+    }
+
+    fn report_other_archiver_runs(&mut self, nearby_files: &NearbyFiles<'_>) -> Result<(), Error> {
+        let NearbyFiles { main_input, given_inputs, .. } = *nearby_files;
+        let Some(archive) = main_input.archived() else { return Ok(()) };
+        self.raise_highest_revision(archive.highest);
+
+        let has_user_chosen_point_in_time = archive.moment.is_some();
+        for run in main_input.other_runs() {
+            let is_an_input = run.path == main_input.located().db
+                || given_inputs.iter().any(|input| input.path == run.path);
+            if is_an_input {
+                continue;
+            }
+
+            if has_user_chosen_point_in_time {
+                self.add_line_with_reason(&run.path, Part::History, Reason::OtherRunChosen);
+            } else {
+                self.report_archiver_run(nearby_files, run)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reports whether the recovered data has the writes of a `run` that was not read for the
+    /// recovery. A run is a directory with base snapshots and the raft entries that follow them
+    /// without a gap.
+    ///
+    /// A run from before a deliberate restore is only noted. If the revision goes backwards after
+    /// it without a restore, that is a possible loss.
+    fn report_archiver_run(
+        &mut self,
+        nearby_files: &NearbyFiles<'_>,
+        run: &Run,
+    ) -> Result<(), Error> {
+        let NearbyFiles { proof, main_input: archive, options, .. } = *nearby_files;
+        let first_line = self.lines.len();
+        let (final_data, archived_wal) = RunLog::with_end(run, options, proof.progress)?;
+        let input = Input {
+            path: &run.path,
+            opened: final_data.as_ref().ok_or(""),
+            is_sound: true,
+            siblings: &[],
+        };
+        let has_all_writes =
+            self.report_nearby_input(proof, &input, Some(&archived_wal), options)?;
+
+        let Some(final_data) = final_data else {
+            // Raft indexes cannot order two timelines, because each counts from 1.
+            let is_later_timeline =
+                archive.own_run().is_some_and(|used_run| used_run.history < run.history);
+            let has_entries = archived_wal.promised > 0;
+            let may_have_writes = archived_wal.has_base || (is_later_timeline && has_entries);
+            if !has_all_writes && may_have_writes {
+                self.add_line_with_reason(&run.path, Part::History, Reason::NoBaseSnapshotReadable);
+            }
+            return Ok(());
+        };
+
+        if self.may_restore_explain_losses_from(first_line)
+            && archive.is_restored_after(run, options)
+            && proof.records_allow_restore_after(&IntactDb::from_opened(&final_data)?)?
+        {
+            self.replace_lines_from(
+                first_line,
+                &run.path,
+                Part::History,
+                Reason::AbandonedByRestore,
+            );
+        }
+
+        // A compaction can erase each trace of a rollback from the recovered data, but not from the
+        // archive.
+        if let Some((final_revision, _)) = final_data.known_revisions()
+            && final_revision < proof.recovered_db.compact_revision
+            && !self.has_possible_loss_from(first_line)
+            && let Some(next_run_revision) = archive.revision_after(run, options)
+            && next_run_revision < final_revision
+            && !archive.is_restored_after(run, options)
+        {
+            let reason =
+                Reason::RevisionDropsInArchive { from: final_revision, to: next_run_revision };
+            self.replace_lines_from(first_line, &run.path, Part::History, reason);
+        }
+        Ok(())
+    }
+
+    /// Reports `file`, an incremental backup (a delta) or another file that was found in an input
+    /// but not used for the recovered data, which ends at `recovered_revision`.
+    ///
+    /// It is a loss if its name shows later revisions. Otherwise it is a possible loss, unless the
+    /// user chose another file instead (`Declined`). Its last revision is noted, or marked as
+    /// unknown, because a new cluster must begin above all earlier revisions.
+    fn report_unapplied_file(&mut self, file: &Unapplied, recovered_revision: i64) {
+        let cause = file.why.clone();
+        let line = if let Some(last_revision) = file.last_revision
+            && last_revision > recovered_revision
+        {
+            let missing_revisions = (recovered_revision + 1, last_revision);
+            LedgerLine {
+                revisions: Some(missing_revisions),
+                ..LedgerLine::new(Reason::LaterButNotApplied { cause })
+            }
+        } else if file.kind == UnappliedKind::Declined {
+            LedgerLine::new(Reason::OtherBackupChosen)
+        } else {
+            LedgerLine::new(Reason::NotApplied { cause })
+        };
+
+        if let Some(last_revision) = file.last_revision {
+            self.raise_highest_revision(last_revision);
+            self.add_line(&file.path, Part::Delta, line);
+        } else {
+            self.is_top_revision_unknown |= line.may_lack_writes();
+            self.add_line(&file.path, Part::File, line);
+        }
+    }
+}
+
+/// Whether another `input` of the recovery covers `path`, which was found in `main_input` but not
+/// used there. It then need not be reported as unused.
+fn is_read_by_other_input(input: &Input<'_>, path: &Path, main_input: &Opened) -> bool {
+    let Ok(opened) = input.opened else { return false };
+    if std::ptr::eq(opened, main_input) {
+        return false;
+    }
+
+    let mut archiver_runs = opened.archived().into_iter().flat_map(|archive| archive.runs.iter());
+    input.path == path
+        || opened.applied_deltas().iter().any(|delta_path| delta_path == path)
+        || archiver_runs.any(|run| path.starts_with(&run.path))
+}

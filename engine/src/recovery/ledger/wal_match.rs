@@ -1,0 +1,325 @@
+//! Lays the writes of a log beside the revisions of a db.
+//!
+//! Values repeat, so one equal value shows nothing. But each revision comes from one entry, in
+//! order, and a plain put always makes one. Only the log that a db has applied fits a whole row of
+//! its revisions.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{
+    intact_db::IntactDb,
+    log_entries::{is_force_new_cluster_entry, request},
+    requests::{changes_alarm, deletes_key, may_put_key, may_write_keys},
+};
+use crate::{
+    base::collections::{map_of, set_of},
+    formats::pb::{
+        requestpb::{InternalRaftRequest, KeyWrite},
+        wire::EntryRef,
+    },
+    keyspace::mvcc::{Error, Record},
+};
+
+/// How many writes are laid beside the db, and from how many places at most.
+const MAX_COMPARED_WRITES: usize = 256;
+
+/// So many equal puts in their order end the search.
+const CONCLUSIVE_PUTS: usize = 16;
+
+/// So many suffice if a compaction has removed the revisions between them.
+const SUFFICIENT_PUTS: usize = 3;
+/// How many applied entries a start with `--force-new-cluster` is assumed to have overridden at
+/// most.
+const MAX_ENTRIES_DISCARDED_BY_FORCED_START: u64 = 16;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WalMatch {
+    /// The entries made these revisions.
+    Confirmed,
+    /// They cannot have made them.
+    Contradicted,
+    /// Too little is left to tell.
+    Unknown,
+}
+
+/// An entry that can make a revision.
+struct WalWrite {
+    raft_index: u64,
+    request: InternalRaftRequest,
+    must_create_revision: bool,
+}
+
+/// A WAL entry that a db has applied, and the revision that it made there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AppliedWrite {
+    pub raft_index: u64,
+    pub revision: i64,
+}
+
+/// How the revision was determined at which the writes are assumed to end.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum EndRevision {
+    /// One equal put is enough, if no record was compacted.
+    FromConsistentIndex,
+    /// A single value may be equal by chance, so more are needed.
+    FoundBySearch,
+}
+
+/// The evidence for one way of assigning writes to revisions. A greater score is stronger.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct AlignmentScore {
+    equal_puts: usize,
+    is_one_put_enough: bool,
+}
+
+impl AlignmentScore {
+    fn is_sufficient(self) -> bool {
+        let required_puts = if self.is_one_put_enough { 1 } else { SUFFICIENT_PUTS };
+        self.equal_puts >= required_puts
+    }
+}
+
+/// A write, and a revision that it may have made. The newest write sorts first.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct MatchCandidate {
+    write_position: usize,
+    revision: i64,
+}
+
+impl WalWrite {
+    /// Whether the request of this WAL entry can have produced `record` in `db`. A put must match
+    /// its key, value and lease. A tombstone needs a deletion that covers its key, or the
+    /// revocation of any lease. Both branches of a transaction count.
+    fn may_have_produced(&self, db: &IntactDb<'_>, record: &Record<'_>) -> bool {
+        let kv = &record.kv;
+        let is_tombstone = record.key.tombstone;
+        if is_tombstone && self.request.lease_revoke.is_some() {
+            return true;
+        }
+
+        self.request.writes().any(|write| match write {
+            KeyWrite::Put(put) => {
+                !is_tombstone
+                    && put.key == kv.key
+                    && (put.ignore_value || db.value_equals(kv, &put.value))
+                    && (put.ignore_lease || put.lease == kv.lease)
+            }
+            KeyWrite::Delete(delete) => is_tombstone && deletes_key(delete, kv.key),
+        })
+    }
+
+    /// The keys that this entry's request may put, in either branch of a transaction.
+    fn put_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.request.writes().filter_map(|write| match write {
+            KeyWrite::Put(put) => Some(put.key.as_slice()),
+            KeyWrite::Delete(_) => None,
+        })
+    }
+}
+
+/// The last WAL `entries` that can make a revision, the newest first and at most
+/// `MAX_COMPARED_WRITES`. The list ends at a missing raft index, and at a start with
+/// `--force-new-cluster`, before which `db` may have applied entries that the WAL no longer has.
+///
+/// A put is marked as certain to make a revision if it needs no lease and no existing key, and
+/// neither authentication nor an alarm can have been active.
+fn last_writes_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<WalWrite> {
+    let last_index = entries.last().map_or(0, |entry| entry.index);
+    let expected_indexes = (0..=last_index).rev();
+    let mut may_refuse_writes = db.may_refuse_writes;
+    let mut writes = Vec::new();
+
+    for (entry, expected_index) in entries.iter().rev().zip(expected_indexes) {
+        if writes.len() == MAX_COMPARED_WRITES
+            || entry.index != expected_index
+            || is_force_new_cluster_entry(entry)
+        {
+            break;
+        }
+        let Some(request) = request(entry) else { continue };
+
+        // This goes back in time: before such a request, an alarm or authentication may have been
+        // on.
+        may_refuse_writes |= changes_alarm(&request) || request.auth_disable.is_some();
+
+        if may_write_keys(&request) || request.lease_revoke.is_some() {
+            let is_unconditional_put = request
+                .put
+                .as_ref()
+                .is_some_and(|put| put.lease == 0 && !put.ignore_value && !put.ignore_lease);
+            let must_create_revision = is_unconditional_put && !may_refuse_writes;
+            writes.push(WalWrite { raft_index: entry.index, request, must_create_revision });
+        }
+    }
+    writes
+}
+
+/// Whether the WAL `entries` made the revisions of `db` that end at `revision`, judged by matching
+/// their last writes with its records. The result is `Unknown` if too few records are left to tell.
+pub fn match_wal_with_db(
+    db: &IntactDb<'_>,
+    revision: i64,
+    entries: &[EntryRef<'_>],
+) -> Result<WalMatch, Error> {
+    let writes = last_writes_newest_first(db, entries);
+    match_writes_backwards(db, revision, EndRevision::FromConsistentIndex, &writes)
+}
+
+/// Whether the WAL's writes made the revisions of `db` from `end_revision` downwards.
+///
+/// Each write made either one revision or, unless it is certain to succeed, none. All these
+/// alignments are followed at once, and one is dropped when a record contradicts it. The result is
+/// `Contradicted` if none survives, and `Confirmed` if one matches enough puts.
+fn match_writes_backwards(
+    db: &IntactDb<'_>,
+    end_revision: i64,
+    end_source: EndRevision,
+    writes_newest_first: &[WalWrite],
+) -> Result<WalMatch, Error> {
+    // An alignment in which more than half of the puts have failed is no evidence.
+    let have_enough_puts_succeeded =
+        |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
+
+    // Has each revision that the db may have had before the writes so far.
+    let is_one_put_enough = end_source == EndRevision::FromConsistentIndex;
+    let mut scores_by_revision =
+        map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
+    let mut records_newest_first = Vec::new();
+    let mut put_count = 0;
+
+    for write in writes_newest_first {
+        let next_unread_revision = end_revision - records_newest_first.len() as i64;
+        records_newest_first.push(db.first_record_at(next_unread_revision)?);
+        put_count += u64::from(may_put_key(&write.request));
+
+        let mut scores_before_write =
+            if write.must_create_revision { BTreeMap::new() } else { scores_by_revision.clone() };
+        for (revision, mut score) in scores_by_revision {
+            if revision <= 1 {
+                continue;
+            }
+
+            let distance_from_end = end_revision.abs_diff(revision) as usize;
+            match records_newest_first.get(distance_from_end).copied().flatten() {
+                Some(record) if write.may_have_produced(db, &record) => {
+                    score.equal_puts += usize::from(!record.key.tombstone);
+                }
+                None if revision <= db.compact_revision => score.is_one_put_enough = false,
+                _ => continue,
+            }
+            if score.equal_puts >= CONCLUSIVE_PUTS
+                && have_enough_puts_succeeded(revision - 1, put_count)
+            {
+                return Ok(WalMatch::Confirmed);
+            }
+
+            let best_score = scores_before_write.entry(revision - 1).or_insert(score);
+            *best_score = score.max(*best_score);
+        }
+
+        if scores_before_write.is_empty() {
+            return Ok(WalMatch::Contradicted);
+        }
+        scores_by_revision = scores_before_write;
+    }
+
+    for (revision, score) in scores_by_revision {
+        if have_enough_puts_succeeded(revision, put_count) && score.is_sufficient() {
+            return Ok(WalMatch::Confirmed);
+        }
+    }
+    Ok(WalMatch::Unknown)
+}
+
+/// The raft index of the entry among `entries` that made `revision` of `db`, if the writes before
+/// it match the earlier revisions too.
+pub fn find_raft_index_of_revision(
+    db: &IntactDb<'_>,
+    revision: i64,
+    entries: &[EntryRef<'_>],
+) -> Result<Option<u64>, Error> {
+    let Some(record) = db.first_record_at(revision)? else { return Ok(None) };
+    let writes = last_writes_newest_first(db, entries);
+
+    for (position, write) in writes.iter().enumerate() {
+        if !write.may_have_produced(db, &record) {
+            continue;
+        }
+
+        let this_and_earlier_writes = writes.get(position..).unwrap_or_default();
+        let wal_match = match_writes_backwards(
+            db,
+            revision,
+            EndRevision::FoundBySearch,
+            this_and_earlier_writes,
+        )?;
+        if wal_match == WalMatch::Confirmed {
+            return Ok(Some(write.raft_index));
+        }
+    }
+    Ok(None)
+}
+
+/// Searches `db`, which may have taken more writes since, for the last writes of the WAL `entries`.
+/// A write counts as applied if the earlier writes match the earlier revisions too.
+pub fn find_last_applied_write(
+    db: &IntactDb<'_>,
+    entries: &[EntryRef<'_>],
+) -> Result<Option<AppliedWrite>, Error> {
+    let writes = last_writes_newest_first(db, entries);
+
+    for MatchCandidate { write_position, revision } in find_match_candidates(db, &writes)? {
+        let this_and_earlier_writes = writes.get(write_position..).unwrap_or_default();
+        let wal_match = match_writes_backwards(
+            db,
+            revision,
+            EndRevision::FoundBySearch,
+            this_and_earlier_writes,
+        )?;
+        if wal_match == WalMatch::Confirmed {
+            let write = this_and_earlier_writes.first();
+            return Ok(write.map(|write| AppliedWrite { raft_index: write.raft_index, revision }));
+        }
+    }
+    Ok(None)
+}
+
+fn find_match_candidates(
+    db: &IntactDb<'_>,
+    writes_newest_first: &[WalWrite],
+) -> Result<BTreeSet<MatchCandidate>, Error> {
+    let put_keys = set_of(writes_newest_first.iter().flat_map(WalWrite::put_keys));
+    // Each later revision needs an entry, apart from the few that a forced start has discarded.
+    let discarded_entries =
+        if db.removed_members.is_empty() { 0 } else { MAX_ENTRIES_DISCARDED_BY_FORCED_START };
+    let max_applied_index = db.applied_index.saturating_add(discarded_entries);
+
+    let mut candidates = BTreeSet::new();
+    for item in db.raw_records() {
+        let record = Record::decode(&item?)?;
+        let is_first_of_transaction = record.key.revision.sub <= 0;
+        let may_match =
+            is_first_of_transaction && (record.key.tombstone || put_keys.contains(record.kv.key));
+        if !may_match {
+            continue;
+        }
+
+        let revision = record.key.revision.main;
+        let later_revisions = db.revision.abs_diff(revision);
+        // Any deletion explains many tombstones, so only the last write may start from one.
+        let writes_to_try = if record.key.tombstone { 1 } else { MAX_COMPARED_WRITES };
+        for (write_position, write) in writes_newest_first.iter().enumerate().take(writes_to_try) {
+            let Some(later_entries) = max_applied_index.checked_sub(write.raft_index) else {
+                continue;
+            };
+            if later_revisions <= later_entries && write.may_have_produced(db, &record) {
+                candidates.insert(MatchCandidate { write_position, revision });
+            }
+        }
+
+        while candidates.len() > MAX_COMPARED_WRITES {
+            candidates.pop_last();
+        }
+    }
+    Ok(candidates)
+}

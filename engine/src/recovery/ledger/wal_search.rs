@@ -1,0 +1,113 @@
+//! Proves that the recovered data has applied a WAL, by finding its writes among the revisions.
+
+use super::{
+    log_entries::{LogEntries, entries_after, entry_at},
+    proof::{ContainedWal, ContainmentProof},
+    reason::WalEvidence,
+    requests::highest_revision_seen_by_clients,
+    wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
+};
+use crate::keyspace::mvcc::Error;
+
+impl ContainmentProof<'_, '_> {
+    /// Finds the WALs in which the recovered data ends. They are copies of its raft log.
+    pub fn record_wals_with_last_recovered_entry(&mut self) -> Result<(), Error> {
+        let applied_index = self.recovered_db.applied_index;
+        for input in self.inputs {
+            let Some(wal) = &input.wal else { continue };
+            let is_already_recorded = self
+                .contained_wal_of(input.input_index)
+                .is_some_and(|contained| contained.last_index >= applied_index);
+
+            if !is_already_recorded && self.is_last_recovered_entry_in(wal)? {
+                let contained =
+                    ContainedWal::in_same_raft_log(applied_index, WalEvidence::WritesAreRevisions);
+                self.record_contained_wal(input.input_index, contained);
+            }
+        }
+        Ok(())
+    }
+
+    fn is_last_recovered_entry_in(&self, wal: &LogEntries<'_>) -> Result<bool, Error> {
+        let applied_index = self.recovered_db.applied_index;
+        let Some(entry) = entry_at(&wal.entries, applied_index) else { return Ok(false) };
+        let has_same_term = self.recovered_db.term.is_none_or(|term| term == entry.term);
+        if !has_same_term || !self.may_be_copy_of_recovered_log(wal, applied_index) {
+            return Ok(false);
+        }
+
+        let wal_match = match_wal_with_db(
+            self.recovered_db,
+            self.recovered_db.revision,
+            wal.up_to(applied_index),
+        )?;
+        Ok(wal_match == WalMatch::Confirmed)
+    }
+
+    /// Looks for the last writes of `wal`, whose db is lost, among the revisions of the recovered
+    /// data. If they are there in the same order, the recovered data has applied that WAL, and the
+    /// result says up to which entry.
+    pub fn prove_by_matching_writes(
+        &self,
+        wal: &LogEntries<'_>,
+    ) -> Result<Option<ContainedWal>, Error> {
+        let recovered_db = self.recovered_db;
+        // A client can repeat the values of the backup, so the WAL of a restored cluster needs data
+        // from after a restore.
+        if wal.restore_index.is_some() && !recovered_db.is_known_to_be_restored() {
+            return Ok(None);
+        }
+
+        let entries = wal.up_to(recovered_db.applied_index);
+        let Some(last_entry) = entries.last() else { return Ok(None) };
+        let Some(matched_write) = find_last_applied_write(recovered_db, entries)? else {
+            return Ok(None);
+        };
+
+        // A match among partly compacted revisions is weak. Reject it if clients of this WAL named
+        // a higher revision than the recovered data has.
+        let is_weak_match = matched_write.revision <= recovered_db.compact_revision;
+        if is_weak_match
+            && wal.last_known_index <= recovered_db.applied_index
+            && highest_revision_seen_by_clients(wal) > recovered_db.revision
+        {
+            return Ok(None);
+        }
+
+        // The later entries may have made no revision, or a compaction may have removed it.
+        let later_entries = entries_after(entries, matched_write.raft_index);
+        // Removed members may mean a forced start of a new cluster, which drops uncommitted
+        // entries.
+        let may_be_discarded =
+            !recovered_db.removed_members.is_empty() && last_entry.index > wal.commit_index;
+        let has_applied_later_entries = self
+            .may_have_applied(later_entries, matched_write.revision)?
+            && !may_be_discarded
+            && self.may_be_copy_of_recovered_log(wal, last_entry.index);
+
+        let last_index =
+            if has_applied_later_entries { last_entry.index } else { matched_write.raft_index };
+        let is_same_raft_log = self.may_be_copy_of_recovered_log(wal, last_index);
+        Ok(Some(ContainedWal {
+            last_index,
+            is_same_raft_log,
+            evidence: WalEvidence::WritesAreRevisions,
+        }))
+    }
+
+    /// Whether `wal` can be a copy of the recovered data's own raft log up to the entry `index`: no
+    /// entry conflicts, the recovered data lists its member, and its term is not later than the
+    /// recovered data's.
+    fn may_be_copy_of_recovered_log(&self, wal: &LogEntries<'_>, index: u64) -> bool {
+        let has_conflict =
+            self.first_conflict_after(wal, 0).is_some_and(|conflict| conflict.index <= index);
+        let is_from_unknown_member =
+            wal.owner.is_some_and(|owner| !self.recovered_db.members.contains(&owner));
+
+        let wal_term = wal.up_to(index).last().map(|entry| entry.term);
+        let has_later_term =
+            self.recovered_db.term.is_some_and(|recovered_term| wal_term > Some(recovered_term));
+
+        !has_conflict && !is_from_unknown_member && !has_later_term
+    }
+}
