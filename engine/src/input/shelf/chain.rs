@@ -1,6 +1,8 @@
-//! The chains of gardener's etcd-backup-restore: a full snapshot, and the deltas up to the revision of the next one.
+//! The chains of gardener's etcd-backup-restore: a full snapshot, and the deltas up to the revision
+//! of the next one.
 //!
-//! Only the names say which files belong together. Source: `pkg/snapstore/snapshot.go` of that program.
+//! Only the names say which files belong together. Source: `pkg/snapstore/snapshot.go` of that
+//! program.
 
 use std::{collections::BTreeSet, ops::RangeInclusive, path::Path};
 
@@ -21,25 +23,30 @@ pub(crate) struct Link {
 
 impl Link {
     pub fn of(path: &Path) -> Option<Self> {
+        const KNOWN_EXTENSIONS: [&str; 9] =
+            ["", "gz", "zlib", "Z", "final", "zst", "xz", "bz2", "age"];
+
         let name = path.file_name()?.to_str()?;
-        let (stem, suffixes) = name.split_once('.').unwrap_or((name, ""));
-        let is_known = |suffix| {
-            matches!(suffix, "" | "gz" | "zlib" | "Z" | "final" | "zst" | "xz" | "bz2" | "age")
-        };
-        let [kind @ ("Full" | "Incr"), first, last, created] =
-            stem.split('-').collect::<Vec<_>>()[..]
+        let (stem, extensions) = name.split_once('.').unwrap_or((name, ""));
+        if !extensions.split('.').all(|extension| KNOWN_EXTENSIONS.contains(&extension)) {
+            return None;
+        }
+
+        let fields = Vec::from_iter(stem.split('-'));
+        let [kind @ ("Full" | "Incr"), first_revision, last_revision, unix_time] = fields[..]
         else {
             return None;
         };
         Some(Self {
-            first: first.parse().ok().filter(|_| suffixes.split('.').all(is_known))?,
-            created: created.parse().ok()?,
-            last: last.parse().ok()?,
+            created: unix_time.parse().ok()?,
+            last: last_revision.parse().ok()?,
             is_full: kind == "Full",
+            first: first_revision.parse().ok()?,
         })
     }
 
-    /// The file whose chunks lie in the folder `dir`. The uploads to Google Cloud Storage and Swift leave such folders.
+    /// The file whose chunks lie in the folder `dir`. The uploads to Google Cloud Storage and Swift
+    /// leave such folders.
     pub fn of_chunks(dir: &Path) -> Option<Self> {
         let name = dir.file_name()?.to_str()?;
         Self::of(name.strip_suffix(".chunk").unwrap_or(name).as_ref())
@@ -52,7 +59,8 @@ pub(crate) struct Chain {
     pub full: Stored,
     /// The oldest first.
     pub deltas: Vec<Stored>,
-    /// The store had the state of the full snapshot by this time. A copy of the bucket does not change it.
+    /// The store had the state of the full snapshot by this time. A copy of the bucket does not
+    /// change it.
     pub time: Time,
     /// How often the revisions had gone back before it was written.
     pub history: usize,
@@ -65,67 +73,107 @@ impl Chain {
 
     /// The revisions that the names promise.
     pub fn revisions(&self) -> RangeInclusive<i64> {
-        let last = |file: &Stored| Link::of(&file.path).map_or(0, |link| link.last);
-        last(&self.full)..=last(self.deltas.last().unwrap_or(&self.full))
+        let last_file = self.deltas.last().unwrap_or(&self.full);
+        last_revision_by_name(&self.full)..=last_revision_by_name(last_file)
     }
 }
 
-type Linked<'f> = (Link, &'f Stored);
+pub(crate) fn last_revision_by_name(file: &Stored) -> i64 {
+    Link::of(&file.path).map_or(0, |name| name.last)
+}
 
-/// Returns the chains among `files` in the order of their last revisions, and the deltas that no full snapshot comes before.
+struct ChainFile<'f> {
+    name: Link,
+    stored: &'f Stored,
+}
+
+/// Returns the chains among `files` in the order of their last revisions, and the deltas that no
+/// full snapshot comes before.
 ///
-/// Times cannot order the files: the compactor stores an old state as a full snapshot while new deltas arrive.
+/// Times cannot order the files: the compactor stores an old state as a full snapshot while new
+/// deltas arrive.
 pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
-    let (mut all, mut orphans) = (Vec::new(), Vec::new());
-    for (history, mut links) in histories(files).into_iter().enumerate() {
-        links.shared_sort_by_key(|(link, _)| (link.last, link.is_full, link.created));
-        let (mut chains, mut deltas, mut seconds) = (Vec::new(), Vec::new(), i64::MAX);
-        for (link, file) in links.into_iter().rev() {
-            if !link.is_full {
-                deltas.push(file.clone());
-                continue;
+    let mut all_chains = Vec::new();
+    let mut orphaned_deltas = Vec::new();
+
+    for (timeline, mut timeline_files) in split_into_timelines(files).into_iter().enumerate() {
+        timeline_files
+            .shared_sort_by_key(|file| (file.name.last, file.name.is_full, file.name.created));
+
+        let mut chains_newest_first = Vec::new();
+        let mut later_deltas = Vec::new();
+        let mut earliest_snapshot_time = i64::MAX;
+        for file in timeline_files.into_iter().rev() {
+            if file.name.is_full {
+                earliest_snapshot_time = earliest_snapshot_time.min(file.name.created);
+                chains_newest_first.push(Chain {
+                    full: file.stored.clone(),
+                    deltas: later_deltas.drain(..).rev().collect(),
+                    time: Time::from_seconds(earliest_snapshot_time),
+                    history: timeline,
+                });
+            } else {
+                later_deltas.push(file.stored.clone());
             }
-            seconds = seconds.min(link.created);
-            let deltas = deltas.drain(..).rev().collect();
-            chains.push(Chain {
-                full: file.clone(),
-                deltas,
-                time: Time::from_seconds(seconds),
-                history,
-            });
         }
-        all.extend(chains.into_iter().rev());
-        orphans.extend(deltas.into_iter().rev());
+
+        all_chains.extend(chains_newest_first.into_iter().rev());
+        orphaned_deltas.extend(later_deltas.into_iter().rev());
     }
-    all.shared_sort_by_key(|chain| *chain.revisions().end());
-    (all, orphans)
+
+    all_chains.shared_sort_by_key(|chain| *chain.revisions().end());
+    (all_chains, orphaned_deltas)
 }
 
-/// Splits the files where the cluster was restored or emptied. Revisions repeat after that, and must not meet in one chain.
-fn histories(files: &[Stored]) -> Vec<Vec<Linked<'_>>> {
-    let mut links: Vec<Linked<'_>> =
-        files.iter().filter_map(|file| Some((Link::of(&file.path)?, file))).collect();
-    links.shared_sort_by_key(|(link, _)| *link);
-    let deltas = Vec::from_iter(links.iter().map(|(link, _)| *link).filter(|link| !link.is_full));
-    let (mut all, mut history, mut ends) = (Vec::new(), Vec::new(), BTreeSet::new());
-    for (link, file) in links {
-        let is_back =
-            |reached: &i64| match deltas.get(deltas.partition_point(|delta| *delta < link)) {
-                Some(next) => next.first <= *reached,
-                // The compactor's snapshot ends where a delta does.
-                None => !ends.contains(&link.last),
-            };
-        if link.is_full && ends.last().filter(|reached| **reached > link.last).is_some_and(is_back)
-        {
-            all.push(std::mem::take(&mut history));
-            ends.clear();
+/// Splits the files where the cluster was restored or emptied. Revisions repeat after that, and
+/// must not meet in one chain.
+fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
+    let mut oldest_first: Vec<_> = files
+        .iter()
+        .filter_map(|stored| Some(ChainFile { name: Link::of(&stored.path)?, stored }))
+        .collect();
+    oldest_first.shared_sort_by_key(|file| file.name);
+    let deltas =
+        Vec::from_iter(oldest_first.iter().map(|file| file.name).filter(|name| !name.is_full));
+
+    let mut timelines = Vec::new();
+    let mut current_timeline = Vec::new();
+    let mut boundary_revisions = BTreeSet::new();
+    for file in oldest_first {
+        if file.name.is_full && starts_new_timeline(file.name, &boundary_revisions, &deltas) {
+            timelines.push(std::mem::take(&mut current_timeline));
+            boundary_revisions.clear();
         }
-        ends.insert(link.last);
-        ends.extend((!link.is_full).then_some(link.first - 1));
-        history.push((link, file));
+
+        boundary_revisions.insert(file.name.last);
+        if !file.name.is_full {
+            boundary_revisions.insert(file.name.first - 1);
+        }
+        current_timeline.push(file);
     }
-    all.push(history);
-    all
+
+    timelines.push(current_timeline);
+    timelines
+}
+
+/// `boundary_revisions` are those at which a file of the current timeline ends, or after which a
+/// delta begins.
+fn starts_new_timeline(
+    full_snapshot: Link,
+    boundary_revisions: &BTreeSet<i64>,
+    deltas_oldest_first: &[Link],
+) -> bool {
+    let Some(&highest_revision) = boundary_revisions.last() else { return false };
+    if full_snapshot.last >= highest_revision {
+        return false;
+    }
+
+    let older_delta_count = deltas_oldest_first.partition_point(|delta| *delta < full_snapshot);
+    match deltas_oldest_first.get(older_delta_count) {
+        Some(next_delta) => next_delta.first <= highest_revision,
+        // The compactor's snapshot ends where a delta does.
+        None => !boundary_revisions.contains(&full_snapshot.last),
+    }
 }
 
 #[cfg(test)]
@@ -133,34 +181,38 @@ mod tests {
     use super::*;
 
     /// Groups files in the order of their times. `11` is a full snapshot, and `12-31` a delta.
-    fn grouped(written: &str) -> String {
-        let words = Vec::from_iter(written.split(' '));
-        let files = Vec::from_iter((0..).zip(&words).map(|(time, word)| {
-            let kind = if word.contains('-') { "Incr" } else { "Full-0" };
-            Stored {
-                path: format!("{kind}-{word}-{time}").into(),
-                bytes: time,
-                modified: Time::from_seconds(0),
-            }
-        }));
-        let shown = |chain: &Chain| {
-            Vec::from_iter(chain.files().map(|file| words[file.bytes as usize])).join(" ")
+    fn chains_of(revisions_in_time_order: &str) -> String {
+        let revision_ranges = Vec::from_iter(revisions_in_time_order.split(' '));
+        let mut files = Vec::new();
+        for (time, revisions) in revision_ranges.iter().enumerate() {
+            let kind = if revisions.contains('-') { "Incr" } else { "Full-0" };
+            let path = format!("{kind}-{revisions}-{time}").into();
+            files.push(Stored { path, bytes: 0, modified: Time::from_seconds(0) });
+        }
+
+        let (chains, _orphaned_deltas) = chains(&files);
+
+        let revisions_of = |file: &Stored| {
+            let time = Link::of(&file.path).unwrap().created;
+            revision_ranges[time as usize]
         };
-        Vec::from_iter(chains(&files).0.iter().map(shown)).join(", ")
+        let format_chain =
+            |chain: &Chain| Vec::from_iter(chain.files().map(revisions_of)).join(" ");
+        Vec::from_iter(chains.iter().map(format_chain)).join(", ")
     }
 
     #[test]
     fn a_late_full_snapshot_takes_the_deltas_after_its_revision() {
-        assert_eq!(grouped("11 12-31 32-51 31"), "11 12-31, 31 32-51");
-        assert_eq!(grouped("11 12-31 32-51 31 52-60"), "11 12-31, 31 32-51 52-60");
-        assert_eq!(grouped("11 12-31 40 41-50 31"), "11 12-31, 31, 40 41-50");
-        assert_eq!(grouped("32-51 31"), "31 32-51");
+        assert_eq!(chains_of("11 12-31 32-51 31"), "11 12-31, 31 32-51");
+        assert_eq!(chains_of("11 12-31 32-51 31 52-60"), "11 12-31, 31 32-51 52-60");
+        assert_eq!(chains_of("11 12-31 40 41-50 31"), "11 12-31, 31, 40 41-50");
+        assert_eq!(chains_of("32-51 31"), "31 32-51");
     }
 
     #[test]
     fn the_deltas_of_two_histories_never_meet() {
-        assert_eq!(grouped("11 12-31 32-51 31 32-40"), "31 32-40, 11 12-31 32-51");
-        assert_eq!(grouped("11 12-31 1 2-20 21-90"), "11 12-31, 1 2-20 21-90");
-        assert_eq!(grouped("11 12-31 32-51 20"), "20, 11 12-31 32-51");
+        assert_eq!(chains_of("11 12-31 32-51 31 32-40"), "31 32-40, 11 12-31 32-51");
+        assert_eq!(chains_of("11 12-31 1 2-20 21-90"), "11 12-31, 1 2-20 21-90");
+        assert_eq!(chains_of("11 12-31 32-51 20"), "20, 11 12-31 32-51");
     }
 }

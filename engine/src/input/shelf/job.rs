@@ -8,119 +8,182 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 
-use super::{Link, Name, names::is_month_or_weekday, path_before_keeping, shape};
+use super::{Link, Name, dates::is_month_or_weekday, path_before_keeping, shape};
 use crate::input::archive::has_packed_extension;
 
-/// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart, unless it is a part of a date.
+/// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
+/// unless it is a part of a date.
 pub(crate) fn job(path: &Path) -> PathBuf {
     if let Some(original) = path_before_keeping(path) {
         return job(&original);
     }
 
-    let folders =
-        Vec::from_iter(path.parent().into_iter().flatten().map(|it| it.to_string_lossy()));
-    let (mut job, mut is_in_date) = (PathBuf::new(), false);
-    for (at, name) in folders.iter().enumerate() {
-        let is_number = name.rsplit('=').next().is_some_and(|it| {
-            it.bytes().all(|byte| byte.is_ascii_digit() || b"-_:".contains(&byte))
+    let dir_names =
+        Vec::from_iter(path.parent().into_iter().flatten().map(|name| name.to_string_lossy()));
+    let mut dir_pattern = PathBuf::new();
+    let mut is_part_of_date = false;
+    for (depth, dir_name) in dir_names.iter().enumerate() {
+        let subdir_name = dir_names.get(depth + 1).map_or("", |name| name);
+        let continues_date = is_part_of_date && has_numeric_value(dir_name);
+        is_part_of_date = continues_date || is_dated_directory(dir_name, subdir_name);
+        dir_pattern.push(if is_part_of_date {
+            name_pattern(dir_name)
+        } else {
+            dir_name.to_string()
         });
-        is_in_date =
-            is_in_date && is_number || is_dated(name, folders.get(at + 1).map_or("", |it| it));
-        job.push(if is_in_date { pattern(name) } else { name.to_string() });
     }
-    job.join(match () {
-        () if Name::of(path).is_some() => Name::PATTERN.to_owned(),
-        () if Link::of(path).is_some() => "Full-#".to_owned(),
-        () => pattern(&path.file_name().unwrap_or_default().to_string_lossy()),
-    })
+
+    let file_pattern = if Name::of(path).is_some() {
+        Name::PATTERN.to_owned()
+    } else if Link::of(path).is_some() {
+        "Full-#".to_owned()
+    } else {
+        name_pattern(&path.file_name().unwrap_or_default().to_string_lossy())
+    };
+    dir_pattern.join(file_pattern)
 }
 
-/// What a job's names have in common. Unlike [`shape`], it keeps every number that may tell two clusters apart: one job too many
-/// raises an alarm, but one too few hides a dead cluster.
-fn pattern(mut name: &str) -> String {
-    // Scripts compress and rotate older backups.
-    while let Some((stem, _)) =
-        name.rsplit_once('.').filter(|_| has_packed_extension(name.as_ref()) || is_rotated(name))
+/// As in `11`, `04:30` and `day=29`.
+fn has_numeric_value(dir_name: &str) -> bool {
+    let value = dir_name.rsplit_once('=').map_or(dir_name, |(_key, value)| value);
+    value.bytes().all(|byte| byte.is_ascii_digit() || b"-_:".contains(&byte))
+}
+
+/// What a job's names have in common. Unlike [`shape`], it keeps every number that may tell two
+/// clusters apart: one job too many raises an alarm, but one too few hides a dead cluster.
+fn name_pattern(name: &str) -> String {
+    let name = strip_compression_and_rotation(name);
+    let words = Vec::from_iter(name.split_inclusive(is_separator));
+    let Some(date_start) = (0..words.len()).find(|start| words_start_with_date(&words[*start..]))
+    else {
+        return shape(name.as_ref());
+    };
+    let (before_date, from_date) = words.split_at(date_start);
+
+    let mut pattern = String::new();
+    for word in before_date {
+        pattern += if is_month_or_weekday(without_separator(word)) { "#" } else { word };
+    }
+
+    // The first word belongs to the date, even if it begins with a letter.
+    let date_len = 1 + from_date.iter().skip(1).take_while(|word| !is_label(word)).count();
+    let (date, after_date) = from_date.split_at(date_len);
+    match after_date.iter().rposition(|word| is_short_number(word)) {
+        Some(last_short_number) => {
+            let (cluster_label, suffix) = after_date.split_at(last_short_number + 1);
+            pattern
+                + &mask_varying_words(date)
+                + &cluster_label.concat()
+                + &mask_varying_words(suffix)
+        }
+        None => pattern + &mask_varying_words(from_date),
+    }
+}
+
+/// Scripts compress and rotate older backups.
+fn strip_compression_and_rotation(mut name: &str) -> &str {
+    while let Some((stem, _extension)) = name.rsplit_once('.')
+        && (has_packed_extension(name.as_ref()) || has_rotation_suffix(name))
     {
         name = stem;
     }
-    let words = Vec::from_iter(name.split_inclusive(|c: char| !c.is_ascii_alphanumeric()));
-    let text =
-        |from: usize, to: usize| words.get(from..to.min(words.len())).unwrap_or_default().concat();
-    let bare = |at: usize| {
-        text(at, at + 1).trim_end_matches(|c: char| !c.is_ascii_alphanumeric()).to_owned()
-    };
-    let begins_date = |at: &usize| {
-        bare(*at).contains(|c: char| c.is_ascii_digit())
-            && starts_with_date(&numbers(&text(*at, at + 3)))
-    };
-    let Some(date) = (0..words.len()).find(begins_date) else { return shape(name.as_ref()) };
-    let is_label = |word: String| {
-        word.starts_with(char::is_alphabetic)
-            && !is_month_or_weekday(&word)
-            && !["at", "rev"].contains(&word.as_str())
-    };
-    let label = (date + 1..words.len()).find(|at| is_label(bare(*at))).unwrap_or(words.len());
-    let is_short = |word: String| word.len() <= 3 && word.parse::<u16>().is_ok();
-    let head =
-        String::from_iter((0..date).map(|at| {
-            if is_month_or_weekday(&bare(at)) { "#".to_owned() } else { text(at, at + 1) }
-        }));
-    // The number of a week is no part of a word.
-    let varying = |from: usize, to: usize| shape(text(from, to).replace("-W", "W").as_ref());
-    match (label..words.len()).rfind(|at| is_short(bare(*at))) {
-        Some(last) => {
-            head + &varying(date, label) + &text(label, last + 1) + &varying(last + 1, words.len())
-        }
-        None => head + &varying(date, words.len()),
+    name
+}
+
+fn is_separator(character: char) -> bool {
+    !character.is_ascii_alphanumeric()
+}
+
+fn without_separator(word: &str) -> &str {
+    word.trim_end_matches(is_separator)
+}
+
+fn words_start_with_date(words: &[&str]) -> bool {
+    const MAX_WORDS_IN_DATE: usize = 3;
+
+    let first_has_digit =
+        words.first().is_some_and(|word| word.contains(|c: char| c.is_ascii_digit()));
+    if !first_has_digit {
+        return false;
     }
+
+    let possible_date = String::from_iter(words.iter().copied().take(MAX_WORDS_IN_DATE));
+    numbers_start_with_date(&numbers_in(&possible_date))
+}
+
+fn is_label(word: &str) -> bool {
+    let word = without_separator(word);
+    word.starts_with(char::is_alphabetic)
+        && !is_month_or_weekday(word)
+        && !["at", "rev"].contains(&word)
+}
+
+fn is_short_number(word: &str) -> bool {
+    let word = without_separator(word);
+    word.len() <= 3 && word.parse::<u16>().is_ok()
+}
+
+fn mask_varying_words(words: &[&str]) -> String {
+    // The number of a week is no part of a word.
+    shape(words.concat().replace("-W", "W").as_ref())
 }
 
 /// As in `daily.0` and `night.db.1`, but not in an address.
-fn is_rotated(name: &str) -> bool {
-    name.rsplit_once('.').is_some_and(|(stem, end)| {
-        stem.ends_with(char::is_alphabetic) && end.len() <= 2 && end.parse::<u8>().is_ok()
-    })
+fn has_rotation_suffix(name: &str) -> bool {
+    let Some((stem, suffix)) = name.rsplit_once('.') else { return false };
+    stem.ends_with(char::is_alphabetic) && suffix.len() <= 2 && suffix.parse::<u8>().is_ok()
 }
 
-fn numbers(text: &str) -> Vec<&str> {
-    text.split(|c: char| !c.is_ascii_digit()).filter(|it| !it.is_empty()).collect()
+fn numbers_in(text: &str) -> Vec<&str> {
+    text.split(|c: char| !c.is_ascii_digit()).filter(|digits| !digits.is_empty()).collect()
 }
 
-fn starts_with_date(numbers: &[&str]) -> bool {
-    let is_year = |text: &str| text.len() == 4 && text.starts_with("20");
-    let is_up_to = |text: Option<&str>, most: u8| {
-        text.is_some_and(|it| {
-            it.len() == 2 && it.parse().is_ok_and(|it: u8| (1..=most).contains(&it))
-        })
-    };
-    let has_day = |text: &str, at: usize| {
-        is_up_to(text.get(at..at + 2), 12) && is_up_to(text.get(at + 2..at + 4), 31)
-    };
+fn numbers_start_with_date(numbers: &[&str]) -> bool {
+    let is_year = |number: &str| number.len() == 4 && number.starts_with("20");
+    let is_month_or_week = |number| is_two_digits_up_to(number, 53);
+    let is_day_or_month = |number| is_two_digits_up_to(number, 31);
+
     match *numbers {
-        [year, month_or_week, ..] if is_year(year) => is_up_to(Some(month_or_week), 53),
-        [day, month, year, ..] if is_year(year) && is_up_to(Some(day), 31) => {
-            is_up_to(Some(month), 31)
+        [year, second, ..] if is_year(year) => is_month_or_week(second),
+        [first, second, year, ..] if is_year(year) && is_day_or_month(first) => {
+            is_day_or_month(second)
         }
-        [stamp, ..] => match stamp.len() {
-            10 | 13 if stamp.starts_with('1') => true,
-            8 | 10 | 12 | 14 => stamp.starts_with("20") && has_day(stamp, 4),
-            _ => false,
-        },
+        [timestamp, ..] => is_unix_time(timestamp) || is_compact_date(timestamp),
         [] => false,
     }
 }
 
-/// Whether the `name` of a folder changes with the day. The month of its year may be the folder `below` it.
-fn is_dated(name: &str, below: &str) -> bool {
-    let own = numbers(name);
-    is_month_or_weekday(name)
-        || is_rotated(name)
-        || starts_with_date(&[name.trim_start_matches("year="), below.trim_start_matches("month=")])
-        || (0..own.len()).any(|at| own.get(at..).is_some_and(starts_with_date))
+fn is_two_digits_up_to(digits: &str, max: u8) -> bool {
+    digits.len() == 2 && digits.parse().is_ok_and(|number: u8| (1..=max).contains(&number))
 }
 
-/// One of several equal shares of the jobs on a shelf, written as `I/N`. A job keeps its shard when others come and go.
+/// In seconds or milliseconds.
+fn is_unix_time(digits: &str) -> bool {
+    matches!(digits.len(), 10 | 13) && digits.starts_with('1')
+}
+
+/// As in `20261228`, perhaps followed by the hour, the minute and the second.
+fn is_compact_date(digits: &str) -> bool {
+    matches!(digits.len(), 8 | 10 | 12 | 14)
+        && digits.starts_with("20")
+        && digits.get(4..6).is_some_and(|month| is_two_digits_up_to(month, 12))
+        && digits.get(6..8).is_some_and(|day| is_two_digits_up_to(day, 31))
+}
+
+/// Whether the name changes with the day. The month of its year may be the subdirectory.
+fn is_dated_directory(name: &str, subdir_name: &str) -> bool {
+    let year_and_month =
+        [name.trim_start_matches("year="), subdir_name.trim_start_matches("month=")];
+    let numbers = numbers_in(name);
+
+    is_month_or_weekday(name)
+        || has_rotation_suffix(name)
+        || numbers_start_with_date(&year_and_month)
+        || (0..numbers.len()).any(|start| numbers_start_with_date(&numbers[start..]))
+}
+
+/// One of several equal shares of the jobs on a shelf, written as `I/N`. A job keeps its shard when
+/// others come and go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Shard {
     index: u64,
@@ -128,11 +191,11 @@ pub struct Shard {
 }
 
 impl Shard {
-    pub(crate) fn has(self, job: &Path) -> bool {
+    pub(crate) fn has(self, series_pattern: &Path) -> bool {
         // Shards may run different releases, so this hash must never change.
         let mut hasher = SipHasher13::new();
-        for name in job {
-            hasher.write(name.as_encoded_bytes());
+        for component in series_pattern {
+            hasher.write(component.as_encoded_bytes());
             hasher.write(b"/");
         }
         hasher.finish() % self.count == self.index
@@ -143,11 +206,14 @@ impl FromStr for Shard {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let parse = |(index, count): (&str, &str)| {
-            Some(Self { index: index.parse().ok()?, count: count.parse().ok()? })
-        };
-        let shard = text.split_once('/').and_then(parse).filter(|it| it.index < it.count);
-        shard.ok_or("expected I/N with I less than N, such as 0/8 to 7/8")
+        if let Some((index, count)) = text.split_once('/')
+            && let Ok(index) = index.parse::<u64>()
+            && let Ok(count) = count.parse()
+            && index < count
+        {
+            return Ok(Self { index, count });
+        }
+        Err("expected I/N with I less than N, such as 0/8 to 7/8")
     }
 }
 
@@ -157,7 +223,7 @@ mod tests {
 
     #[test]
     fn dates_vary_within_a_job_and_the_numbers_of_clusters_do_not() {
-        for (one, other, is_same) in [
+        for (path, other_path, is_same_series) in [
             ("etcd-snapshot-n1-1795841060", "etcd-snapshot-n1-1795884260", true),
             ("etcd-2026-12-28_02-00.db", "etcd-2026-12-26_03-10.db.gz", true),
             ("etcd-backup-29930680-x7k2p.db", "etcd-backup-29932120-bbbbq.db", true),
@@ -172,12 +238,9 @@ mod tests {
             ("2026-12-28/cluster-1/s.db", "2026-12-28/cluster-2/s.db", false),
             ("c-11-2026-12-28.db", "c-12-2026-12-28.db", false),
         ] {
-            assert_eq!(
-                job(one.as_ref()) == job(other.as_ref()),
-                is_same,
-                "{one}: {:?}",
-                job(one.as_ref())
-            );
+            let pattern = job(path.as_ref());
+            let other_pattern = job(other_path.as_ref());
+            assert_eq!(pattern == other_pattern, is_same_series, "{path}: {pattern:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-const MARK: &str = ".kept-r";
+const KEPT_INFIX: &str = ".kept-r";
 
 /// Turns `last.db.zst` into `last.kept-r4711.db.zst`, and on the second `attempt` into
 /// `last.kept-r4711-2.db.zst`.
@@ -12,12 +12,12 @@ pub(crate) fn kept_path(backup: &Path, revision: i64, attempt: u32) -> PathBuf {
     let (stem, extension) = name.split_at(extension_start.unwrap_or(name.len()));
 
     let counter = if attempt > 1 { format!("-{attempt}") } else { String::new() };
-    backup.with_file_name(format!("{stem}{MARK}{revision}{counter}{extension}"))
+    backup.with_file_name(format!("{stem}{KEPT_INFIX}{revision}{counter}{extension}"))
 }
 
 /// The earlier path of a kept backup, or `None` for any other file.
 pub(crate) fn path_before_keeping(kept: &Path) -> Option<PathBuf> {
-    let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(MARK)?;
+    let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(KEPT_INFIX)?;
     let (numbers, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
 
     let is_kept = numbers.split('-').all(|number| number.parse::<u64>().is_ok());

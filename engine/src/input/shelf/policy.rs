@@ -6,7 +6,10 @@ use crate::base::time::Time;
 
 const HOUR: i64 = 3600;
 const DAY: i64 = 24 * HOUR;
-pub(super) const FUTURE: &str = "dated in the future";
+/// 1970 began on a Thursday.
+const DAYS_FROM_MONDAY_TO_EPOCH: i64 = 3;
+
+pub(super) const DATED_IN_FUTURE: &str = "dated in the future";
 
 /// Which backups to keep. A backup stays if any rule keeps it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -34,28 +37,50 @@ pub struct Age {
     hours: u32,
 }
 
+impl Age {
+    /// Parses one number with its unit, such as `3d`.
+    fn parse_component(component: &str) -> Option<Self> {
+        let (digits, unit) = component.split_at_checked(component.len().checked_sub(1)?)?;
+        let count = u32::from(digits.parse::<u16>().ok()?);
+
+        match unit {
+            "y" => Some(Self { months: 12 * count, hours: 0 }),
+            "m" => Some(Self { months: count, hours: 0 }),
+            "d" => Some(Self { months: 0, hours: 24 * count }),
+            "h" => Some(Self { months: 0, hours: count }),
+            _ => None,
+        }
+    }
+
+    fn checked_add(self, other: Self) -> Option<Self> {
+        Some(Self {
+            months: self.months.checked_add(other.months)?,
+            hours: self.hours.checked_add(other.hours)?,
+        })
+    }
+
+    fn subtract_from(self, time: Time) -> Time {
+        let hours = Duration::from_secs(u64::from(self.hours) * HOUR as u64);
+        time.minus_months(self.months).minus(hours)
+    }
+}
+
 impl FromStr for Age {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let add = |age: Self, part: &str| {
-            let (number, unit) = part.split_at_checked(part.len().checked_sub(1)?)?;
-            let number = u32::from(number.parse::<u16>().ok()?);
-            let (months, hours) = match unit {
-                "y" => (12 * number, 0),
-                "m" => (number, 0),
-                "d" => (0, 24 * number),
-                "h" => (0, number),
-                _ => return None,
-            };
-            Some(Self {
-                months: age.months.checked_add(months)?,
-                hours: age.hours.checked_add(hours)?,
-            })
-        };
-        let age = text.split_inclusive(char::is_alphabetic).try_fold(Self::default(), add);
-        age.filter(|_| !text.is_empty())
-            .ok_or("expected years, months, days and hours, such as 1y2m3d4h or 36h")
+        const SYNTAX_ERROR: &str =
+            "expected years, months, days and hours, such as 1y2m3d4h or 36h";
+        if text.is_empty() {
+            return Err(SYNTAX_ERROR);
+        }
+
+        let mut total = Self::default();
+        for component in text.split_inclusive(char::is_alphabetic) {
+            let age = Self::parse_component(component).ok_or(SYNTAX_ERROR)?;
+            total = total.checked_add(age).ok_or(SYNTAX_ERROR)?;
+        }
+        Ok(total)
     }
 }
 
@@ -65,7 +90,8 @@ impl Policy {
         *self == Self::default()
     }
 
-    /// Returns the names of the rules that keep each backup. `times` must be sorted, the newest first.
+    /// Returns the names of the rules that keep each backup. `times` must be sorted, the newest
+    /// first.
     pub fn reasons(&self, times: &[Time], now: Time) -> Vec<Vec<&'static str>> {
         let rules = [
             ("last", self.last),
@@ -75,37 +101,61 @@ impl Policy {
             ("monthly", self.monthly),
             ("yearly", self.yearly),
         ];
-        // A wrong clock must not push the real backups off the shelf, so backups from the future do not count.
-        let (future, past) = times.split_at(times.partition_point(|time| *time > now));
-        let mut reasons = vec![Vec::new(); past.len()];
-        for (name, mut left) in rules {
-            let mut last = None;
-            for ((number, time), reasons) in past.iter().enumerate().zip(&mut reasons) {
-                let period = period(name, *time).unwrap_or(number as i64);
-                // A rule that has places left also keeps the oldest backup.
-                if left > 0 && (last.replace(period) != Some(period) || number + 1 == past.len()) {
-                    reasons.push(name);
-                    left -= 1;
+
+        // A wrong clock must not push the real backups out, so backups from the future do not
+        // count.
+        let future_count = times.partition_point(|time| *time > now);
+        let past_times = &times[future_count..];
+        let mut past_reasons = vec![Vec::new(); past_times.len()];
+
+        for (rule, max_count) in rules {
+            for position in positions_kept_by_rule(rule, max_count, past_times) {
+                past_reasons[position].push(rule);
+            }
+        }
+
+        if let Some(newest) = past_times.first() {
+            let cutoff = self.within.subtract_from(*newest);
+            for (time, reasons) in past_times.iter().zip(&mut past_reasons) {
+                if *time > cutoff {
+                    reasons.push("within");
                 }
             }
         }
-        if let Some(newest) = past.first() {
-            let hours = Duration::from_secs(u64::from(self.within.hours) * HOUR as u64);
-            let since = newest.minus_months(self.within.months).minus(hours);
-            let within = past.iter().zip(&mut reasons).filter(|(time, _)| **time > since);
-            within.for_each(|(_, reasons)| reasons.push("within"));
-        }
-        future.iter().map(|_| vec![FUTURE]).chain(reasons).collect()
+
+        let mut reasons = vec![vec![DATED_IN_FUTURE]; future_count];
+        reasons.extend(past_reasons);
+        reasons
     }
 }
 
+fn positions_kept_by_rule(rule: &str, max_count: u64, times_newest_first: &[Time]) -> Vec<usize> {
+    let mut kept_positions = Vec::new();
+    let mut previous_period = None;
+
+    for (position, time) in times_newest_first.iter().enumerate() {
+        if kept_positions.len() as u64 >= max_count {
+            break;
+        }
+
+        let period = calendar_period(rule, *time);
+        let shares_period_with_newer = period.is_some() && period == previous_period;
+        // A rule that has places left also keeps the oldest backup.
+        let is_oldest = position + 1 == times_newest_first.len();
+        if !shares_period_with_newer || is_oldest {
+            kept_positions.push(position);
+        }
+        previous_period = period;
+    }
+    kept_positions
+}
+
 /// The number of the period that `time` lies in, if the `rule` goes by the calendar.
-pub(super) fn period(rule: &str, time: Time) -> Option<i64> {
+pub(super) fn calendar_period(rule: &str, time: Time) -> Option<i64> {
     Some(match rule {
         "hourly" => time.seconds().div_euclid(HOUR),
         "daily" => time.seconds().div_euclid(DAY),
-        // 1970 began on a Thursday.
-        "weekly" => (time.seconds().div_euclid(DAY) + 3).div_euclid(7),
+        "weekly" => (time.seconds().div_euclid(DAY) + DAYS_FROM_MONDAY_TO_EPOCH).div_euclid(7),
         "monthly" => time.month(),
         "yearly" => time.month().div_euclid(12),
         _ => return None,
@@ -128,31 +178,34 @@ mod tests {
         "2026-02-01T00:00:00Z",
     ];
 
-    fn kept(policy: Policy) -> Vec<usize> {
+    fn kept_positions(policy: Policy) -> Vec<usize> {
         let time = |text| Time::parse(text).unwrap();
         let reasons = policy.reasons(&TIMES.map(time), time("2027-01-01T00:00:00Z"));
-        (0..TIMES.len()).filter(|at| !reasons[*at].is_empty()).collect()
+        (0..TIMES.len()).filter(|position| !reasons[*position].is_empty()).collect()
     }
 
     #[test]
     fn each_rule_keeps_the_newest_backup_of_its_periods() {
-        let none = Policy::default();
-        assert_eq!(kept(Policy { last: 2, ..none }), [0, 1, 2]);
-        assert_eq!(kept(Policy { hourly: 2, ..none }), [0, 1, 3]);
-        assert_eq!(kept(Policy { daily: 3, ..none }), [0, 1, 4, 5]);
-        assert_eq!(kept(Policy { weekly: 3, ..none }), [0, 1, 4, 6]);
-        assert_eq!(kept(Policy { monthly: 2, last: 2, ..none }), [0, 1, 2, 5]);
-        assert_eq!(kept(Policy { yearly: 2, ..none }), [0, 1, 7]);
+        let no_rules = Policy::default();
+        assert_eq!(kept_positions(Policy { last: 2, ..no_rules }), [0, 1, 2]);
+        assert_eq!(kept_positions(Policy { hourly: 2, ..no_rules }), [0, 1, 3]);
+        assert_eq!(kept_positions(Policy { daily: 3, ..no_rules }), [0, 1, 4, 5]);
+        assert_eq!(kept_positions(Policy { weekly: 3, ..no_rules }), [0, 1, 4, 6]);
+        assert_eq!(kept_positions(Policy { monthly: 2, last: 2, ..no_rules }), [0, 1, 2, 5]);
+        assert_eq!(kept_positions(Policy { yearly: 2, ..no_rules }), [0, 1, 7]);
     }
 
     #[test]
     fn an_age_counts_from_the_newest_backup() {
-        let within = |age: &str| kept(Policy { within: age.parse().unwrap(), ..Policy::default() });
-        assert_eq!(within("1h"), [0, 1, 2]);
-        assert_eq!(within("1m"), [0, 1, 2, 3, 4, 5]);
-        assert_eq!(within("1m1h"), [0, 1, 2, 3, 4, 5, 6]);
-        for wrong in ["", "5", "d", "1w", "-1d", "1é", "99999999y"] {
-            assert!(wrong.parse::<Age>().is_err(), "{wrong}");
+        let kept_within = |age: &str| {
+            kept_positions(Policy { within: age.parse().unwrap(), ..Policy::default() })
+        };
+        assert_eq!(kept_within("1h"), [0, 1, 2]);
+        assert_eq!(kept_within("1m"), [0, 1, 2, 3, 4, 5]);
+        assert_eq!(kept_within("1m1h"), [0, 1, 2, 3, 4, 5, 6]);
+
+        for invalid in ["", "5", "d", "1w", "-1d", "1é", "99999999y"] {
+            assert!(invalid.parse::<Age>().is_err(), "{invalid}");
         }
     }
 }

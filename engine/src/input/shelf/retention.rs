@@ -1,14 +1,16 @@
 //! Plans which backups of one cluster stay. It reads no file and no clock.
 //!
-//! A later backup is not always a better one, so the plan corrects what [`Policy`] decides by times alone.
+//! A later backup is not always a better one, so the plan corrects what [`Policy`] decides by times
+//! alone.
 
-use std::time::Duration;
+use std::{cmp::Reverse, time::Duration};
 
-use super::policy::{FUTURE, Policy, period};
+use super::policy::{DATED_IN_FUTURE, Policy, calendar_period};
 use crate::base::collections::SharedSort;
 use crate::base::{ids::MemberId, time::Time};
 
-/// Runs that begin so close together may see their revisions in any order: members lag, and clocks differ.
+/// Runs that begin so close together may see their revisions in any order: members lag, and clocks
+/// differ.
 pub(crate) const OVERLAP: Duration = Duration::from_secs(300);
 
 /// What the plan knows of a backup.
@@ -26,129 +28,242 @@ pub(crate) struct Candidate {
     pub is_new: bool,
 }
 
-/// A candidate with its position.
-type Placed = (usize, Candidate);
+impl Candidate {
+    fn exemption_from_rules(&self, now: Time) -> Option<&'static str> {
+        self.excluded.or((self.time > now).then_some(DATED_IN_FUTURE))
+    }
+
+    fn is_writer_clock_ahead(&self) -> bool {
+        self.time > self.stored.plus(OVERLAP)
+    }
+}
+
+#[derive(Clone, Copy)]
+struct ListedBackup {
+    /// Among the candidates, of which the newest has the position 0.
+    position: usize,
+    backup: Candidate,
+}
+
+impl ListedBackup {
+    fn is_newer_than(&self, other: &Self) -> bool {
+        self.position < other.position
+    }
+}
+
+/// The two backups between which the revision went backwards.
+struct RevisionDrop<'b> {
+    before: &'b ListedBackup,
+    after: &'b ListedBackup,
+}
+
+impl RevisionDrop<'_> {
+    fn precedes(&self, listed: &ListedBackup) -> bool {
+        if !self.after.is_newer_than(listed) {
+            return true;
+        }
+
+        // A backup between the two sides belongs to the later one, unless the revision dropped from
+        // it too.
+        listed.is_newer_than(self.before) && !has_fallen(&listed.backup, &self.after.backup)
+    }
+}
+
+struct RevisionHistory<'b> {
+    drops: Vec<RevisionDrop<'b>>,
+    /// The backup with the highest revision since the last drop.
+    last_peak: Option<&'b ListedBackup>,
+}
+
+/// Of the backups in one period, the greatest is the best.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct BackupRank {
+    preceding_drops: usize,
+    revision: Option<i64>,
+}
+
+impl<'b> RevisionHistory<'b> {
+    fn trace(oldest_first: impl Iterator<Item = &'b ListedBackup>) -> Self {
+        let mut drops = Vec::new();
+        let mut last_peak: Option<&ListedBackup> = None;
+
+        for next in oldest_first.filter(|listed| listed.backup.revision.is_some()) {
+            let Some(peak) = last_peak else {
+                last_peak = Some(next);
+                continue;
+            };
+
+            // Of two equal states, the one that the rules prefer stays.
+            let wins_tie = next.backup.revision == peak.backup.revision && next.is_newer_than(peak);
+            if has_fallen(&peak.backup, &next.backup) {
+                drops.push(RevisionDrop { before: peak, after: next });
+                last_peak = Some(next);
+            } else if next.backup.revision > peak.backup.revision || wins_tie {
+                last_peak = Some(next);
+            }
+        }
+        Self { drops, last_peak }
+    }
+
+    /// Of equally good backups, returns the newest.
+    fn best_backup(
+        &self,
+        newest_first: impl DoubleEndedIterator<Item = &'b ListedBackup>,
+    ) -> Option<&'b ListedBackup> {
+        newest_first.rev().max_by_key(|listed| BackupRank {
+            preceding_drops: self.drops.iter().filter(|drop| drop.precedes(listed)).count(),
+            revision: listed.backup.revision,
+        })
+    }
+}
 
 #[derive(Debug)]
 pub(crate) struct Plan {
     /// Why each candidate stays. One without a reason goes.
     pub reasons: Vec<Vec<&'static str>>,
-    /// The positions of the backups before and after each fall of the revision.
+    /// The positions of the backups before and after each drop of the revision.
     pub falls: Vec<(usize, usize)>,
 }
 
 impl Plan {
-    /// `candidates` are sorted by time and revision, the newest first. All writers must break ties alike, or each removes the
-    /// backup of the other.
+    /// `candidates` are sorted by time and revision, the newest first. All writers must break ties
+    /// alike, or each removes the backup of the other.
     pub fn new(candidates: &[Candidate], policy: &Policy, now: Time) -> Self {
-        let reason = |one: &Candidate| one.excluded.or((one.time > now).then_some(FUTURE));
-        let reasons = candidates.iter().map(|one| Vec::from_iter(reason(one))).collect();
+        let reasons = candidates
+            .iter()
+            .map(|backup| Vec::from_iter(backup.exemption_from_rules(now)))
+            .collect();
         let mut plan = Self { reasons, falls: Vec::new() };
-        let all = || candidates.iter().copied().enumerate();
-        let counted = Vec::from_iter(all().filter(|(_, one)| reason(one).is_none()));
-        plan.apply(policy, &counted, now);
-        // A writer whose clock is ahead must not use up the periods of the others.
-        let mut timely = counted.clone();
-        timely.retain(|(_, one)| one.time <= one.stored.plus(OVERLAP));
-        if timely.len() < counted.len() {
-            plan.apply(policy, &timely, now);
-        }
-        all().filter(|(_, one)| one.is_new).for_each(|(at, _)| plan.keep(at, "new"));
-        // An old snapshot that was compressed only lately has a late time.
-        plan.rescue(counted.iter().rev().max_by_key(|(_, one)| one.revision), "highest revision");
-        plan.rescue(
-            counted.iter().find(|(_, one)| one.has_node_files),
-            "newest with certificates and configuration",
-        );
 
-        // A wrong clock can hide a fall, which the order of arrival still shows.
-        let mut arrived = Vec::from_iter(all().rev().filter(|(_, one)| one.excluded.is_none()));
-        arrived.shared_sort_by_key(|(_, one)| one.stored);
-        arrived.iter_mut().for_each(|(_, one)| one.time = one.time.min(one.stored));
-        for (falls, peak) in [falls(counted.iter().rev()), falls(arrived.iter())] {
-            // The next backup may show that this one has ended a history.
-            plan.rescue(peak, "highest revision");
-            plan.falls.extend(falls);
+        let all_backups: Vec<_> = candidates
+            .iter()
+            .enumerate()
+            .map(|(position, &backup)| ListedBackup { position, backup })
+            .collect();
+        let mut eligible = all_backups.clone();
+        eligible.retain(|listed| listed.backup.exemption_from_rules(now).is_none());
+        plan.apply_policy(policy, &eligible, now);
+
+        // A writer whose clock is ahead must not use up the periods of the others.
+        let mut plausibly_dated = eligible.clone();
+        plausibly_dated.retain(|listed| !listed.backup.is_writer_clock_ahead());
+        if plausibly_dated.len() < eligible.len() {
+            plan.apply_policy(policy, &plausibly_dated, now);
         }
-        plan.falls.shared_sort_by(|one, other| other.cmp(one));
-        plan.falls.dedup();
-        for (before, after) in plan.falls.clone() {
-            plan.keep(before, "last before the revision went backwards");
-            // Without it, no fall would be visible once the revision has caught up.
-            plan.keep(after, "first after the revision went backwards");
+
+        for listed in all_backups.iter().filter(|listed| listed.backup.is_new) {
+            plan.keep(listed.position, "new");
         }
+
+        // An old snapshot that was compressed only lately has a late time.
+        let with_highest_revision =
+            eligible.iter().rev().max_by_key(|listed| listed.backup.revision);
+        plan.ensure_kept(with_highest_revision, "highest revision");
+
+        let newest_with_node_files = eligible.iter().find(|listed| listed.backup.has_node_files);
+        plan.ensure_kept(newest_with_node_files, "newest with certificates and configuration");
+
+        // A wrong clock can hide a drop, which the order of arrival still shows.
+        plan.keep_around_revision_drops(&[
+            RevisionHistory::trace(eligible.iter().rev()),
+            RevisionHistory::trace(in_order_of_arrival(&all_backups).iter()),
+        ]);
         plan
     }
 
-    /// Gives the place of each period to its best backup, and keeps its best pair too.
-    fn apply(&mut self, policy: &Policy, backups: &[Placed], now: Time) {
-        let times = Vec::from_iter(backups.iter().map(|(_, one)| one.time));
-        let (falls, _) = falls(backups.iter().rev());
-        let rank = |(at, one): &&Placed| {
-            // A backup between the two sides of a fall belongs to the later one, unless the revision fell from it too.
-            let follows = |(before, after): &&(usize, usize)| {
-                let is_alike = |(other, it): &Placed| other == after && !has_fallen(one, it);
-                after >= at || (before > at && backups.iter().any(is_alike))
-            };
-            (falls.iter().filter(follows).count(), one.revision)
-        };
-        for ((at, one), rules) in backups.iter().zip(policy.reasons(&times, now)) {
+    /// Gives the place of each period to its best backup, and keeps its best one with node files
+    /// too.
+    fn apply_policy(&mut self, policy: &Policy, newest_first: &[ListedBackup], now: Time) {
+        let times = Vec::from_iter(newest_first.iter().map(|listed| listed.backup.time));
+        let history = RevisionHistory::trace(newest_first.iter().rev());
+
+        for (chosen_by_time, rules) in newest_first.iter().zip(policy.reasons(&times, now)) {
             for rule in rules {
-                let Some(own) = period(rule, one.time) else {
-                    self.keep(*at, rule);
+                let Some(period) = calendar_period(rule, chosen_by_time.backup.time) else {
+                    self.keep(chosen_by_time.position, rule);
                     continue;
                 };
-                let older = backups.iter().skip_while(|(other, _)| other < at);
-                let mut rivals =
-                    Vec::from_iter(older.take_while(|(_, it)| period(rule, it.time) == Some(own)));
-                rivals.reverse();
-                let best = rivals.iter().copied().max_by_key(rank);
+                let same_period: Vec<_> = newest_first
+                    .iter()
+                    .skip_while(|listed| listed.is_newer_than(chosen_by_time))
+                    .take_while(|listed| calendar_period(rule, listed.backup.time) == Some(period))
+                    .collect();
+
                 // An unknown revision is not a low one.
-                self.keep(best.filter(|_| one.revision.is_some()).map_or(*at, |it| it.0), rule);
-                rivals.retain(|(_, it)| it.has_node_files);
-                if let Some((pair, _)) = rivals.into_iter().max_by_key(rank) {
-                    self.keep(*pair, rule);
+                let best = if chosen_by_time.backup.revision.is_some() {
+                    history.best_backup(same_period.iter().copied()).unwrap_or(chosen_by_time)
+                } else {
+                    chosen_by_time
+                };
+                self.keep(best.position, rule);
+
+                let with_node_files =
+                    same_period.into_iter().filter(|listed| listed.backup.has_node_files);
+                if let Some(best_with_node_files) = history.best_backup(with_node_files) {
+                    self.keep(best_with_node_files.position, rule);
                 }
             }
         }
     }
 
-    fn keep(&mut self, at: usize, reason: &'static str) {
-        if let Some(reasons) = self.reasons.get_mut(at).filter(|it| !it.contains(&reason)) {
+    fn keep_around_revision_drops(&mut self, histories: &[RevisionHistory<'_>]) {
+        let mut drop_positions = Vec::new();
+        for history in histories {
+            // The next backup may show that this one has ended a timeline.
+            self.ensure_kept(history.last_peak, "highest revision");
+            for RevisionDrop { before, after } in &history.drops {
+                drop_positions.push((before.position, after.position));
+            }
+        }
+        drop_positions.shared_sort_by_key(|positions| Reverse(*positions));
+        drop_positions.dedup();
+
+        for &(before, after) in &drop_positions {
+            self.keep(before, "last before the revision went backwards");
+            // Without it, no drop would be visible once the revision has caught up.
+            self.keep(after, "first after the revision went backwards");
+        }
+        self.falls = drop_positions;
+    }
+
+    fn keep(&mut self, position: usize, reason: &'static str) {
+        if let Some(reasons) = self.reasons.get_mut(position)
+            && !reasons.contains(&reason)
+        {
             reasons.push(reason);
         }
     }
 
-    /// Keeps a backup that would go.
-    fn rescue(&mut self, one: Option<&Placed>, reason: &'static str) {
-        if let Some((at, _)) = one.filter(|it| self.reasons.get(it.0).is_some_and(Vec::is_empty)) {
-            self.keep(*at, reason);
+    fn ensure_kept(&mut self, listed: Option<&ListedBackup>, reason: &'static str) {
+        let Some(listed) = listed else { return };
+        let would_be_removed = self.reasons.get(listed.position).is_some_and(Vec::is_empty);
+        if would_be_removed {
+            self.keep(listed.position, reason);
         }
     }
 }
 
-/// Returns the falls among `backups`, which come oldest first, and the backup with the highest revision since the last fall.
-fn falls<'b>(
-    backups: impl Iterator<Item = &'b Placed>,
-) -> (Vec<(usize, usize)>, Option<&'b Placed>) {
-    let (mut falls, mut peak) = (Vec::new(), None::<&Placed>);
-    for next in backups.filter(|(_, one)| one.revision.is_some()) {
-        match peak {
-            Some((at, high)) if has_fallen(high, &next.1) => falls.push((*at, next.0)),
-            // Of two equal states, the one that the rules prefer stays.
-            Some((at, high)) if (high.revision, next.0) > (next.1.revision, *at) => continue,
-            _ => {}
-        }
-        peak = Some(next);
+/// Also dates each backup no later than its arrival.
+fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
+    let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
+    backups.retain(|listed| listed.backup.excluded.is_none());
+    backups.shared_sort_by_key(|listed| listed.backup.stored);
+
+    for ListedBackup { backup, .. } in &mut backups {
+        backup.time = backup.time.min(backup.stored);
     }
-    (falls, peak)
+    backups
 }
 
-/// Whether `next` has a lower revision than `high`, and the lag of a member does not explain that.
-pub(crate) fn has_fallen(high: &Candidate, next: &Candidate) -> bool {
-    let is_one_member = high.member.is_some() && high.member == next.member;
-    let overlap = if is_one_member { Duration::from_secs(1) } else { OVERLAP };
-    let is_halved = next.revision < high.revision.map(|revision| revision / 2);
-    next.revision < high.revision
-        && (next.time > high.time.plus(overlap) || (is_halved && next.time >= high.time))
+/// Whether `next` has a lower revision than `peak`, and the lag of a member does not explain that.
+pub(crate) fn has_fallen(peak: &Candidate, next: &Candidate) -> bool {
+    if next.revision >= peak.revision {
+        return false;
+    }
+
+    let is_same_member = peak.member.is_some() && peak.member == next.member;
+    let tolerated_lag = if is_same_member { Duration::from_secs(1) } else { OVERLAP };
+    let is_clearly_later = next.time > peak.time.plus(tolerated_lag);
+    let is_revision_halved = next.revision < peak.revision.map(|revision| revision / 2);
+    is_clearly_later || (is_revision_halved && next.time >= peak.time)
 }

@@ -37,15 +37,17 @@ impl State {
     /// # Errors
     /// If the file cannot be read or holds anything else. Such a file must not be replaced.
     pub fn read(path: &Path) -> Result<Self, IoError> {
-        let read = || {
+        let parse_file = || {
             if path.metadata()?.len() == 0 {
                 return Ok(Self::default());
             }
-            io::Result::Ok(serde_json::from_reader(io::BufReader::new(File::open(path)?))?)
+            let reader = io::BufReader::new(File::open(path)?);
+            io::Result::Ok(serde_json::from_reader(reader)?)
         };
-        match read() {
+
+        match parse_file() {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Self::default()),
-            read => read.map_err(IoError::at("read the state file", path)),
+            result => result.map_err(IoError::at("read the state file", path)),
         }
     }
 
@@ -53,10 +55,12 @@ impl State {
     pub fn note(&mut self, file: &Stored) -> &mut Note {
         let path = file.path.canonicalize().unwrap_or_else(|_| file.path.clone());
         // Object stores list times with fractions, and report them without.
-        let file = format!("{} bytes, {}", file.bytes, file.modified.whole());
+        let fingerprint = format!("{} bytes, {}", file.bytes, file.modified.whole());
+
         let note = self.backups.entry(path.display().to_string()).or_default();
-        if note.file != file {
-            *note = Note { file, ..Note::default() };
+        let is_new_or_replaced = note.file != fingerprint;
+        if is_new_or_replaced {
+            *note = Note { file: fingerprint, ..Note::default() };
         }
         note
     }

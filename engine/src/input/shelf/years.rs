@@ -1,8 +1,13 @@
-//! Seeded years of three nightly writers. Guards against a plan that removes the needed backup, or lets a folder grow in silence.
+//! Seeded years of three nightly writers. Guards against a plan that removes the needed backup, or
+//! lets a folder grow in silence.
 //!
-//! The judge knows what the plan does not: the true time of each backup, and the history of its cluster.
+//! The judge knows what the plan does not: the true time of each backup, and the history of its
+//! cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use fastrand::Rng;
 
@@ -12,159 +17,275 @@ use crate::base::time::Time;
 
 const DAY: i64 = 86_400;
 /// A Monday.
-const START: i64 = 20_003 * DAY;
+const FIRST_DAY: i64 = 20_003 * DAY;
+const BACKUP_TIME_OF_DAY: i64 = 7200;
+const WRITER_COUNT: usize = 3;
+const KEPT_DAYS: usize = 7;
+const KEPT_WEEKS: usize = 4;
 
 type Planner = fn(&[Candidate], &Policy, Time) -> Plan;
 
+/// Greater is better.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct ClusterState {
+    timeline: usize,
+    revision: i64,
+}
+
 #[derive(Clone, Copy, Debug)]
-struct Backup {
-    taken: i64,
-    dated: i64,
-    /// The history and the revision. Greater is better.
-    state: (u32, i64),
-    is_cut_off: bool,
-    has_tar: bool,
-    is_named: bool,
+struct SimulatedBackup {
+    true_time: i64,
+    writer_time: i64,
+    state: ClusterState,
+    is_from_partitioned_member: bool,
+    has_node_files: bool,
+    /// Whether a plan has pointed it out to the user.
+    was_reported: bool,
+}
+
+#[derive(Clone, Copy)]
+struct PartitionedMember {
+    writer: usize,
+    stale_state: ClusterState,
+}
+
+struct SimulatedCluster {
+    random: Rng,
+    has_wrong_clocks: bool,
+    saves_node_files: bool,
+    state: ClusterState,
+    clock_offsets: [i64; WRITER_COUNT],
+    partitioned: Option<PartitionedMember>,
+}
+
+impl SimulatedCluster {
+    fn new(seed: u64) -> Self {
+        let mut random = Rng::with_seed(seed);
+        Self {
+            has_wrong_clocks: random.bool(),
+            saves_node_files: random.bool(),
+            random,
+            state: ClusterState { timeline: 0, revision: 1000 },
+            clock_offsets: [0; WRITER_COUNT],
+            partitioned: None,
+        }
+    }
+
+    fn run_one_day_with_random_incident(&mut self) {
+        let ClusterState { timeline, revision } = self.state;
+        match self.random.u32(..300) {
+            0 => self.state = ClusterState { timeline: timeline + 1, revision: 1 },
+            1 => {
+                let restored_revision = self.random.i64(revision / 2..=revision);
+                self.state = ClusterState { timeline: timeline + 1, revision: restored_revision };
+            }
+            2..5 => {
+                let writer = self.random.usize(..WRITER_COUNT);
+                self.partitioned = Some(PartitionedMember { writer, stale_state: self.state });
+            }
+            5..8 if self.has_wrong_clocks => {
+                let offset_days = self.random.choice([-400, -20, -2, 2, 20, 400]).unwrap();
+                let offset = offset_days * DAY + self.random.i64(-7000..7000);
+                let writer = self.random.usize(..WRITER_COUNT - 1);
+                self.clock_offsets[writer] = offset;
+            }
+            8..70 => {
+                self.clock_offsets = [0; WRITER_COUNT];
+                self.partitioned = None;
+            }
+            _ => {}
+        }
+
+        self.state.revision += self.random.i64(30..200);
+    }
+
+    fn take_nightly_backups(&mut self, day: i64) -> Vec<SimulatedBackup> {
+        let mut writers = Vec::from_iter(0..WRITER_COUNT);
+        self.random.shuffle(&mut writers);
+
+        let mut backups = Vec::new();
+        let mut true_time = FIRST_DAY + day * DAY + BACKUP_TIME_OF_DAY;
+        for writer in writers {
+            true_time += self.random.i64(1..100);
+            let lag = self.random.i64(0..10);
+            let lagging_state = ClusterState { revision: self.state.revision - lag, ..self.state };
+            let partitioned = self.partitioned.filter(|member| member.writer == writer);
+
+            backups.push(SimulatedBackup {
+                true_time,
+                writer_time: true_time + self.clock_offsets[writer],
+                state: partitioned.map_or(lagging_state, |member| member.stale_state),
+                is_from_partitioned_member: partitioned.is_some(),
+                has_node_files: self.saves_node_files && self.random.bool(),
+                was_reported: false,
+            });
+        }
+        backups
+    }
 }
 
 #[derive(Default)]
-struct Year {
-    written: Vec<Backup>,
-    /// Positions in `written`.
-    folder: Vec<usize>,
-    /// The best healthy backup so far, and those with which a history has visibly ended.
-    best: Option<Backup>,
-    ends: Vec<Backup>,
+struct SimulatedDirectory {
+    ever_written: Vec<SimulatedBackup>,
+    retained: Vec<SimulatedBackup>,
+    best_healthy_state: Option<ClusterState>,
+    /// The states with which a timeline has visibly ended.
+    timeline_ends: Vec<ClusterState>,
     faults: BTreeSet<&'static str>,
 }
 
-impl Year {
-    fn live(seed: u64, planner: Planner) -> BTreeSet<&'static str> {
-        let (mut year, mut random) = (Self::default(), Rng::with_seed(seed));
-        let within = if seed % 2 == 1 { "3d" } else { "0d" }.parse().unwrap();
-        let policy = Policy { daily: 7, weekly: 4, within, ..Policy::default() };
-        let (has_wrong_clocks, has_tars) = (random.bool(), random.bool());
-        let (mut state, mut clocks, mut cut_off) = ((0, 1000), [0; 3], None);
-        for day in 0..365 {
-            match random.u32(..300) {
-                0 => state = (state.0 + 1, 1),
-                1 => state = (state.0 + 1, random.i64(state.1 / 2..=state.1)),
-                2..5 => cut_off = Some((random.usize(..3), state)),
-                5..8 if has_wrong_clocks => {
-                    let days = random.choice([-400, -20, -2, 2, 20, 400]).unwrap();
-                    clocks[random.usize(..2)] = days * DAY + random.i64(-7000..7000);
-                }
-                8..70 => (clocks, cut_off) = ([0; 3], None),
-                _ => {}
-            }
-            state.1 += random.i64(30..200);
-            let (mut writers, mut taken) = ([0, 1, 2], START + day * DAY + 7200);
-            random.shuffle(&mut writers);
-            for writer in writers {
-                taken += random.i64(1..100);
-                let stale = cut_off.filter(|it| it.0 == writer).map(|it| it.1);
-                let new = Backup {
-                    taken,
-                    dated: taken + clocks[writer],
-                    state: stale.unwrap_or((state.0, state.1 - random.i64(0..10))),
-                    is_cut_off: stale.is_some(),
-                    has_tar: has_tars && random.bool(),
-                    is_named: false,
-                };
-                year.note_end(new);
-                year.save(new, &policy, planner);
-            }
-            year.judge_losses(day);
-            year.judge_growth(day, has_wrong_clocks);
-        }
-        year.faults
-    }
+impl SimulatedDirectory {
+    fn save_and_prune(&mut self, new_backup: SimulatedBackup, policy: &Policy, planner: Planner) {
+        self.ever_written.push(new_backup);
+        self.retained.push(new_backup);
+        self.retained
+            .shared_sort_by_key(|backup| Reverse((backup.writer_time, backup.state.revision)));
 
-    fn save(&mut self, new: Backup, policy: &Policy, planner: Planner) {
-        self.folder.push(self.written.len());
-        self.written.push(new);
-        self.folder.shared_sort_by_key(|at| (-self.written[*at].dated, -self.written[*at].state.1));
-        let candidates = Vec::from_iter(self.present().map(|one| Candidate {
-            time: Time::from_seconds(one.dated),
-            stored: Time::from_seconds(one.taken),
-            revision: Some(one.state.1),
+        let candidates = Vec::from_iter(self.retained.iter().map(|backup| Candidate {
+            time: Time::from_seconds(backup.writer_time),
+            stored: Time::from_seconds(backup.true_time),
+            revision: Some(backup.state.revision),
             member: None,
-            excluded: one.is_cut_off.then_some("no leader"),
-            has_node_files: one.has_tar,
-            is_new: one.taken == new.taken,
+            excluded: backup.is_from_partitioned_member.then_some("no leader"),
+            has_node_files: backup.has_node_files,
+            is_new: backup.true_time == new_backup.true_time,
         }));
-        let plan = planner(&candidates, policy, Time::from_seconds(new.dated));
-        for (place, at) in self.folder.iter().enumerate() {
+        let plan = planner(&candidates, policy, Time::from_seconds(new_backup.writer_time));
+
+        for (position, backup) in self.retained.iter_mut().enumerate() {
+            let is_excluded = matches!(plan.reasons[position][..], ["no leader", ..]);
             // What a writer with a wrong clock calls the future excuses no growth.
-            let is_uncounted = matches!(plan.reasons[place][..], ["no leader", ..])
-                || self.written[*at].dated > new.taken;
-            self.written[*at].is_named |=
-                is_uncounted || plan.falls.iter().any(|it| it.0 == place || it.1 == place);
+            let is_dated_in_future = backup.writer_time > new_backup.true_time;
+            let is_at_revision_drop =
+                plan.falls.iter().any(|&(before, after)| before == position || after == position);
+            backup.was_reported |= is_excluded || is_dated_in_future || is_at_revision_drop;
         }
-        let mut reasons = plan.reasons.iter();
-        self.folder.retain(|_| !reasons.next().unwrap().is_empty());
+
+        let mut keep_reasons = plan.reasons.iter();
+        self.retained.retain(|_| !keep_reasons.next().unwrap().is_empty());
     }
 
-    fn present(&self) -> impl Iterator<Item = &Backup> {
-        self.folder.iter().map(|at| &self.written[*at])
-    }
-
-    /// A lower revision with an earlier date proves nothing: it may be an old backup that somebody has copied back.
-    fn note_end(&mut self, new: Backup) {
-        if new.is_cut_off || self.best.is_some_and(|best| best.state > new.state) {
+    /// A lower revision with an earlier date proves nothing: it may be an old backup that somebody
+    /// has copied back.
+    fn track_timeline_end(&mut self, new_backup: SimulatedBackup) {
+        if new_backup.is_from_partitioned_member || self.best_healthy_state > Some(new_backup.state)
+        {
             return;
         }
-        let end = self.best.replace(new);
-        self.ends.extend(end.filter(|end| end.state.1 > new.state.1 && new.dated >= new.taken));
+
+        let Some(previous_best) = self.best_healthy_state.replace(new_backup.state) else { return };
+        let is_backdated = new_backup.writer_time < new_backup.true_time;
+        if new_backup.state.revision < previous_best.revision && !is_backdated {
+            self.timeline_ends.push(previous_best);
+        }
     }
 
-    fn judge_losses(&mut self, today: i64) {
-        for (days, count) in [(1, 7), (7, 4)] {
-            for period in (0..=today / days).rev().take(count) {
-                let span = START + period * days * DAY..START + (period + 1) * days * DAY;
-                for (needs_tar, fault) in [(false, "lost the best"), (true, "lost a pair")] {
-                    let fits = |it: &&Backup| {
-                        span.contains(&it.dated) && !it.is_cut_off && (it.has_tar || !needs_tar)
-                    };
-                    let own = self.written.iter().skip((3 * period * days) as usize);
-                    let own = own.take(3 * days as usize).filter(|it| it.dated == it.taken);
-                    let best = own.filter(fits).map(|it| it.state).max();
-                    if self.present().filter(fits).map(|it| it.state).max() < best {
-                        self.faults.insert(fault);
-                    }
-                }
+    fn check_for_losses(&mut self, today: i64) {
+        for (days_per_period, kept_periods) in [(1, KEPT_DAYS), (7, KEPT_WEEKS)] {
+            for period in (0..=today / days_per_period).rev().take(kept_periods) {
+                self.check_best_of_period_is_retained(period * days_per_period, days_per_period);
             }
         }
-        let stays = |end: &Backup| {
-            self.present().any(|it| it.state == end.state && !it.is_cut_off && it.is_named)
+
+        let is_retained_and_reported = |state: &ClusterState| {
+            self.retained.iter().any(|backup| {
+                backup.state == *state && !backup.is_from_partitioned_member && backup.was_reported
+            })
         };
-        if !self.ends.iter().all(stays) {
+        if !self.timeline_ends.iter().all(is_retained_and_reported) {
             self.faults.insert("lost or did not name an end");
         }
     }
 
-    fn judge_growth(&mut self, today: i64, has_wrong_clocks: bool) {
-        let silent = self.present().filter(|it| !it.is_named);
-        let older = silent.filter(|it| it.taken < START + (today - 3) * DAY);
-        // Three more days and three more weeks, the oldest backup, and perhaps a pair beside each.
-        if older.count() > if self.present().any(|it| it.has_tar) { 14 } else { 7 } {
+    fn check_best_of_period_is_retained(&mut self, start_day: i64, day_count: i64) {
+        let start_time = FIRST_DAY + start_day * DAY;
+        let period = start_time..start_time + day_count * DAY;
+        let correctly_dated = self
+            .ever_written
+            .iter()
+            .skip(WRITER_COUNT * start_day as usize)
+            .take(WRITER_COUNT * day_count as usize)
+            .filter(|backup| backup.writer_time == backup.true_time);
+
+        for (needs_node_files, fault) in [(false, "lost the best"), (true, "lost a pair")] {
+            let qualifies = |backup: &&SimulatedBackup| {
+                period.contains(&backup.writer_time)
+                    && !backup.is_from_partitioned_member
+                    && (backup.has_node_files || !needs_node_files)
+            };
+            let best_written =
+                correctly_dated.clone().filter(qualifies).map(|backup| backup.state).max();
+            let best_retained =
+                self.retained.iter().filter(qualifies).map(|backup| backup.state).max();
+            if best_retained < best_written {
+                self.faults.insert(fault);
+            }
+        }
+    }
+
+    fn check_for_silent_growth(&mut self, today: i64) {
+        let three_days_ago = FIRST_DAY + (today - 3) * DAY;
+        let old_unreported_count = self
+            .retained
+            .iter()
+            .filter(|backup| !backup.was_reported && backup.true_time < three_days_ago)
+            .count();
+
+        // Three more days and three more weeks, the oldest backup, and perhaps one with node files
+        // beside each.
+        let has_node_files = self.retained.iter().any(|backup| backup.has_node_files);
+        let max_kept_by_policy = if has_node_files { 14 } else { 7 };
+        if old_unreported_count > max_kept_by_policy {
             self.faults.insert("grew in silence");
         }
-        let histories = self.best.map_or(0, |best| best.state.0) as usize;
-        let named = self.present().filter(|it| it.is_named && !it.is_cut_off).count();
-        if !has_wrong_clocks && named > 2 * histories {
+    }
+
+    fn check_for_false_alarms(&mut self) {
+        const REPORTS_PER_REVISION_DROP: usize = 2;
+
+        let ended_timelines = self.best_healthy_state.map_or(0, |state| state.timeline);
+        let reported_count = self
+            .retained
+            .iter()
+            .filter(|backup| backup.was_reported && !backup.is_from_partitioned_member)
+            .count();
+        if reported_count > REPORTS_PER_REVISION_DROP * ended_timelines {
             self.faults.insert("raised a false alarm");
         }
     }
 }
 
-/// The seeds that show each fault.
-fn faults(years: u64, planner: Planner) -> BTreeMap<&'static str, Vec<u64>> {
-    let mut all: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for seed in 0..years {
-        Year::live(seed, planner).into_iter().for_each(|it| all.entry(it).or_default().push(seed));
+fn faults_in_simulated_year(seed: u64, planner: Planner) -> BTreeSet<&'static str> {
+    let within = if seed % 2 == 1 { "3d" } else { "0d" }.parse().unwrap();
+    let policy =
+        Policy { daily: KEPT_DAYS as u64, weekly: KEPT_WEEKS as u64, within, ..Policy::default() };
+    let mut cluster = SimulatedCluster::new(seed);
+    let mut directory = SimulatedDirectory::default();
+
+    for day in 0..365 {
+        cluster.run_one_day_with_random_incident();
+        for backup in cluster.take_nightly_backups(day) {
+            directory.track_timeline_end(backup);
+            directory.save_and_prune(backup, &policy, planner);
+        }
+
+        directory.check_for_losses(day);
+        directory.check_for_silent_growth(day);
+        if !cluster.has_wrong_clocks {
+            directory.check_for_false_alarms();
+        }
     }
-    all
+    directory.faults
+}
+
+fn seeds_by_fault(year_count: u64, planner: Planner) -> BTreeMap<&'static str, Vec<u64>> {
+    let mut seeds: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for seed in 0..year_count {
+        for fault in faults_in_simulated_year(seed, planner) {
+            seeds.entry(fault).or_default().push(seed);
+        }
+    }
+    seeds
 }
 
 /// `ETCDSNAP_YEARS=1000` takes minutes without full optimisation.
@@ -172,23 +293,35 @@ fn faults(years: u64, planner: Planner) -> BTreeMap<&'static str, Vec<u64>> {
 fn seeded_years_keep_the_best_of_each_period_and_name_all_growth() {
     let years = std::env::var("ETCDSNAP_YEARS")
         .map_or(crate::sweep::sample_or(4, 40), |text| text.parse().unwrap());
-    assert_eq!(faults(years, Plan::new), BTreeMap::new());
+    assert_eq!(seeds_by_fault(years, Plan::new), BTreeMap::new());
+
     // In this year, a wrong clock dates a backup just before three runs that overlap.
-    assert_eq!(Year::live(137, Plan::new), BTreeSet::new());
+    assert_eq!(faults_in_simulated_year(137, Plan::new), BTreeSet::new());
+}
+
+/// The plan of release 35720b8.
+fn plan_by_times(backups: &[Candidate], policy: &Policy, now: Time) -> Plan {
+    let times = Vec::from_iter(backups.iter().map(|backup| backup.time));
+    let mut reasons = policy.reasons(&times, now);
+
+    let with_highest_revision =
+        (0..backups.len()).rev().max_by_key(|position| backups[*position].revision).unwrap();
+    reasons[with_highest_revision].push("highest");
+    let new_backup = backups.iter().position(|backup| backup.is_new).unwrap();
+    reasons[new_backup].push("new");
+
+    Plan { reasons, falls: Vec::new() }
 }
 
 #[test]
 fn the_judge_finds_the_faults_of_a_plan_that_goes_by_times() {
-    // The plan of release 35720b8.
-    let found = faults(20, |all, policy, now| {
-        let mut reasons = policy.reasons(&Vec::from_iter(all.iter().map(|it| it.time)), now);
-        reasons[(0..all.len()).rev().max_by_key(|at| all[*at].revision).unwrap()].push("highest");
-        reasons[all.iter().position(|it| it.is_new).unwrap()].push("new");
-        Plan { reasons, falls: Vec::new() }
-    });
+    let year_count = 20;
+    let faults = seeds_by_fault(year_count, plan_by_times);
     for fault in ["lost the best", "lost a pair", "lost or did not name an end"] {
-        assert!(found.contains_key(fault), "{found:?}");
+        assert!(faults.contains_key(fault), "{faults:?}");
     }
-    let hoarder: Planner = |all, policy, now| Plan::new(all, &Policy { daily: 30, ..*policy }, now);
-    assert!(faults(1, hoarder).contains_key("grew in silence"));
+
+    let keep_too_many: Planner =
+        |backups, policy, now| Plan::new(backups, &Policy { daily: 30, ..*policy }, now);
+    assert!(seeds_by_fault(1, keep_too_many).contains_key("grew in silence"));
 }

@@ -1,4 +1,5 @@
-//! The name that a snapshot gets on a shelf. It says enough to prune a backup that cannot be decrypted.
+//! The name that a snapshot gets in a backup directory. It says enough to prune a backup that
+//! cannot be decrypted.
 
 use std::{fmt, path::Path};
 
@@ -6,7 +7,8 @@ use serde::Serialize;
 
 use crate::base::{ids::ClusterId, time::Time};
 
-/// Why a sound backup may not have the state of its cluster. Its name says so, as in `…-r21.no-leader.db.zst`.
+/// Why an intact backup may not have the state of its cluster. Its name says so, as in
+/// `…-r21.no-leader.db.zst`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
 #[non_exhaustive]
@@ -31,7 +33,7 @@ impl Suspect {
         }
     }
 
-    fn mark(self) -> &'static str {
+    fn file_name_tag(self) -> &'static str {
         match self {
             Self::NoLeader => "no-leader.",
             Self::Corrupt => "corrupt.",
@@ -55,33 +57,44 @@ impl Name {
 
     /// Returns `None` unless the file has exactly such a name.
     pub fn of(path: &Path) -> Option<Self> {
-        let text = path.file_name()?.to_str()?;
-        let (time, rest) = text.strip_prefix("etcd-")?.split_once('-')?;
-        let (cluster, rest) = rest.split_once("-r")?;
+        let file_name = path.file_name()?.to_str()?;
+        let (timestamp, rest) = file_name.strip_prefix("etcd-")?.split_once('-')?;
+        let (cluster_id, rest) = rest.split_once("-r")?;
         let (revision, suffix) = rest.split_once('.')?;
-        let [year, month, to_hour, minute, second] =
-            [0..4, 4..6, 6..11, 11..13, 13..16].map(|part| time.get(part));
+
         let name = Self {
-            time: Time::parse(&format!(
-                "{}-{}-{}:{}:{}",
-                year?, month?, to_hour?, minute?, second?
-            ))?,
-            cluster: ClusterId(u64::from_str_radix(cluster, 16).ok()?),
+            time: parse_compact_timestamp(timestamp)?,
+            cluster: ClusterId(u64::from_str_radix(cluster_id, 16).ok()?),
             revision: revision.parse().ok()?,
             suspect: [Suspect::NoLeader, Suspect::Corrupt]
                 .into_iter()
-                .find(|it| suffix.starts_with(it.mark())),
+                .find(|suspect| suffix.starts_with(suspect.file_name_tag())),
             is_encrypted: suffix.ends_with(".age"),
         };
-        (name.to_string() == text).then_some(name)
+        let round_trips = name.to_string() == file_name;
+        round_trips.then_some(name)
     }
+}
+
+/// Parses a time such as `20261228T020000Z`.
+fn parse_compact_timestamp(timestamp: &str) -> Option<Time> {
+    let year = timestamp.get(0..4)?;
+    let month = timestamp.get(4..6)?;
+    let day_and_hour = timestamp.get(6..11)?;
+    let minute = timestamp.get(11..13)?;
+    let second_and_zone = timestamp.get(13..16)?;
+    Time::parse(&format!("{year}-{month}-{day_and_hour}:{minute}:{second_and_zone}"))
 }
 
 impl fmt::Display for Name {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = self.time.whole().to_string().replace(['-', ':'], "");
-        let age = if self.is_encrypted { ".age" } else { "" };
-        let mark = self.suspect.map_or("", Suspect::mark);
-        write!(f, "etcd-{time}-{:016x}-r{}.{mark}db.zst{age}", self.cluster.0, self.revision)
+        let encryption_suffix = if self.is_encrypted { ".age" } else { "" };
+        let tag = self.suspect.map_or("", Suspect::file_name_tag);
+        write!(
+            f,
+            "etcd-{time}-{:016x}-r{}.{tag}db.zst{encryption_suffix}",
+            self.cluster.0, self.revision
+        )
     }
 }

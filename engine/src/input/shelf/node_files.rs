@@ -2,21 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-const SUFFIX: &str = ".node.tar.zst.age";
+const NODE_FILES_SUFFIX: &str = ".node.tar.zst.age";
 
 /// Where the node files of `backup` lie, if it has any.
 pub(crate) fn node_files_of(backup: &Path) -> PathBuf {
     let mut path = backup.as_os_str().to_owned();
-    path.push(SUFFIX);
+    path.push(NODE_FILES_SUFFIX);
     path.into()
 }
 
 /// Whether `path` is named like the node files of a backup.
 pub(crate) fn is_node_files(path: &Path) -> bool {
-    path.as_os_str().as_encoded_bytes().ends_with(SUFFIX.as_bytes())
+    path.as_os_str().as_encoded_bytes().ends_with(NODE_FILES_SUFFIX.as_bytes())
 }
 
 /// The backup that the node files at `path` belong to.
 pub(crate) fn backup_of(path: &Path) -> Option<PathBuf> {
-    Some(path.with_file_name(path.file_name()?.to_str()?.strip_suffix(SUFFIX)?))
+    Some(path.with_file_name(path.file_name()?.to_str()?.strip_suffix(NODE_FILES_SUFFIX)?))
 }
