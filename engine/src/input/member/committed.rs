@@ -10,17 +10,18 @@ use crate::keyspace::{mvcc::KeySpace, schema::Store};
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Committed {
-    /// Number of included entries that are not known to be committed. Always 0 for a file, and for a member that is the
-    /// only voter.
+    /// Number of included entries that are not known to be committed. Always 0 for a file, and for
+    /// a member that is the only voter.
     pub entries_uncommitted: u64,
     /// The newest revision that is known to be committed, or `None` if the database cannot be read.
     pub revision_committed: Option<i64>,
 }
 
 impl Committed {
-    /// Whether a change at revision `main` comes from an entry that is not known to be committed.
-    pub fn lacks(&self, main: i64) -> bool {
-        self.entries_uncommitted > 0 && self.revision_committed.is_some_and(|known| main > known)
+    /// Whether a change at `revision` comes from an entry that is not known to be committed.
+    pub fn lacks(&self, revision: i64) -> bool {
+        self.entries_uncommitted > 0
+            && self.revision_committed.is_some_and(|last_committed| revision > last_committed)
     }
 }
 
@@ -36,18 +37,29 @@ impl Opened {
                 revision_committed: Some(report.revision_committed),
             };
         }
-        let revision_committed = self.known_revisions().map(|(current, _)| current);
-        let of_whole = self.copied_from().map(|whole| whole.committed());
-        of_whole
-            .filter(|whole| revision_committed.is_some_and(|revision| whole.lacks(revision)))
-            .unwrap_or(Committed { entries_uncommitted: 0, revision_committed })
+
+        let revision = self.known_current_revision();
+        if let Some(original) = self.copied_from() {
+            let original_committed = original.committed();
+            let includes_uncommitted =
+                revision.is_some_and(|revision| original_committed.lacks(revision));
+            if includes_uncommitted {
+                return original_committed;
+            }
+        }
+        Committed { entries_uncommitted: 0, revision_committed: revision }
     }
 
-    /// The current and the compacted revision, if the key space can be opened. They are read only once.
+    pub(super) fn known_current_revision(&self) -> Option<i64> {
+        self.known_revisions().map(|(current, _compacted)| current)
+    }
+
+    /// The current and the compacted revision, if the key space can be opened. They are read only
+    /// once.
     pub(crate) fn known_revisions(&self) -> Option<(i64, i64)> {
-        *self.revisions.get_or_init(|| {
-            let space = KeySpace::open(&Store::new(self.database().ok()?)).ok()?;
-            Some((space.current_revision(), space.compact_revision()))
+        *self.cached_revisions.get_or_init(|| {
+            let keyspace = KeySpace::open(&Store::new(self.database().ok()?)).ok()?;
+            Some((keyspace.current_revision(), keyspace.compact_revision()))
         })
     }
 }

@@ -14,7 +14,7 @@ use crate::{
     keyspace::schema::NotEtcd,
 };
 
-const WRONG_DIGEST: &str = "the SHA-256 checksum of the snapshot does not match its database. The snapshot is damaged, so no WAL was applied";
+const WRONG_CHECKSUM: &str = "the SHA-256 checksum of the snapshot does not match its database. The snapshot is damaged, so no WAL was applied";
 const UNUSABLE_DELTAS: &str = "its deltas cannot be applied";
 
 /// Why a path could not be opened.
@@ -72,7 +72,7 @@ pub enum Error {
         path: PathBuf,
     },
     /// The digest of a snapshot does not match its database, so no log is applied to it.
-    #[error("{}: {}", path.display(), WRONG_DIGEST)]
+    #[error("{}: {}", path.display(), WRONG_CHECKSUM)]
     Digest {
         /// The snapshot.
         path: PathBuf,
@@ -118,7 +118,8 @@ pub enum Error {
 bolt::from_read_error!(Error);
 
 impl Error {
-    /// Converts an error of the archive at `path`. Errors that every file can have get their usual variants.
+    /// Converts an error of the archive at `path`. Errors that every file can have get their usual
+    /// variants.
     pub(crate) fn of_archive(path: &Path, error: archive::Error) -> Self {
         let path = path.to_path_buf();
         match error {
@@ -128,18 +129,20 @@ impl Error {
         }
     }
 
-    /// If the message is a path and a colon with further words, returns these words. They are empty if the source has them.
+    /// If the message is a path and a colon with further words, returns these words. They are empty
+    /// if the source has them.
     pub(crate) fn words_after_path(&self) -> Option<&str> {
         match self {
             Self::Archive { .. } | Self::Moved { .. } => Some(""),
-            Self::Digest { .. } => Some(WRONG_DIGEST),
+            Self::Digest { .. } => Some(WRONG_CHECKSUM),
             Self::Deltas { .. } => Some(UNUSABLE_DELTAS),
             Self::NoMoment { why, .. } | Self::Unusable { why, .. } => Some(why),
             _ => None,
         }
     }
 
-    /// Whether a server changed, replaced or removed a file while it was read. If so, trying again may succeed.
+    /// Whether a server changed, replaced or removed a file while it was read. If so, trying again
+    /// may succeed.
     pub fn has_moved(&self) -> bool {
         match self {
             Error::Moved { .. } => true,
@@ -161,7 +164,8 @@ impl Error {
 pub struct NotReplayed {
     /// The reason.
     pub error: Arc<replay::Error>,
-    /// Whether the member's files are damaged. Otherwise some are missing, or the requested entry is.
+    /// Whether the member's files are damaged. Otherwise some are missing, or the requested entry
+    /// is.
     pub damage: bool,
 }
 
@@ -176,17 +180,19 @@ impl std::error::Error for NotReplayed {}
 impl NotReplayed {
     pub(crate) fn new(error: replay::Error) -> Self {
         use replay::BootError;
-        let damage = match &error {
+
+        let is_damage = match &error {
             replay::Error::Boot(
                 BootError::NoLog { .. } | BootError::NoEntry { .. } | BootError::DbAhead { .. },
             ) => false,
             replay::Error::Bolt(error) => error.is_damage(),
             _ => true,
         };
-        Self { error: Arc::new(error), damage }
+        Self { error: Arc::new(error), damage: is_damage }
     }
 
-    /// The reason why log and db do not fit together, or `None` if an entry or a record stopped the replay.
+    /// The reason why log and db do not fit together, or `None` if an entry or a record stopped the
+    /// replay.
     pub fn boot(&self) -> Option<&replay::BootError> {
         match &*self.error {
             replay::Error::Boot(error) => Some(error),
@@ -195,21 +201,29 @@ impl NotReplayed {
     }
 }
 
-/// The log is damaged before its end. Unless the damage is bridged, the entries after it are missing from the state.
+/// The log is damaged before its end. Unless the damage is bridged, the entries after it are
+/// missing from the state.
 #[derive(Clone, Debug, thiserror::Error)]
-#[error("the WAL is damaged at {}: {}; {}", .0.at, .0.damage, loss(.0))]
+#[error("the WAL is damaged at {}: {}; {}", .0.at, .0.damage, describe_lost_entries(.0))]
 pub struct Lacking(pub replay::Broken);
 
 impl Lacking {
     /// The finding about the damage, which also says how etcd reacts to it.
     pub(crate) fn finding(&self) -> Finding {
-        let replay::Broken { at, damage, good_to, bridged, .. } = &self.0;
-        let servers = damage.servers();
+        let replay::Broken {
+            at: position,
+            damage,
+            good_to: last_intact_index,
+            bridged: is_gap_bridged,
+            ..
+        } = &self.0;
+        let etcd_reaction = damage.servers();
         let mut finding =
-            Finding::damage(Code::WalDamaged, Place::File, format!("{self}; {servers}"));
-        if !bridged {
+            Finding::damage(Code::WalDamaged, Place::File, format!("{self}; {etcd_reaction}"));
+
+        if !is_gap_bridged {
             let message = format!(
-                "the WAL is damaged at {at}: {damage}; entries up to {good_to} are good; {servers}"
+                "the WAL is damaged at {position}: {damage}; entries up to {last_intact_index} are good; {etcd_reaction}"
             );
             finding.message_without_loss = Some(message.into());
         }
@@ -217,25 +231,33 @@ impl Lacking {
     }
 }
 
-fn loss(broken: &replay::Broken) -> String {
-    let good_to = broken.good_to;
-    match (broken.bridged, broken.behind) {
-        (true, _) if broken.missing == 0 => format!(
-            "checksums prove that no entry is missing: everything up to entry {good_to} is good"
-        ),
-        (true, _) => {
-            format!(
-                "the lost WAL entries were already applied to the db, so the current keys include every write up to entry {good_to}, but some values in the db cannot be checked against the WAL"
-            )
+fn describe_lost_entries(wal_damage: &replay::Broken) -> String {
+    let replay::Broken {
+        good_to: last_intact,
+        bridged: is_gap_bridged,
+        missing: missing_entries,
+        behind: entries_after_damage,
+        ..
+    } = *wal_damage;
+
+    if is_gap_bridged && missing_entries == 0 {
+        return format!(
+            "checksums prove that no entry is missing: everything up to entry {last_intact} is good"
+        );
+    }
+    if is_gap_bridged {
+        return format!(
+            "the lost WAL entries were already applied to the db, so the current keys include every write up to entry {last_intact}, but some values in the db cannot be checked against the WAL"
+        );
+    }
+
+    match entries_after_damage {
+        Some((first, last)) if first == last => {
+            format!("entries up to {last_intact} are good, but entry {first} is lost")
         }
-        (false, Some((first, last))) if first == last => {
-            format!("entries up to {good_to} are good, but entry {first} is lost")
+        Some((first, last)) => {
+            format!("entries up to {last_intact} are good, but entries {first} to {last} are lost")
         }
-        (false, Some((first, last))) => {
-            format!("entries up to {good_to} are good, but entries {first} to {last} are lost")
-        }
-        (false, None) => {
-            format!("entries up to {good_to} are good, but all later entries are lost")
-        }
+        None => format!("entries up to {last_intact} are good, but all later entries are lost"),
     }
 }

@@ -1,8 +1,8 @@
 //! Finds files with a different history among those of a member.
 //!
-//! If one data dir is copied over another, for example with `rsync` without `--delete`, old files remain if the new dir
-//! has no file of the same name: segments after the end of the new log, and snapfiles for entries that the new log
-//! never had.
+//! If one data dir is copied over another, for example with `rsync` without `--delete`, old files
+//! remain if the new dir has no file of the same name: segments after the end of the new log, and
+//! snapfiles for entries that the new log never had.
 
 use std::path::PathBuf;
 
@@ -16,60 +16,81 @@ use crate::{
 impl Opened {
     /// Segments and snapfiles that have a different history than the beginning of the log.
     pub fn foreign_files(&self) -> &[PathBuf] {
-        self.raft.as_ref().map_or(&[], |raft| &raft.facts.foreign_files)
+        self.wal().map_or(&[], |wal| &wal.foreign_files)
     }
 }
 
-/// Finds files that have a different history than the beginning of the log.
-pub(super) fn foreign_files(
-    files: &MemberFiles,
-    raft: &RaftFiles,
-    log: &Log<'_>,
-    snapfiles: &[ReadSnapfile],
+pub(super) fn find_foreign_files(
+    member_files: &MemberFiles,
+    raft_files: &RaftFiles,
+    raft_snapshots: &[ReadSnapfile],
 ) -> Vec<PathBuf> {
-    let mut found = Vec::new();
+    let wal = raft_files.as_log();
+    let mut foreign_paths = Vec::new();
+
     // If the segments connect without damage, they have the same history.
-    let damaged = matches!(log.end, LogEnd::Damaged(..));
-    let foreign = damaged.then(|| first_foreign_segment(raft, log)).flatten();
-    if let Some(first) = foreign {
-        let strange = files.segments.iter().filter(|(name, _)| *name >= first);
-        found.extend(strange.map(|(_, path)| path.clone()));
+    let is_wal_damaged = matches!(wal.end, LogEnd::Damaged(..));
+    let first_foreign = if is_wal_damaged { first_foreign_segment(raft_files) } else { None };
+    if let Some(first_foreign) = first_foreign {
+        let segments = member_files.segments.iter().filter(|(name, _)| *name >= first_foreign);
+        foreign_paths.extend(segments.map(|(_, path)| path.clone()));
     }
-    let Some(last) = log.last_index() else { return found };
-    let last = log.snapshots.iter().map(|mark| mark.index()).fold(last, u64::max);
-    // A gap may have contained the entry of a snapfile, or its replacement by a later term.
-    let has_gap = foreign.is_none() && (damaged || log.behind.is_some());
-    for (name, path) in &files.snapfiles {
-        let entry = log.entries.iter().rev().find(|logged| logged.entry.index == name.index);
-        let other_term = entry.is_some_and(|logged| match has_gap {
-            true => logged.entry.term > name.term,
-            false => logged.entry.term != name.term,
-        });
-        let is_own = || {
-            snapfiles
-                .iter()
-                .any(|read| read.name == *name && (read.is_received || read.shows_lost_end(log)))
-        };
-        // A snapfile is only written after its entry is committed, so the log must contain the entry.
-        if name.index > last && !has_gap && !is_own() || other_term {
-            found.push(path.clone());
-        }
-    }
-    found
+
+    let wal_has_gap = first_foreign.is_none() && (is_wal_damaged || wal.behind.is_some());
+    foreign_paths.extend(foreign_raft_snapshots(member_files, raft_snapshots, wal, wal_has_gap));
+    foreign_paths
 }
 
-/// The first segment of another log: either it has a different owner, or a restore created the log and this segment
-/// does not continue it.
-fn first_foreign_segment(raft: &RaftFiles, log: &Log<'_>) -> Option<SegmentName> {
-    let mut own = None;
-    let restored = log.restored().is_some();
-    for (name, metadata, crc_before, crc) in raft.joints() {
-        let other = own.is_some() && metadata.is_some() && metadata != own;
-        let torn_off = crc_before.zip(crc).is_some_and(|(before, crc)| before != crc);
-        if other || restored && torn_off {
-            return Some(name);
+/// A gap may have contained the entry of a raft snapshot, or its replacement by a later term.
+fn foreign_raft_snapshots(
+    member_files: &MemberFiles,
+    raft_snapshots: &[ReadSnapfile],
+    wal: &Log<'_>,
+    wal_has_gap: bool,
+) -> Vec<PathBuf> {
+    let Some(last_entry_index) = wal.last_index() else { return Vec::new() };
+    let last_wal_index =
+        wal.snapshots.iter().map(|record| record.index()).fold(last_entry_index, u64::max);
+
+    let mut foreign_paths = Vec::new();
+    for (name, path) in &member_files.snapfiles {
+        let wal_entry = wal.entries.iter().rfind(|logged| logged.entry.index == name.index);
+        let has_conflicting_term = match wal_entry {
+            Some(logged) if wal_has_gap => logged.entry.term > name.term,
+            Some(logged) => logged.entry.term != name.term,
+            None => false,
+        };
+
+        // A raft snapshot is only written after its entry is committed, so the WAL must contain the
+        // entry.
+        let explains_missing_entry = |snapshot: &ReadSnapfile| {
+            snapshot.name == *name && (snapshot.is_received || snapshot.shows_lost_end(wal))
+        };
+        let is_unknown_to_wal = name.index > last_wal_index
+            && !wal_has_gap
+            && !raft_snapshots.iter().any(explains_missing_entry);
+
+        if is_unknown_to_wal || has_conflicting_term {
+            foreign_paths.push(path.clone());
         }
-        own = own.or(metadata);
+    }
+    foreign_paths
+}
+
+/// The first segment of another WAL: either it has a different owner, or a restore created the WAL
+/// and this segment does not continue it.
+fn first_foreign_segment(raft_files: &RaftFiles) -> Option<SegmentName> {
+    let is_wal_from_restore = raft_files.as_log().restored().is_some();
+
+    let mut first_owner = None;
+    for (segment, owner, previous_crc, initial_crc) in raft_files.joints() {
+        let has_other_owner = first_owner.is_some() && owner.is_some() && owner != first_owner;
+        let breaks_crc_chain =
+            previous_crc.is_some() && initial_crc.is_some() && previous_crc != initial_crc;
+        if has_other_owner || (is_wal_from_restore && breaks_crc_chain) {
+            return Some(segment);
+        }
+        first_owner = first_owner.or(owner);
     }
     None
 }

@@ -1,41 +1,56 @@
 //! Opens a path as a server would: reads the db and applies the log.
 //!
-//! `kind` decides what a path is, and `unapplied` names the parts of it that the state may lack.
+//! `kind` decides what a path is. `data_dir`, `single_file`, `delta_chain` and `archived` each open
+//! one kind, and `apply_wal` replays a WAL for them. `unapplied` names the parts of a path that the
+//! state may lack.
 //!
-//! [`open`] finds the files, maps or reads them, and uses the db that a leader sent if a server would. It then checks
-//! the pages and applies the log. If the db is missing or damaged and the log has all entries since the first, the
-//! state is created from the log alone, as a server does if it has no db.
+//! [`open`] finds the files, maps or reads them, and uses the db that a leader sent if a server
+//! would. It then checks the pages and applies the log. If the db is missing or damaged and the log
+//! has all entries since the first, the state is created from the log alone, as a server does if it
+//! has no db.
 //!
-//! [`Opened`] has both the files on disk and the data that was built from them; `on_disk` tells them apart.
-//! **Do not show any answer before [`Opened::check`] has passed**: it checks that all
-//! files could be read and did not change. [`with`] does this for you, and tries again if they changed.
+//! [`Opened`] has both the files on disk and the data that was built from them; `on_disk` tells
+//! them apart. **Do not show any answer before [`Opened::check`] has passed**: it checks that all
+//! files could be read and did not change. [`with`] does this for you, and tries again if they
+//! changed.
 //!
 //! This module only reports what it did and found. `diagnose` draws the conclusions.
 
+mod apply_wal;
 mod archived;
 mod backups;
-mod by_kind;
-mod chained;
+mod chain_directory;
 mod committed;
+mod data_dir;
+mod db_check;
+mod db_file;
+mod delta_chain;
 mod error;
 mod foreign_files;
+mod kept_open;
 mod kind;
-mod mended;
 mod new_wal;
 mod on_disk;
 mod open;
 mod opened;
+mod options;
 mod origin;
+mod other_wal;
+mod outlined;
 mod read_cache;
 mod received;
 mod releases;
-mod restored;
+mod replaced_values;
 mod retry;
 mod salvaged;
-mod strays;
+mod single_file;
 mod unapplied;
+mod unchanged;
+mod unused_files;
 mod v2;
 mod wal_indexes;
+mod wal_scan;
+mod wal_state;
 
 #[cfg(feature = "kube")]
 pub(crate) use archived::KeyFilter;
@@ -47,22 +62,27 @@ pub(crate) use backups::{
     BackupFacts, BackupOrder, Grouping, group_into_series, is_clearly_later, set_times_from_paths,
 };
 pub use committed::Committed;
+pub use db_check::DbState;
 pub use error::{Error, Lacking, NotReplayed};
+pub(crate) use kept_open::{open_shared, open_shared_by};
 pub(crate) use kind::{InputKind, LogClaim};
 #[cfg(feature = "kube")]
 pub(crate) use new_wal::began_beside_db;
 pub use on_disk::Rebuilt;
 pub(crate) use on_disk::{DbOnDisk, WalComparison};
-pub use open::{Options, open};
-pub use opened::{DbState, Opened, WalFacts};
+pub use open::open;
+pub use opened::Opened;
+pub use options::Options;
+pub(crate) use options::Unpack;
 pub use received::ReceivedDb;
 pub use retry::with;
-pub(crate) use retry::{open_shared, open_shared_by, still, until_still};
+pub(crate) use retry::{still, until_still};
 pub use salvaged::Losses;
 pub(crate) use salvaged::SalvagedDb;
-pub(crate) use strays::lacks_writes;
-pub use strays::{Stray, StrayKind};
 pub(crate) use unapplied::may_be_continued;
+pub(crate) use unused_files::lacks_writes;
+pub use unused_files::{Stray, StrayKind};
+pub use wal_state::WalFacts;
 
 // What options and reports are made of.
 pub use crate::{
@@ -70,4 +90,3 @@ pub use crate::{
     input::continuous::is_continuous,
     input::replay::{Base, Commit},
 };
-pub(crate) use open::Unpack;

@@ -1,8 +1,9 @@
 //! Tells the files on disk from the data that was built from them.
 //!
-//! [`Opened::bytes`] is the built data: the db with the WAL applied, or a db that the WAL alone has produced. Checks, verdicts
-//! and page maps must describe [`Opened::db_on_disk`] instead. [`Rebuilt`] says where the two differ in more than the WAL's
-//! last entries, and [`Losses`](super::Losses) what salvaged data lacks.
+//! [`Opened::bytes`] is the built data: the db with the WAL applied, or a db that the WAL alone has
+//! produced. Checks, verdicts and page maps must describe [`Opened::db_on_disk`] instead.
+//! [`Rebuilt`] says where the two differ in more than the WAL's last entries, and
+//! [`Losses`](super::Losses) what salvaged data lacks.
 
 use std::{fmt, path::PathBuf};
 
@@ -21,9 +22,11 @@ use crate::{
 pub(crate) enum DbOnDisk<'a> {
     /// The data is the file itself.
     Unchanged,
-    /// The data is the file with WAL entries or deltas applied in memory. The pages of the file were found intact before.
+    /// The data is the file with WAL entries or deltas applied in memory. The pages of the file
+    /// were found intact before.
     Continued(&'a BaseFile),
-    /// The data does not come from this file, which has these bytes. There are none if it is missing.
+    /// The data does not come from this file, which has these bytes. There are none if it is
+    /// missing.
     Replaced(&'a [u8]),
 }
 
@@ -38,7 +41,7 @@ pub(crate) struct BaseFile {
 
 impl BaseFile {
     /// Describes `image`, or returns `None` if it is no database.
-    pub(super) fn of(image: &Image<'_>) -> Option<Self> {
+    pub(super) fn describe(image: &Image<'_>) -> Option<Self> {
         let meta = *image.db(Limits::default()).ok()?.meta();
         let sha256 = match image.trailer() {
             Trailer::Present(digest) => Some(digest),
@@ -84,28 +87,36 @@ impl Opened {
 
     /// The file that this data begins with, for data that continues it.
     pub(super) fn base_file(&self) -> Option<BaseFile> {
-        self.base_file.or_else(|| BaseFile::of(&self.image()))
+        self.base_file.or_else(|| BaseFile::describe(&self.image()))
     }
 
     /// Returns what the data was rebuilt from, or `None` if the member's own db file was usable.
     pub fn rebuilt(&self) -> Option<Rebuilt> {
-        let (report, files) = (self.report()?, self.files()?);
-        let from = match report.base {
+        let report = self.report()?;
+        let files = self.files()?;
+
+        let source_paths = match report.base {
             Base::Db => return None,
             Base::Empty => vec![files.wal_dir.clone()],
             Base::Received(_) => vec![self.located.db.clone(), files.wal_dir.clone()],
         };
-        self.rebuilt_from(from, self.applied_entries())
+        self.rebuilt_from(source_paths, self.applied_entries())
     }
 
-    /// Says that this member's data was rebuilt `from` other files, or returns `None` if its db file is usable.
+    /// Says that this member's data was rebuilt from other files, or returns `None` if its db file
+    /// is usable.
     pub(crate) fn rebuilt_from(
         &self,
-        from: Vec<PathBuf>,
-        entries: Option<(u64, u64)>,
+        source_paths: Vec<PathBuf>,
+        applied_entries: Option<(u64, u64)>,
     ) -> Option<Rebuilt> {
         let db_state = self.db_state().filter(|state| *state != DbState::Sound)?;
-        Some(Rebuilt { db: self.files()?.db.clone(), db_state, from, entries })
+        Some(Rebuilt {
+            db: self.files()?.db.clone(),
+            db_state,
+            from: source_paths,
+            entries: applied_entries,
+        })
     }
 
     /// Raft indexes of the first and the last WAL entry that were applied, if any.
@@ -130,14 +141,15 @@ impl DbState {
 
 impl fmt::Display for Rebuilt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let from =
+        let sources =
             Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy())).join(" and ");
         let db = self.db.display();
         let state = match self.db_state {
             DbState::Blank => "empty or zeroed",
             state => state.as_str(),
         };
-        write!(f, "{db} is {state}, so the data was rebuilt in memory from {from}")?;
+
+        write!(f, "{db} is {state}, so the data was rebuilt in memory from {sources}")?;
         match self.entries {
             Some((first, last)) if first == last => write!(f, " (WAL entry {first})"),
             Some((first, last)) => write!(f, " (WAL entries {first} to {last})"),
@@ -148,11 +160,12 @@ impl fmt::Display for Rebuilt {
 
 impl Serialize for Rebuilt {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let from = Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy()));
+        let sources = Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy()));
+
         let mut json = serializer.serialize_struct("Rebuilt", 5)?;
         json.serialize_field("db", &self.db.to_string_lossy())?;
         json.serialize_field("dbState", self.db_state.as_str())?;
-        json.serialize_field("from", &from)?;
+        json.serialize_field("from", &sources)?;
         json.serialize_field("entries", &self.entries)?;
         json.serialize_field("message", &self.to_string())?;
         json.end()

@@ -9,7 +9,8 @@ use self::StateOrigin::{Archive, Deltas, EarlierRevision, File, Rebuilt, Salvage
 use super::{Archived, Losses, Opened};
 use crate::base::source::Source;
 
-/// Where the data of an [`Opened`] came from. [`Opened::report`] says whether a WAL was then applied.
+/// Where the data of an [`Opened`] came from. [`Opened::report`] says whether a WAL was then
+/// applied.
 #[derive(Debug)]
 pub(super) enum StateOrigin {
     /// A db or a snapshot.

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{Error, Opened, Stray, StrayKind, strays::revision};
+use super::{Error, Opened, Stray, StrayKind, unused_files::read_revision};
 use crate::{
     base::{limits::Limits, progress::Progress, source::Access},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
@@ -43,25 +43,30 @@ impl Opened {
         access: Access,
         progress: &dyn Progress,
     ) -> Result<Vec<ReceivedDb>, Error> {
-        let own = self.database().ok().and_then(|db| revision(&Store::new(db))).unwrap_or_default();
-        let received = self.files().map_or(&[][..], |files| &files.received);
-        let look = |(index, path): &(u64, PathBuf)| {
-            let source = self
+        let Some(files) = self.files() else { return Ok(Vec::new()) };
+        let member_revision = self.database().ok().and_then(read_revision).unwrap_or_default();
+
+        let mut received_dbs = Vec::new();
+        for (index, path) in &files.received {
+            let db_file = self
                 .open_beside(path, access)
                 .map_err(|source| Error::Open { path: path.clone(), source })?;
-            let contents = contents(source.bytes(), progress);
-            source.check().map_err(|source| Error::Moved { path: path.clone(), source })?;
-            let is_newer = contents.is_some_and(|(revision, _)| revision > own);
-            Ok(ReceivedDb { path: path.clone(), index: *index, contents, is_newer })
-        };
-        received.iter().map(look).collect()
+            let contents = read_revision_and_key_count(db_file.bytes(), progress);
+            db_file.check().map_err(|source| Error::Moved { path: path.clone(), source })?;
+
+            let is_newer = contents.is_some_and(|(revision, _)| revision > member_revision);
+            received_dbs.push(ReceivedDb { path: path.clone(), index: *index, contents, is_newer });
+        }
+        Ok(received_dbs)
     }
 }
 
-fn contents(bytes: &[u8], progress: &dyn Progress) -> Option<(i64, u64)> {
+fn read_revision_and_key_count(bytes: &[u8], progress: &dyn Progress) -> Option<(i64, u64)> {
     let db = Image::of_member(bytes).db(Limits::default()).ok()?;
-    let space = KeySpace::open(&Store::new(db)).ok()?;
+    let keyspace = KeySpace::open(&Store::new(db)).ok()?;
+
     // Do not scan in parallel, because the tree is not known to be sound.
-    let index = KeyIndex::build_scanned(space.bucket(), i64::MAX, Scan::InOrder, progress).ok()?;
-    Some((space.current_revision(), index.live_keys()))
+    let index =
+        KeyIndex::build_scanned(keyspace.bucket(), i64::MAX, Scan::InOrder, progress).ok()?;
+    Some((keyspace.current_revision(), index.live_keys()))
 }

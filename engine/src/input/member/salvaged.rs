@@ -10,11 +10,7 @@ use std::{
 
 use serde::{Serialize, Serializer};
 
-use super::{
-    Committed, DbState, Opened,
-    opened::{Raft, State},
-    origin::StateOrigin,
-};
+use super::{Committed, DbState, Opened, origin::StateOrigin, wal_state::ReplayOutcome};
 use crate::{
     base::{finding::Finding, source::Source},
     input::replay::Report,
@@ -27,22 +23,26 @@ use crate::{
 #[non_exhaustive]
 pub struct Losses {
     /// The damaged input.
-    #[serde(serialize_with = "lossy")]
+    #[serde(serialize_with = "serialize_path_lossily")]
     pub path: PathBuf,
-    /// Whether the damage is proven to have cost no record. Otherwise any key or change that is absent may have existed.
+    /// Whether the damage is proven to have cost no record. Otherwise any key or change that is
+    /// absent may have existed.
     pub complete: bool,
-    /// Whether no record of the db can be read. The data is then empty, its revisions are unknown, and only the WAL shows changes.
+    /// Whether no record of the db can be read. The data is then empty, its revisions are unknown,
+    /// and only the WAL shows changes.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub wal_only: bool,
-    /// Number of pages that the db refers to but that cannot be read. A lost branch page can hide further ones. `None` with
-    /// [`Losses::wal_only`].
+    /// Number of pages that the db refers to but that cannot be read. A lost branch page can hide
+    /// further ones. `None` with [`Losses::wal_only`].
     pub lost_pages: Option<u64>,
-    /// The first and last revision of each range after the last compaction that has no record. The list is cut after
-    /// [`Limits::max_findings`](crate::limits::Limits::max_findings) ranges. `None` with [`Losses::wal_only`].
+    /// The first and last revision of each range after the last compaction that has no record. The
+    /// list is cut after [`Limits::max_findings`](crate::limits::Limits::max_findings) ranges.
+    /// `None` with [`Losses::wal_only`].
     pub missing_revisions: Option<Vec<(i64, i64)>>,
     /// Number of lost records that the WAL has supplied.
     pub records_from_wal: u64,
-    /// Later revisions come from applying WAL entries to the incomplete db, so they may differ from those of the member.
+    /// Later revisions come from applying WAL entries to the incomplete db, so they may differ from
+    /// those of the member.
     pub replayed_after: Option<i64>,
     /// Raft index of the last entry that the records up to `replayed_after` contain.
     #[serde(skip)]
@@ -63,7 +63,7 @@ pub(crate) struct GuessedVersions {
     pub replayed_after: i64,
 }
 
-fn lossy<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
+fn serialize_path_lossily<S: Serializer>(path: &Path, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.serialize_str(&path.to_string_lossy())
 }
 
@@ -78,40 +78,48 @@ pub(crate) struct SalvagedDb {
 }
 
 impl Opened {
-    /// Replaces the data with `db`, which was salvaged from the damaged `file`. The WAL stays open.
-    pub(crate) fn salvaged(mut self, file: Source, db: SalvagedDb) -> Self {
-        let SalvagedDb { source, report, losses, findings } = db;
+    /// Replaces the data with what was salvaged from `damaged_db`. The WAL stays open.
+    pub(crate) fn salvaged(mut self, damaged_db: Source, salvaged_db: SalvagedDb) -> Self {
+        let SalvagedDb { source, report, losses, findings } = salvaged_db;
         self.remarks.extend(findings);
-        let raft = self.raft.map(|mut raft| {
-            if raft.db_check.state == DbState::Sound {
-                raft.db_check.state = DbState::Damaged;
+
+        if let Some(wal) = &mut self.wal_state {
+            if wal.db_check.state == DbState::Sound {
+                wal.db_check.state = DbState::Damaged;
             }
-            let state = report.map_or(State::DbDamaged, |report| State::Replayed(Box::new(report)));
-            Raft { state, full_read: OnceLock::new(), ..raft }
-        });
+            wal.replay_outcome = match report {
+                Some(report) => ReplayOutcome::Replayed(Box::new(report)),
+                None => ReplayOutcome::DbDamaged,
+            };
+            wal.scan = OnceLock::new();
+        }
+
         Self {
             source,
-            raft,
-            origin: StateOrigin::Salvaged { damaged_db: file, losses: Box::new(losses) },
+            origin: StateOrigin::Salvaged { damaged_db, losses: Box::new(losses) },
             base_file: None,
             outline: None,
-            revisions: OnceLock::new(),
+            cached_revisions: OnceLock::new(),
             read_cache: Default::default(),
             ..self
         }
     }
 
-    /// Whether the data was salvaged and may lack records. The absence of a record or a key then proves nothing.
+    /// Whether the data was salvaged and may lack records. The absence of a record or a key then
+    /// proves nothing.
     pub fn has_holes(&self) -> bool {
         self.losses().is_some_and(|losses| !losses.complete)
     }
 
     /// Whether a salvage may have given `record` another version than the member did.
     pub(crate) fn has_guessed_version(&self, record: &Record<'_>) -> bool {
-        let Some(losses) = self.losses().filter(|_| !record.key.tombstone) else { return false };
+        let Some(losses) = self.losses() else { return false };
+        if record.key.tombstone {
+            return false;
+        }
+
         let guessed = &losses.guessed_versions;
         let revision = record.key.revision;
-
         guessed.records.contains(&revision)
             || (revision.main > guessed.replayed_after && guessed.keys.contains(record.kv.key))
             || losses.replayed_after.is_some_and(|last_read| revision.main > last_read)
@@ -122,19 +130,9 @@ impl Opened {
         self.losses().is_some_and(|losses| losses.wal_only)
     }
 
-    /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes of the damaged file.
+    /// The bytes that have the free pages of the db. A salvaged db has none, so these are the bytes
+    /// of the damaged file.
     pub fn carvable_bytes(&self) -> &[u8] {
         self.salvaged_file().unwrap_or(&self.source).bytes()
-    }
-
-    /// Whether the consistent index of the member's db file could be read. Only then is it known whether the WAL reaches it.
-    pub(crate) fn has_db_index(&self) -> bool {
-        let meta = self.raft.as_ref().and_then(|raft| raft.db_check.meta.as_ref());
-        meta.is_some_and(|meta| meta.consistent_index.is_some())
-    }
-
-    /// Returns the bytes of the data, and closes all other files.
-    pub(crate) fn into_source(self) -> Source {
-        self.source
     }
 }

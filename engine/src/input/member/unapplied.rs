@@ -1,6 +1,9 @@
 //! Finds and names the parts of an input that its state may lack.
 
-use std::path::{Path, PathBuf};
+use std::{
+    collections::BTreeSet,
+    path::{Path, PathBuf},
+};
 
 use super::{Error, Opened};
 use crate::{
@@ -14,63 +17,67 @@ use crate::{
     input::shelf::Link,
 };
 
-/// Maximum number of paths in a message.
-const NAMED: usize = 3;
+const MAX_PATHS_IN_MESSAGE: usize = 3;
 
 impl Opened {
-    /// Records `parts`, with one warning for each reason.
-    pub(super) fn leave_out(&mut self, parts: Vec<Unapplied>) {
-        self.remarks.extend(warnings(&parts));
-        self.unapplied.extend(parts);
+    pub(super) fn report_unapplied(&mut self, files: Vec<Unapplied>) {
+        self.remarks.extend(one_warning_per_reason(&files));
+        self.unapplied.extend(files);
     }
 }
 
-fn warnings(parts: &[Unapplied]) -> Vec<Finding> {
-    let mut parts = Vec::from_iter(parts);
-    parts.shared_sort_by_key(|part| &part.why);
-    let warning = |same: &[&Unapplied]| {
-        let paths = listed(same.iter().rev().map(|part| part.path.display()), NAMED);
-        let message = format!("not applied: {paths}: {}", same.first()?.why);
-        Some(Finding::warning(Code::PartLeftOut, Place::File, message))
-    };
-    parts.chunk_by(|one, next| one.why == next.why).filter_map(warning).collect()
+fn one_warning_per_reason(unapplied_files: &[Unapplied]) -> Vec<Finding> {
+    let mut sorted_files = Vec::from_iter(unapplied_files);
+    sorted_files.shared_sort_by_key(|file| &file.why);
+
+    let mut warnings = Vec::new();
+    for group in sorted_files.chunk_by(|file, next| file.why == next.why) {
+        let Some(first_file) = group.first() else { continue };
+        let paths =
+            listed(group.iter().rev().map(|file| file.path.display()), MAX_PATHS_IN_MESSAGE);
+        let message = format!("not applied: {paths}: {}", first_file.why);
+        warnings.push(Finding::warning(Code::PartLeftOut, Place::File, message));
+    }
+    warnings
 }
 
-/// The backups and members in the folder `top` that do not belong to the backup that was read.
-pub(super) fn within(
-    top: &Path,
-    is_own: impl Fn(&Path) -> bool,
+/// The backups and members in `dir` that do not belong to the backup series that was read.
+pub(super) fn find_other_backups(
+    dir: &Path,
+    series_paths: &BTreeSet<PathBuf>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
 ) -> Result<Vec<Unapplied>, Error> {
-    if is_own(top) {
+    if series_paths.contains(dir) {
         return Ok(Vec::new());
     }
-    let is_chunk = |path: &Path| path.parent().and_then(Link::of_chunks).is_some();
-    let is_other = |path: &Path| !is_own(path) && !is_chunk(path);
-    let entries = Inventory::new(unpacking, progress).only(&is_other).below(top);
+
+    let is_upload_chunk = |path: &Path| path.parent().and_then(Link::of_chunks).is_some();
+    let is_outside_series = |path: &Path| !series_paths.contains(path) && !is_upload_chunk(path);
+    let listing = Inventory::new(unpacking, progress).only(&is_outside_series).below(dir);
     progress.go_on()?;
-    let entries = match entries {
+    let entries = match listing {
         Ok(entries) => entries,
-        Err(error) => return Ok(vec![unlisted(top, &error)]),
+        Err(error) => return Ok(vec![unlistable_directory(dir, &error)]),
     };
-    let part = |entry: Entry| {
-        let what = match entry.kind {
-            EntryKind::Run => "an archiver run from a continuous archive".to_owned(),
-            EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
-            EntryKind::Unread(why) | EntryKind::UnreadCompanion { error: why, .. } => {
-                format!("something that cannot be read ({why})")
-            }
-            _ => "another backup".to_owned(),
-        };
-        Unapplied::unknown(entry.path, format!("{what} in the same directory (possibly newer)"))
-    };
-    let has_data = |entry: &Entry| entry.may_hold_data() || Link::of(&entry.path).is_some();
-    Ok(entries.into_iter().filter(has_data).map(part).collect())
+
+    let may_hold_data = |entry: &Entry| entry.may_hold_data() || Link::of(&entry.path).is_some();
+    Ok(entries.into_iter().filter(may_hold_data).map(describe_other_backup).collect())
 }
 
-/// The part for a folder that cannot be listed.
-pub(super) fn unlisted(dir: &Path, error: &archive::Error) -> Unapplied {
+fn describe_other_backup(entry: Entry) -> Unapplied {
+    let description = match entry.kind {
+        EntryKind::Run => "an archiver run from a continuous archive".to_owned(),
+        EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
+        EntryKind::Unread(error) | EntryKind::UnreadCompanion { error, .. } => {
+            format!("something that cannot be read ({error})")
+        }
+        _ => "another backup".to_owned(),
+    };
+    Unapplied::unknown(entry.path, format!("{description} in the same directory (possibly newer)"))
+}
+
+pub(super) fn unlistable_directory(dir: &Path, error: &archive::Error) -> Unapplied {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     Unapplied::unknown(
         dir,
@@ -78,20 +85,28 @@ pub(super) fn unlisted(dir: &Path, error: &archive::Error) -> Unapplied {
     )
 }
 
-/// If the file at `path` is a base of a continuous archive: the folders beside it that have later entries.
-pub(super) fn after_base(path: &Path, unpacking: &Unpacking) -> Vec<Unapplied> {
-    let Some((base, run)) = Base::parse(path).zip(path.parent()) else { return Vec::new() };
-    let has_later = |folder: &PathBuf| {
-        Run::parse_folder(folder).is_some()
-            && !pieces(folder, unpacking)
-                .is_ok_and(|all| all.iter().all(|piece| piece.end.index <= base.index))
+/// If the file at `path` is a base of a continuous archive: the directories beside it that have
+/// later entries.
+pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<Unapplied> {
+    let Some(base) = Base::parse(path) else { return Vec::new() };
+    let Some(run_dir) = path.parent() else { return Vec::new() };
+
+    let may_have_later_entries = |dir: &PathBuf| match pieces(dir, unpacking) {
+        Ok(wal_chunks) => wal_chunks.iter().any(|chunk| chunk.end.index > base.index),
+        Err(_) => true,
     };
-    let folders = unpacking.folder(run, true).map_or_else(
-        |_| vec![run.to_owned()],
-        |it| it.folders.into_iter().filter(has_later).collect(),
-    );
-    let why = "WAL entries newer than this base snapshot; to apply them, specify the continuous archive directory";
-    folders.into_iter().map(|folder| Unapplied::unknown(folder, why)).collect()
+    let with_subdirs = true;
+    let later_dirs = match unpacking.folder(run_dir, with_subdirs) {
+        Ok(listing) => {
+            let chunk_dirs =
+                listing.folders.into_iter().filter(|dir| Run::parse_folder(dir).is_some());
+            chunk_dirs.filter(may_have_later_entries).collect()
+        }
+        Err(_) => vec![run_dir.to_owned()],
+    };
+
+    let reason = "WAL entries newer than this base snapshot; to apply them, specify the continuous archive directory";
+    later_dirs.into_iter().map(|dir| Unapplied::unknown(dir, reason)).collect()
 }
 
 /// Whether files beside `path` may continue it, so that its manifest alone is no answer.
@@ -99,25 +114,35 @@ pub(crate) fn may_be_continued(path: &Path) -> bool {
     Base::parse(path).is_some() || Link::of(path).is_some()
 }
 
-/// Makes the error for a folder name the continuous archives in it. Otherwise it would recommend a base, or an older backup.
-pub(super) fn name_archives(mut error: Error) -> Error {
+/// Otherwise the error for a directory would recommend a base snapshot, or an older backup.
+pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
     let Error::Locate(datadir::Error::NoDatabase { nearby, .. }) = &mut error else { return error };
-    let archive_of = |path: &Path| {
-        Some(path.ancestors().find(|dir| Run::format_of(dir).is_some())?.parent()?.to_owned())
-    };
-    let mut archives = Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| archive_of(path)));
+
+    let mut archives =
+        Vec::from_iter(nearby.found.iter().filter_map(|(path, _)| enclosing_archive(path)));
     archives.shared_sort();
     archives.dedup();
     if archives.is_empty() {
         return error;
     }
-    nearby.found.retain(|(path, _)| archive_of(path).is_none());
-    let names = listed(archives.iter().map(|path| path.display()), NAMED);
-    let rest = if nearby.is_empty() { String::new() } else { format!("; {nearby}") };
-    let is_rival =
-        |(_, near): &(PathBuf, Near)| !matches!(near, Near::Foreign(file) if !file.is_opened());
-    let only = archives.pop().filter(|_| archives.is_empty() && !nearby.found.iter().any(is_rival));
-    nearby.judged =
-        Some((only, format!("the directory contains a continuous archive in {names}{rest}")));
+
+    nearby.found.retain(|(path, _)| enclosing_archive(path).is_none());
+    let archive_list = listed(archives.iter().map(|path| path.display()), MAX_PATHS_IN_MESSAGE);
+    let other_files = if nearby.is_empty() { String::new() } else { format!("; {nearby}") };
+    let message =
+        format!("the directory contains a continuous archive in {archive_list}{other_files}");
+
+    let has_other_input = nearby.found.iter().any(|(_, kind)| match kind {
+        Near::Foreign(file) => file.is_opened(),
+        _ => true,
+    });
+    let suggested_path =
+        if archives.len() == 1 && !has_other_input { archives.pop() } else { None };
+    nearby.judged = Some((suggested_path, message));
     error
+}
+
+fn enclosing_archive(path: &Path) -> Option<PathBuf> {
+    let run_dir = path.ancestors().find(|dir| Run::format_of(dir).is_some())?;
+    run_dir.parent().map(Path::to_owned)
 }

@@ -2,19 +2,19 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use super::{Archived, Start};
+use super::{Archived, Start, position::TimedRevisions};
 use crate::{
     base::{progress::Progress, time::Time},
     input::{continuous::STEP, member::Opened},
 };
 
 /// A base is dated when it has arrived, so the entries that follow it may be this much older.
-const SENDING: Duration = Duration::from_secs(600);
+const MAX_SNAPSHOT_TRANSFER_TIME: Duration = Duration::from_secs(600);
 
 /// Tells whether a job needs the changes of a key.
 pub(crate) type KeyFilter = Box<dyn Fn(&[u8]) -> bool>;
 
-type Choose = dyn Fn(&Arc<Opened>, &dyn Progress) -> Option<KeyFilter> + Send + Sync;
+type KeyFilterFactory = dyn Fn(&Arc<Opened>, &dyn Progress) -> Option<KeyFilter> + Send + Sync;
 
 /// The changes that a job needs. It may get more.
 #[derive(Clone, Default)]
@@ -23,9 +23,9 @@ pub(crate) struct Changes {
     pub from: i64,
     pub since: Option<Time>,
     /// Chooses the keys by the newest state. Without a filter, all are kept.
-    pub keys: Option<Arc<Choose>>,
-    /// Whether to keep the recent records of all keys in the oldest base. Its revisions have no measured times, and other keys
-    /// may show them.
+    pub keys: Option<Arc<KeyFilterFactory>>,
+    /// Whether to keep the recent records of all keys in the oldest base. Its revisions have no
+    /// measured times, and other keys may show them.
     pub with_evidence: bool,
 }
 
@@ -39,24 +39,23 @@ impl fmt::Debug for Changes {
 }
 
 impl Changes {
-    /// The changes of the keys that `has` accepts, whatever the state is.
-    pub fn of(has: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static) -> Self {
-        let choose = move |_: &Arc<Opened>, _: &dyn Progress| -> Option<KeyFilter> {
-            Some(Box::new(has.clone()))
+    /// The changes of the keys that `is_wanted` accepts, whatever the state is.
+    pub fn of(is_wanted: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static) -> Self {
+        let make_filter = move |_: &Arc<Opened>, _: &dyn Progress| -> Option<KeyFilter> {
+            Some(Box::new(is_wanted.clone()))
         };
-        Self { keys: Some(Arc::new(choose)), ..Self::default() }
+        Self { keys: Some(Arc::new(make_filter)), ..Self::default() }
     }
 
-    /// Whether the base of `start` has none of the changes.
-    pub(super) fn follow(&self, start: &Start) -> bool {
+    pub(super) fn begin_after_base(&self, start: &Start) -> bool {
         start.base.revision < self.from
-            || self.since.is_some_and(|since| start.dated().time < since)
+            || self.since.is_some_and(|since| start.corrected_time() < since)
     }
 }
 
 /// What the joined changes of an archive were made of.
 #[derive(Clone, Debug)]
-pub(crate) struct Joined {
+pub(crate) struct JoinedHistory {
     /// Revision of the first base that was read.
     pub base_revision: i64,
     pub(super) base_time: Time,
@@ -69,26 +68,35 @@ pub(crate) struct Joined {
 }
 
 // `Clock` contains this, and is released with both traits. It never reads `newest`.
-impl std::panic::UnwindSafe for Joined {}
-impl std::panic::RefUnwindSafe for Joined {}
+impl std::panic::UnwindSafe for JoinedHistory {}
+impl std::panic::RefUnwindSafe for JoinedHistory {}
 
 impl Archived {
-    /// The revision up to which all joined changes are earlier than `time`; `None` unless the first base is.
+    /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
+    /// base is.
     pub fn earlier_than(&self, time: Time) -> Option<i64> {
-        let joined = self.joined.as_ref().filter(|joined| joined.base_time < time)?;
-        let (mut revision, mut shown) = (joined.base_revision, joined.base_time.minus(SENDING));
-        for (revisions, (earliest, latest)) in self.times.iter() {
+        let history = self.joined.as_ref()?;
+        if history.base_time >= time {
+            return None;
+        }
+
+        let mut last_revision = history.base_revision;
+        let mut previous_time = history.base_time.minus(MAX_SNAPSHOT_TRANSFER_TIME);
+        for TimedRevisions { revisions, written } in self.revision_times.iter() {
             // A time that runs backwards shows nothing.
-            if *latest >= time || shown.since(*latest) > STEP {
+            let has_clock_run_backwards = previous_time.since(written.latest) > STEP;
+            if written.latest >= time || has_clock_run_backwards {
                 break;
             }
-            (revision, shown) = (*revisions.end(), *earliest);
+            last_revision = *revisions.end();
+            previous_time = written.earliest;
         }
-        Some(revision)
+        Some(last_revision)
     }
 
     /// The time at which the archive ends, if that is before `time`.
     pub fn end_before(&self, time: Time) -> Option<Time> {
-        Some(self.current).filter(|end| *end < time && self.next.is_none())
+        let is_at_end_of_archive = self.next_entry_time.is_none();
+        (is_at_end_of_archive && self.complete_until < time).then_some(self.complete_until)
     }
 }

@@ -1,8 +1,8 @@
-//! Continues the state of an archive with a member's WAL, but never past the wanted moment.
+//! Continues the state of an archive with a member's WAL, but never past the wanted point in time.
 
 use std::path::Path;
 
-use super::{Archived, Goal, Moment, Start, choose::warning};
+use super::{Goal, Moment, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
@@ -12,106 +12,129 @@ use crate::{
 };
 
 /// What becomes of the caller's WAL.
-pub(super) enum Wal<'o> {
-    None,
-    /// The archive has the moment itself.
-    Needless,
+pub(super) enum WalDecision<'o> {
+    NoWal,
+    NotNeeded,
     /// Nothing shows which of its entries were written by the wanted time.
-    Untimed(&'o Path),
-    Applied(&'o Path),
+    CannotSelectByTime(&'o Path),
+    Apply(&'o Path),
 }
 
-/// Decides about the WAL, once the archive has `reached` what it can.
-pub(super) fn wal<'o>(
-    goal: &Goal,
-    (start, runs): (&Start, &[Run]),
-    reached: &mut Archived,
-    options: &'o Options,
-) -> Result<Wal<'o>, Error> {
-    let Some(dir) = options.wal_dir.as_deref().filter(|_| !options.no_wal) else {
-        return Ok(Wal::None);
-    };
-    if goal.is_reached(reached) {
-        return Ok(Wal::Needless);
-    }
-    let Some(moment @ (Moment::At(_) | Moment::Before(_))) = goal.moment else {
-        return Ok(Wal::Applied(dir));
-    };
-    // The log of a later history repeats the indexes of this one.
-    if runs.last().is_some_and(|last| last.history != start.run.history) {
-        return Ok(Wal::Untimed(dir));
-    }
-    let files = options.unpacking.log_files(&start.run.path, dir)?;
-    let raft = options.raft_files(&files).map_err(Error::Wal)?;
-    let log = raft.as_log();
-    // A replay may go on behind damage.
-    reached.time_is_in_wal =
-        log.last_index() > Some(reached.index) || matches!(log.end, LogEnd::Damaged(..));
-    // A log without later entries adds nothing, but another history must show.
-    Ok(match moment {
-        Moment::Before(_) if reached.time_is_in_wal => Wal::Untimed(dir),
-        _ => Wal::Applied(dir),
-    })
-}
+impl<'o> WalDecision<'o> {
+    /// Also records in `replayed` whether the wanted time lies in the WAL.
+    pub fn decide(
+        replayed: &mut ReplayedBase,
+        goal: Goal,
+        runs: &[Run],
+        options: &'o Options,
+    ) -> Result<Self, Error> {
+        let ReplayedBase { start, position, .. } = replayed;
+        let Some(wal_dir) = options.wal_dir_to_apply() else { return Ok(Self::NoWal) };
+        if goal.is_reached(position) {
+            return Ok(Self::NotNeeded);
+        }
+        if goal.time().is_none() {
+            return Ok(Self::Apply(wal_dir));
+        }
 
-impl Wal<'_> {
-    /// Carries out the decision on the state of the archive.
-    pub fn after(
+        // The WAL of a later timeline repeats the indexes of this one.
+        let has_later_timeline =
+            runs.last().is_some_and(|newest| newest.history != start.run.history);
+        if has_later_timeline {
+            return Ok(Self::CannotSelectByTime(wal_dir));
+        }
+
+        let member_files = options.unpacking.log_files(&start.run.path, wal_dir)?;
+        let raft_files = options.raft_files(&member_files).map_err(Error::Wal)?;
+        let wal = raft_files.as_log();
+        // A replay may go on behind damage.
+        let may_have_later_entries =
+            wal.last_index() > Some(position.index) || matches!(wal.end, LogEnd::Damaged(..));
+        position.time_is_in_wal = may_have_later_entries;
+
+        // A WAL without later entries adds nothing, but a diverged timeline must show.
+        Ok(match goal.moment {
+            Some(Moment::Before(_)) if may_have_later_entries => Self::CannotSelectByTime(wal_dir),
+            _ => Self::Apply(wal_dir),
+        })
+    }
+
+    pub fn execute(
         self,
         mut opened: Opened,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Opened, Error> {
         match self {
-            Self::None => {}
-            Self::Needless => {
+            Self::NoWal => {}
+            Self::NotNeeded => {
                 let message = "the continuous archive already covers the requested point in time, so the WAL was not read";
                 opened.remarks.push(Finding::note(Code::ArchiveMoment, Place::File, message));
             }
-            Self::Untimed(dir) => {
-                let why = "the continuous archive ends before the requested time, and the entries in this WAL cannot be selected by time; specify a revision instead";
-                let message = format!("not applied: {}: {why}", dir.display());
+            Self::CannotSelectByTime(wal_dir) => {
+                let reason = "the continuous archive ends before the requested time, and the entries in this WAL cannot be selected by time; specify a revision instead";
+                let message = format!("not applied: {}: {reason}", wal_dir.display());
                 opened.remarks.push(warning(Code::MomentNotReached, message));
-                opened.unapplied.push(Unapplied::unknown(dir, why));
+                opened.unapplied.push(Unapplied::unknown(wal_dir, reason));
             }
-            Self::Applied(dir) => return apply(opened, dir, options, progress),
+            Self::Apply(wal_dir) => return continue_with_wal(opened, wal_dir, options, progress),
         }
         Ok(opened)
     }
 }
 
-fn apply(
-    opened: Opened,
-    dir: &Path,
+fn continue_with_wal(
+    archive_state: Opened,
+    wal_dir: &Path,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let lost_to = opened.deltas_lost_to;
-    let mut opened = opened.continued(dir, options, progress)?;
+    let last_lost_revision = archive_state.deltas_lost_to;
+    let mut opened = archive_state.continued(wal_dir, options, progress)?;
+
     if opened.archived().is_some_and(|archived| archived.time_is_in_wal) {
         let message =
             "WAL entries have no timestamps, so some may be later than the requested time";
         opened.remarks.push(warning(Code::MomentUncertain, message.to_owned()));
     }
-    if lost_to.is_none() || !replaces_pieces(&opened, options)? {
-        return Ok(Opened { deltas_lost_to: lost_to, ..opened });
+
+    if last_lost_revision.is_some() && does_wal_cover_lost_chunks(&opened, options)? {
+        downgrade_loss_to_warning(&mut opened);
+    } else {
+        opened.deltas_lost_to = last_lost_revision;
     }
-    opened.remarks.retain(|it| (it.code, it.severity) != (Code::ArchiveLost, Severity::Damage));
-    let lost = opened.origin.archived_mut().and_then(|archived| archived.lost.take());
-    opened.remarks.extend(
-        lost.map(|lost| warning(Code::ArchiveLost, format!("{lost}; the WAL has these entries"))),
-    );
     Ok(opened)
 }
 
-/// Whether the WAL has led as far as the caller wants, or as the names of the pieces go.
-fn replaces_pieces(opened: &Opened, options: &Options) -> Result<bool, Error> {
-    let run = opened.archived().and_then(|archived| archived.runs.last());
-    let (Some(report), Some(run)) = (opened.report(), run) else { return Ok(false) };
-    let unread = |error| Error::of_archive(&run.path, error);
-    let contents = run.contents(&options.unpacking).map_err(unread)?;
-    let piece = run.last_piece(&contents, &options.unpacking).map_err(unread)?;
-    let promised = piece.map(|piece| piece.end.index).max(contents.folders.last().copied());
-    let has_revision = matches!((options.moment, opened.known_revisions()), (Some(Moment::Revision(wanted)), Some((revision, _))) if revision >= wanted);
-    Ok(has_revision || options.to.or(promised).is_some_and(|end| report.applied_to() >= end))
+fn downgrade_loss_to_warning(opened: &mut Opened) {
+    let reports_loss =
+        |remark: &Finding| remark.code == Code::ArchiveLost && remark.severity == Severity::Damage;
+    opened.remarks.retain(|remark| !reports_loss(remark));
+
+    if let Some(damage) = opened.origin.archived_mut().and_then(|position| position.lost.take()) {
+        let message = format!("{damage}; the WAL has these entries");
+        opened.remarks.push(warning(Code::ArchiveLost, message));
+    }
+}
+
+/// Whether the WAL has led as far as the caller wants, or as the names of the WAL chunks go.
+fn does_wal_cover_lost_chunks(opened: &Opened, options: &Options) -> Result<bool, Error> {
+    let Some(wal_replay) = opened.report() else { return Ok(false) };
+    let Some(newest_run) = opened.archiver_runs().last() else { return Ok(false) };
+
+    let archive_error = |error| Error::of_archive(&newest_run.path, error);
+    let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
+    let last_chunk = newest_run.last_piece(&contents, &options.unpacking).map_err(archive_error)?;
+    let index_in_last_dir_name = contents.folders.last().copied();
+    let last_archived_index = last_chunk.map(|chunk| chunk.end.index).max(index_in_last_dir_name);
+
+    let reached_revision = opened.known_current_revision();
+    if let Some(Moment::Revision(wanted_revision)) = options.moment
+        && reached_revision >= Some(wanted_revision)
+    {
+        return Ok(true);
+    }
+
+    let needed_index = options.to.or(last_archived_index);
+    Ok(needed_index.is_some_and(|index| wal_replay.applied_to() >= index))
 }

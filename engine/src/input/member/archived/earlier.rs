@@ -1,9 +1,9 @@
-//! Names the earlier histories of an archive.
+//! Names the earlier timelines of an archive.
 //!
-//! A cluster that has lost its data and started empty begins a new history too. The newest moment is then not the one that anybody
-//! wants, and only the keys show that.
+//! A cluster that has lost its data and started empty begins a new timeline too. The newest point
+//! in time is then not the one that anybody wants, and only the keys show that.
 
-use super::{Goal, Start, choose::warning};
+use super::{Goal, Start, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
@@ -13,89 +13,137 @@ use crate::{
     keyspace::schema::Store,
 };
 
-/// How many histories are compared with the state. Each costs a replay.
-const COMPARED: usize = 3;
+/// Each comparison costs a replay.
+const MAX_COMPARED_TIMELINES: usize = 3;
 
-/// One finding for each history before that of the run `own`, which gave `state`.
-pub(super) fn histories(
+struct TimelineComparison {
+    description: String,
+    is_included_in_selected: bool,
+}
+
+impl TimelineComparison {
+    fn unverified(description: String) -> Self {
+        Self { description, is_included_in_selected: false }
+    }
+}
+
+pub(super) fn describe_earlier_timelines(
+    selected: &ReplayedBase,
     runs: &[Run],
-    (own, state): (&Run, &Opened),
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
+    let selected_timeline = selected.start.run.history;
+
     let mut findings = Vec::new();
-    for history in runs.chunk_by(|one, next| one.history == next.history).rev() {
-        let Some(last) = history.last().filter(|last| last.history < own.history) else { continue };
-        let start = history.iter().rev().find_map(|run| Start::all(run, options).ok()?.pop());
-        let compared = start
-            .as_ref()
-            .filter(|_| findings.len() < COMPARED)
-            .map(|start| compare(start, state, options, progress));
+    for timeline_runs in runs.chunk_by(|run, next| run.history == next.history).rev() {
+        let Some(last_run) = timeline_runs.last() else { continue };
+        if last_run.history >= selected_timeline {
+            continue;
+        }
+
+        let last_base =
+            timeline_runs.iter().rev().find_map(|run| Start::all(run, options).ok()?.pop());
+        let comparison = match &last_base {
+            Some(start) if findings.len() < MAX_COMPARED_TIMELINES => {
+                compare_end_of_timeline(start, &selected.opened, options, progress).unwrap_or_else(
+                    |error| {
+                        TimelineComparison::unverified(format!(
+                            "cannot be compared with the selected timeline ({error})"
+                        ))
+                    },
+                )
+            }
+            _ => TimelineComparison::unverified(
+                "was not compared with the selected timeline".to_owned(),
+            ),
+        };
         progress.go_on()?;
-        let (what, is_contained) = match compared {
-            Some(Ok(compared)) => compared,
-            Some(Err(error)) => {
-                (format!("cannot be compared with the selected timeline ({error})"), false)
-            }
-            None => ("was not compared with the selected timeline".to_owned(), false),
-        };
-        let run = start.as_ref().map_or(last, |start| &start.run);
-        let way = match run.path.parent().and_then(|dir| options.unpacking.series_in(dir)) {
-            Some(_) => {
-                format!("choose the entry {}", run.path.file_name().unwrap_or_default().display())
-            }
-            None => format!("pass {}", run.path.display()),
-        };
+
+        let run_to_read = last_base.as_ref().map_or(last_run, |start| &start.run);
         let message = format!(
-            "this data is from timeline {}. Timeline {} {what}. To read that timeline, {way}",
-            own.history, last.history
+            "this data is from timeline {selected_timeline}. Timeline {} {}. To read that timeline, {}",
+            last_run.history,
+            comparison.description,
+            how_to_select_run(run_to_read, options)
         );
-        findings.push(match is_contained {
-            true => Finding::note(Code::ArchiveHistory, Place::File, message),
-            false => warning(Code::ArchiveHistory, message),
+        findings.push(if comparison.is_included_in_selected {
+            Finding::note(Code::ArchiveHistory, Place::File, message)
+        } else {
+            warning(Code::ArchiveHistory, message)
         });
     }
     Ok(findings)
 }
 
-/// Describes the end of the history of `start`, and returns whether `state` continues each of its keys.
-fn compare(
-    start: &Start,
-    state: &Opened,
-    options: &Options,
-    progress: &dyn Progress,
-) -> Result<(String, bool), Error> {
-    let (end, reached) = start.replay(Goal { index: None, moment: None }, options, progress)?;
-    let (keys, lacking) = lacking(&end, state, progress).map_err(|error| start.failed(error))?;
-    end.check()?;
-    let what = format!(
-        "{} revision {} with {} ({}), including {lacking} missing from this data",
-        if reached.lost.is_some() { "is damaged after" } else { "ends at" },
-        reached.revision,
-        counted(keys, "key", "keys"),
-        reached.current
-    );
-    Ok((what, lacking == 0 && reached.lost.is_none()))
+fn how_to_select_run(run: &Run, options: &Options) -> String {
+    let is_in_tar_or_zip =
+        run.path.parent().is_some_and(|dir| options.unpacking.series_in(dir).is_some());
+    if is_in_tar_or_zip {
+        format!("choose the entry {}", run.path.file_name().unwrap_or_default().display())
+    } else {
+        format!("pass {}", run.path.display())
+    }
 }
 
-/// Counts the keys of `end`, and those that `state` has neither in that version nor in a later one.
-fn lacking(
-    end: &Opened,
-    state: &Opened,
+fn compare_end_of_timeline(
+    last_base: &Start,
+    selected: &Opened,
+    options: &Options,
     progress: &dyn Progress,
-) -> Result<(u64, u64), mvcc::Error> {
-    let view =
-        |opened| View::at(&KeySpace::open(&Store::new(Opened::database(opened)?))?, None, progress);
-    let (end, state, mut keys, mut lacking) = (view(end)?, view(state)?, 0, 0);
-    for record in end.prefix(b"") {
-        let old = record?.1.kv;
-        let is_continued = state.get(old.key)?.is_some_and(|new| {
-            let is_same = (new.kv.version, new.kv.value) == (old.version, old.value);
-            new.kv.create_revision == old.create_revision
-                && (is_same || new.kv.version > old.version)
+) -> Result<TimelineComparison, Error> {
+    let (final_state, position) = last_base.replay(Goal::END_OF_RUN, options, progress)?;
+    let keys = count_missing_keys(&final_state, selected, progress)
+        .map_err(|error| last_base.failed(error))?;
+    final_state.check()?;
+
+    let is_damaged = position.lost.is_some();
+    let description = format!(
+        "{} revision {} with {} ({}), including {} missing from this data",
+        if is_damaged { "is damaged after" } else { "ends at" },
+        position.revision,
+        counted(keys.total, "key", "keys"),
+        position.complete_until,
+        keys.missing
+    );
+    Ok(TimelineComparison {
+        description,
+        is_included_in_selected: keys.missing == 0 && !is_damaged,
+    })
+}
+
+struct KeyCounts {
+    total: u64,
+    missing: u64,
+}
+
+/// Counts the keys of `earlier`, and those that `selected` has neither in that version nor in a
+/// later one.
+fn count_missing_keys(
+    earlier: &Opened,
+    selected: &Opened,
+    progress: &dyn Progress,
+) -> Result<KeyCounts, mvcc::Error> {
+    let live_keys = |opened| {
+        let keyspace = KeySpace::open(&Store::new(Opened::database(opened)?))?;
+        View::at(&keyspace, None, progress)
+    };
+    let earlier_keys = live_keys(earlier)?;
+    let selected_keys = live_keys(selected)?;
+
+    let mut counts = KeyCounts { total: 0, missing: 0 };
+    for item in earlier_keys.prefix(b"") {
+        let (_, old) = item?;
+        let is_kept_or_updated = selected_keys.get(old.kv.key)?.is_some_and(|new| {
+            let is_unchanged = new.kv.version == old.kv.version && new.kv.value == old.kv.value;
+            let is_updated = new.kv.version > old.kv.version;
+            new.kv.create_revision == old.kv.create_revision && (is_unchanged || is_updated)
         });
-        keys += 1;
-        lacking += u64::from(!is_continued);
+
+        counts.total += 1;
+        if !is_kept_or_updated {
+            counts.missing += 1;
+        }
     }
-    Ok((keys, lacking))
+    Ok(counts)
 }

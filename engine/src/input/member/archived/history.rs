@@ -2,11 +2,17 @@
 //!
 //! Only one stretch of the log is in memory at a time.
 
-use std::{collections::BTreeSet, io, sync::Arc};
+use std::{collections::BTreeSet, sync::Arc};
 
 use prost::Message as _;
 
-use super::{Archived, Changes, Goal, Start, apply::Times, changes::Joined, choose::warning};
+use super::{
+    Archived, Changes, Goal, Start,
+    changes::{JoinedHistory, KeyFilter},
+    choose::ReplayedBase,
+    findings::warning,
+    position::TimedRevisions,
+};
 use crate::{
     base::{
         finding::{Code, Finding},
@@ -23,205 +29,271 @@ use crate::{
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
+type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
+
 /// Gives the `newest` state the `changes`, from the nearest base before them.
-pub(super) fn joined(
+pub(super) fn join_history(
+    newest: ReplayedBase,
     runs: &[Run],
-    (last, newest, reached): (&Start, Opened, &mut Archived),
     changes: &Changes,
     remarks: &mut Vec<Finding>,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<Opened, Error> {
-    let mut starts = Vec::new();
-    for run in runs
-        .iter()
-        .filter(|run| run.history == last.run.history)
-        .take_while(|run| **run != last.run)
-        .chain([&last.run])
-    {
-        starts.extend(Start::all(run, options)?);
-    }
-    starts.retain(|start| start.base.index < last.base.index);
-    starts.iter_mut().for_each(|start| start.clocks = Arc::clone(&last.clocks));
-    starts.push(last.clone());
-    // After a step back of the clock, a later base may seem early enough too.
-    let earlier = starts.iter().take_while(|start| changes.follow(start)).count();
-    starts.drain(..earlier.saturating_sub(1));
-    if (earlier == 0 || changes.since.is_none())
-        && runs.iter().any(|run| run.history < last.run.history)
-    {
+) -> Result<ReplayedBase, Error> {
+    let ReplayedBase { start: last_start, opened, mut position } = newest;
+    let newest_state = Arc::new(opened);
+    let NeededBases { starts, begins_before_changes } =
+        find_needed_bases(&last_start, runs, changes, options)?;
+    let first_start = starts.first().unwrap_or(&last_start);
+
+    let has_earlier_timeline = runs.iter().any(|run| run.history < last_start.run.history);
+    let covers_requested_period = begins_before_changes && changes.since.is_some();
+    if has_earlier_timeline && !covers_requested_period {
         let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
         remarks.push(warning(Code::ArchiveGap, message.to_owned()));
     }
-    let path = &last.run.path;
-    let unwritten = |error: io::Error| Error::of_archive(path, error.into());
-    let mut writer =
-        Writer::new(options.unpacking.spool().map_err(unwritten)?, Default::default())?;
-    let (first, newest) = (starts.first().unwrap_or(last).dated(), Arc::new(newest));
-    let filter = changes.keys.as_ref().and_then(|choose| choose(&newest, progress));
-    let mut joiner = Joiner {
-        is_wanted: &|key| filter.as_ref().is_none_or(|has| has(key)),
-        evidence_to: if changes.with_evidence && earlier == 0 { first.revision } else { 0 },
-        revision: 0,
-        compacted: None,
-        live: BTreeSet::new(),
-        remarks,
-        progress,
-    };
-    let (store, mut times) = (Store::new(newest.database()?), Times::new());
-    let mut names = bucket::ALL;
-    // The keys decide about the compaction mark in the bucket `meta`.
-    names.sort_unstable();
-    for name in names {
-        let mut records = writer.bucket(name.as_bytes(), BucketOptions::default())?;
-        let put = &mut |key: &[u8], value: &[u8]| records.put(key, value);
-        if name != bucket::KEY {
-            copy(&store, name, joiner.compacted.filter(|revision| *revision > 0), put)?;
-            continue;
-        }
-        for (start, next) in starts.iter().zip(starts.iter().skip(1)) {
-            let lost = match start.replay(
-                Goal { index: Some(next.base.index), moment: None },
-                options,
-                progress,
-            ) {
-                Ok((opened, part)) => {
-                    joiner.add(start, (&opened, &part), put)?;
-                    times.extend(part.times.iter().cloned());
-                    part.lost
-                }
-                Err(error @ Error::Unusable { .. }) => Some(error.to_string()),
-                Err(error) => return Err(error),
-            };
-            joiner.remarks.extend(lost.map(|lost| warning(Code::ArchiveLost, lost)));
-        }
-        joiner.add(last, (&newest, reached), put)?;
+
+    let run_dir = &last_start.run.path;
+    let archive_error = |error| Error::of_archive(run_dir, error);
+    let temp_file = options.unpacking.spool().map_err(|error| archive_error(error.into()))?;
+    let mut writer = Writer::new(temp_file, Default::default())?;
+
+    let key_filter =
+        changes.keys.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
+    let mut joiner = RecordJoiner::new(key_filter.as_ref(), remarks, progress);
+    if changes.with_evidence && !begins_before_changes {
+        joiner.keep_all_keys_until = first_start.base.revision;
     }
-    times.extend(reached.times.iter().cloned());
-    reached.times = times.into();
-    let (spool, _) = writer.finish()?.seal(TxId(1))?;
-    newest.check()?;
-    let source =
-        spool.source(path, options.access).map_err(|error| Error::of_archive(path, error))?;
-    reached.joined = Some(Joined {
-        base_revision: first.revision,
-        base_time: first.time,
-        newest: filter.is_some().then(|| Arc::clone(&newest)),
+
+    let newest_store = Store::new(newest_state.database()?);
+    let mut bucket_names = bucket::ALL;
+    // The keys decide about the compaction mark in the bucket `meta`.
+    bucket_names.sort_unstable();
+    for name in bucket_names {
+        let mut bucket_writer = writer.bucket(name.as_bytes(), BucketOptions::default())?;
+        let put = &mut |key: &[u8], value: &[u8]| bucket_writer.put(key, value);
+        if name == bucket::KEY {
+            joiner.append_from_base_to_base(&starts, options, put)?;
+            joiner.append_new_records(&last_start, &newest_state, &position, put)?;
+        } else {
+            copy_bucket_with_compact_revision(
+                &newest_store,
+                name,
+                joiner.first_compact_revision,
+                put,
+            )?;
+        }
+    }
+
+    let (temp_file, _) = writer.finish()?.seal(TxId(1))?;
+    newest_state.check()?;
+    let joined_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
+
+    position.revision_times = joiner.revision_times.into();
+    position.joined = Some(JoinedHistory {
+        base_revision: first_start.base.revision,
+        base_time: first_start.corrected_time(),
+        newest: key_filter.is_some().then(|| Arc::clone(&newest_state)),
     });
-    Ok(Opened::alone(newest.located.clone(), source))
+    let opened = Opened::alone(newest_state.located.clone(), joined_db);
+    Ok(ReplayedBase { start: last_start, opened, position })
 }
 
-type Put<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
+struct NeededBases {
+    /// The oldest first.
+    starts: Vec<Start>,
+    begins_before_changes: bool,
+}
 
-/// Copies a small bucket, with another compaction mark.
-fn copy(
+fn find_needed_bases(
+    last_start: &Start,
+    runs: &[Run],
+    changes: &Changes,
+    options: &Options,
+) -> Result<NeededBases, Error> {
+    let last_run = &last_start.run;
+    let timeline_runs = runs.iter().filter(|run| run.history == last_run.history);
+    let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
+
+    let mut starts = Vec::new();
+    for run in earlier_runs.chain([last_run]) {
+        for start in Start::all(run, options)? {
+            if start.base.index < last_start.base.index {
+                starts.push(Start { clocks: Arc::clone(&last_start.clocks), ..start });
+            }
+        }
+    }
+    starts.push(last_start.clone());
+
+    // After a step back of the clock, a later base may seem early enough too.
+    let bases_before_changes =
+        starts.iter().take_while(|start| changes.begin_after_base(start)).count();
+    starts.drain(..bases_before_changes.saturating_sub(1));
+    Ok(NeededBases { starts, begins_before_changes: bases_before_changes > 0 })
+}
+
+fn copy_bucket_with_compact_revision(
     store: &Store<'_>,
-    name: &str,
-    compacted: Option<i64>,
-    put: &mut Put<'_>,
+    bucket_name: &str,
+    compact_revision: Option<i64>,
+    put: &mut PutRecord<'_>,
 ) -> Result<(), Error> {
-    let marks = [meta::SCHEDULED_COMPACT, meta::FINISHED_COMPACT].map(str::as_bytes);
-    for item in store.bucket(name)?.iter().flat_map(|bucket| bucket.items()) {
+    let compaction_keys = [meta::SCHEDULED_COMPACT, meta::FINISHED_COMPACT].map(str::as_bytes);
+
+    for item in store.bucket(bucket_name)?.iter().flat_map(|bucket| bucket.items()) {
         let item = item?;
-        if name != bucket::META || !marks.contains(&item.key) {
+        let is_compaction_mark = bucket_name == bucket::META && compaction_keys.contains(&item.key);
+        if !is_compaction_mark {
             put(item.key, item.value)?;
-        } else if let Some(main) = compacted {
-            put(item.key, &Revision { main, sub: 0 }.encode())?;
+        } else if let Some(revision) = compact_revision
+            && revision > 0
+        {
+            put(item.key, &Revision { main: revision, sub: 0 }.encode())?;
         }
     }
     Ok(())
 }
 
-struct Joiner<'j> {
-    is_wanted: &'j dyn Fn(&[u8]) -> bool,
+/// Writes the bucket `key` from consecutive states.
+struct RecordJoiner<'j> {
+    key_filter: Option<&'j KeyFilter>,
     /// Up to this revision, the uncompacted records of all keys are kept.
-    evidence_to: i64,
-    /// The last revision that was added, and its keys.
-    revision: i64,
-    live: BTreeSet<Vec<u8>>,
-    /// The compaction mark of the first base.
-    compacted: Option<i64>,
+    keep_all_keys_until: i64,
+    last_joined_revision: i64,
+    live_keys: BTreeSet<Vec<u8>>,
+    first_compact_revision: Option<i64>,
+    revision_times: Vec<TimedRevisions>,
     remarks: &'j mut Vec<Finding>,
     progress: &'j dyn Progress,
 }
 
-impl Joiner<'_> {
-    /// Adds the later records of a state. A replay removes none, so only a gap can have cost any.
-    fn add(
-        &mut self,
-        start: &Start,
-        (opened, part): (&Opened, &Archived),
-        put: &mut Put<'_>,
-    ) -> Result<(), Error> {
-        let failed = |error| start.failed(error);
-        let compacted = part.base_compacted;
-        let space = KeySpace::open(&Store::new(opened.database()?))
-            .map_err(failed)?
-            .compacted_to(compacted);
-        let mut vanished = BTreeSet::new();
-        if self.compacted.is_some() && compacted > self.revision {
-            let then = View::at(&space, Some(compacted), self.progress).map_err(failed)?;
-            let kept = then.keys(b"");
-            vanished.extend(
-                self.live
-                    .iter()
-                    .filter(|key| kept.binary_search(&key.as_slice()).is_err())
-                    .cloned(),
-            );
-            let message = format!(
-                "the continuous archive is missing changes between revisions {} and {compacted}. Deletions during that gap are shown at the end of the gap",
-                self.revision
-            );
-            self.remarks.push(warning(Code::ArchiveGap, message));
+impl<'j> RecordJoiner<'j> {
+    fn new(
+        key_filter: Option<&'j KeyFilter>,
+        remarks: &'j mut Vec<Finding>,
+        progress: &'j dyn Progress,
+    ) -> Self {
+        Self {
+            key_filter,
+            keep_all_keys_until: 0,
+            last_joined_revision: 0,
+            live_keys: BTreeSet::new(),
+            first_compact_revision: None,
+            revision_times: Vec::new(),
+            remarks,
+            progress,
         }
-        self.compacted.get_or_insert(compacted);
-        let mut free = Revision { main: compacted, sub: 0 };
-        for item in space.bucket().into_iter().flat_map(|bucket| bucket.items()) {
-            self.progress.go_on()?;
-            let item = item?;
-            let Record { key, kv } = Record::decode(&item).map_err(failed)?;
-            let main = key.revision.main;
-            if main <= self.revision {
-                continue;
-            }
-            let (is_wanted, is_evidence) =
-                ((self.is_wanted)(kv.key), compacted < main && main <= self.evidence_to);
-            // The last record gives the db its revision.
-            if !is_wanted && !is_evidence && main != space.last_record() {
-                continue;
-            }
-            if main > compacted {
-                self.delete(&mut vanished, free, put)?;
-            } else if key.tombstone {
-                vanished.remove(kv.key);
-            }
-            if main == compacted {
-                free.sub = key.revision.sub.saturating_add(1);
-            }
-            put(item.key, item.value)?;
-            if key.tombstone {
-                self.live.remove(kv.key);
-            } else if is_wanted && is_readable(kv.key) && !self.live.contains(kv.key) {
-                self.live.insert(kv.key.to_vec());
-            }
-        }
-        self.delete(&mut vanished, free, put)?;
-        self.revision = self.revision.max(space.current_revision());
-        opened.check()
     }
 
-    fn delete(
+    fn append_from_base_to_base(
         &mut self,
-        keys: &mut BTreeSet<Vec<u8>>,
+        starts: &[Start],
+        options: &Options,
+        put: &mut PutRecord<'_>,
+    ) -> Result<(), Error> {
+        for (start, next) in starts.iter().zip(starts.iter().skip(1)) {
+            let up_to_next_base = Goal { index: Some(next.base.index), moment: None };
+            let damage = match start.replay(up_to_next_base, options, self.progress) {
+                Ok((state, position)) => {
+                    self.append_new_records(start, &state, &position, put)?;
+                    position.lost
+                }
+                Err(error @ Error::Unusable { .. }) => Some(error.to_string()),
+                Err(error) => return Err(error),
+            };
+            self.remarks.extend(damage.map(|message| warning(Code::ArchiveLost, message)));
+        }
+        Ok(())
+    }
+
+    /// A replay removes no records, so only a gap can have cost any.
+    fn append_new_records(
+        &mut self,
+        start: &Start,
+        state: &Opened,
+        position: &Archived,
+        put: &mut PutRecord<'_>,
+    ) -> Result<(), Error> {
+        let replay_error = |error| start.failed(error);
+        let compact_revision = position.base_compact_revision;
+        let keyspace = KeySpace::open(&Store::new(state.database()?))
+            .map_err(replay_error)?
+            .compacted_to(compact_revision);
+
+        let mut deleted_in_gap = BTreeSet::new();
+        if self.first_compact_revision.is_none() {
+            self.first_compact_revision = Some(compact_revision);
+        } else if compact_revision > self.last_joined_revision {
+            let after_gap =
+                View::at(&keyspace, Some(compact_revision), self.progress).map_err(replay_error)?;
+            let surviving_keys = after_gap.keys(b"");
+            let is_deleted =
+                |key: &&Vec<u8>| surviving_keys.binary_search(&key.as_slice()).is_err();
+            deleted_in_gap.extend(self.live_keys.iter().filter(is_deleted).cloned());
+            self.warn_of_gap_until(compact_revision);
+        }
+
+        let mut tombstone_revision = Revision { main: compact_revision, sub: 0 };
+        for item in keyspace.bucket().into_iter().flat_map(|bucket| bucket.items()) {
+            self.progress.go_on()?;
+            let item = item?;
+            let Record { key: RecordKey { revision, tombstone }, kv } =
+                Record::decode(&item).map_err(replay_error)?;
+            if revision.main <= self.last_joined_revision {
+                continue;
+            }
+
+            let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
+            let is_after_compaction = revision.main > compact_revision;
+            let is_time_evidence = is_after_compaction && revision.main <= self.keep_all_keys_until;
+            // The last record gives the db its revision.
+            if !is_wanted_key && !is_time_evidence && revision.main != keyspace.last_record() {
+                continue;
+            }
+
+            if is_after_compaction {
+                self.write_tombstones(&mut deleted_in_gap, tombstone_revision, put)?;
+            } else if tombstone {
+                deleted_in_gap.remove(kv.key);
+            }
+            if revision.main == compact_revision {
+                tombstone_revision.sub = revision.sub.saturating_add(1);
+            }
+
+            put(item.key, item.value)?;
+            if tombstone {
+                self.live_keys.remove(kv.key);
+            } else if is_wanted_key && is_readable(kv.key) && !self.live_keys.contains(kv.key) {
+                self.live_keys.insert(kv.key.to_vec());
+            }
+        }
+        self.write_tombstones(&mut deleted_in_gap, tombstone_revision, put)?;
+
+        self.last_joined_revision = self.last_joined_revision.max(keyspace.current_revision());
+        self.revision_times.extend_from_slice(&position.revision_times);
+        state.check()
+    }
+
+    fn warn_of_gap_until(&mut self, revision: i64) {
+        let message = format!(
+            "the continuous archive is missing changes between revisions {} and {revision}. Deletions during that gap are shown at the end of the gap",
+            self.last_joined_revision
+        );
+        self.remarks.push(warning(Code::ArchiveGap, message));
+    }
+
+    fn write_tombstones(
+        &mut self,
+        deleted_keys: &mut BTreeSet<Vec<u8>>,
         mut revision: Revision,
-        put: &mut Put<'_>,
+        put: &mut PutRecord<'_>,
     ) -> Result<(), WriteError> {
-        while let Some(key) = keys.pop_first() {
-            self.live.remove(&key);
-            put(
-                &RecordKey { revision, tombstone: true }.encode(),
-                &KeyValue { key, ..KeyValue::default() }.encode_to_vec(),
-            )?;
+        while let Some(key) = deleted_keys.pop_first() {
+            self.live_keys.remove(&key);
+
+            let record_key = RecordKey { revision, tombstone: true };
+            let record_value = KeyValue { key, ..KeyValue::default() };
+            put(&record_key.encode(), &record_value.encode_to_vec())?;
             revision.sub = revision.sub.saturating_add(1);
         }
         Ok(())

@@ -1,20 +1,31 @@
-//! Opens one moment of a continuous archive: a base, with the entries up to that moment applied.
+//! Opens one point in time of a continuous archive: a base snapshot, with the entries up to that
+//! point applied.
 //!
-//! `choose` finds the base, `apply` replays the entries, and `history` joins many such states for the jobs that list `changes`.
-//! `continued` goes on with a WAL, and `earlier` names the histories that the state does not come from.
+//! `open` leads through the steps. `choose` finds the base, `apply` replays the entries, and
+//! `findings` says how close the `position` came to the `goal`. `history` joins many such states
+//! for the jobs that list `changes`. `continued` goes on with a WAL, and `earlier` names the
+//! timelines that the state does not come from. `run_log` and `runs` give a recovery the rest of
+//! the archive.
 
 mod apply;
 mod changes;
 mod choose;
 mod continued;
 mod earlier;
+mod findings;
+mod goal;
 mod history;
-mod parts;
+mod open;
+mod position;
+mod run_log;
+mod runs;
 
-pub(crate) use apply::{Archived, Goal, Start};
+pub(crate) use apply::Start;
 pub(crate) use changes::Changes;
 #[cfg(feature = "kube")]
 pub(crate) use changes::KeyFilter;
-pub use choose::Moment;
-pub(super) use choose::open;
-pub(crate) use parts::RunLog;
+pub(crate) use goal::Goal;
+pub use goal::Moment;
+pub(super) use open::open_point_in_time;
+pub(crate) use position::Archived;
+pub(crate) use run_log::RunLog;

@@ -24,9 +24,10 @@ use crate::{
 };
 
 /// A recovery does not unpack or copy a larger file only to learn its revision.
-const SMALL_BYTES: u64 = 1 << 20;
+const MAX_BYTES_TO_UNPACK: u64 = 1 << 20;
 
-/// A backup, as its name, its manifest or the small buckets of its db describe it. The default knows nothing.
+/// A backup, as its name, its manifest or the small buckets of its db describe it. The default
+/// knows nothing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BackupFacts {
     pub path: PathBuf,
@@ -54,13 +55,14 @@ pub(crate) struct BackupFacts {
 }
 
 impl BackupFacts {
-    /// Describes the backup at `path` without opening it. A name that etcdsnap generated has the time, the revision and the
-    /// cluster id.
+    /// Describes the backup at `path` without opening it. A name that etcdsnap generated has the
+    /// time, the revision and the cluster id.
     pub fn of_name(path: &Path) -> Self {
         let name = Name::of(path);
         Self {
             path: path.to_owned(),
-            // The path without dates and numbers is the same for all files that one backup job writes.
+            // The path without dates and numbers is the same for all files that one backup job
+            // writes.
             job: shape(path),
             time: name.map(|name| name.time),
             has_exact_time: name.is_some(),
@@ -70,18 +72,20 @@ impl BackupFacts {
         }
     }
 
-    /// Describes the file `entry` as far as that costs little: by its manifest, by its name, or else by its db if that is small or mapped.
+    /// Describes the file `entry` as far as that costs little: by its manifest, by its name, or
+    /// else by its db if that is small or mapped.
     pub fn of_file(entry: &Entry, options: &Options) -> Self {
         let mut facts = Self::of_name(&entry.path);
         facts.bytes = entry.bytes.unwrap_or_default();
         if let Some(modified) = entry.modified {
             facts.time = Some(Self::likely_time(&entry.path, modified));
         }
-        let container = facts.open_container(options);
+
+        let container = facts.open_compressed_snapshot(options);
         if let Some(manifest) = container.as_ref().and_then(Container::manifest) {
             facts.add_manifest(&manifest.facts);
         } else if facts.revision.is_none()
-            && (facts.bytes <= SMALL_BYTES || Self::can_be_mapped(&entry.path, options))
+            && (facts.bytes <= MAX_BYTES_TO_UNPACK || Self::can_be_mapped(&entry.path, options))
         {
             facts.read_db(options, &Silent);
         }
@@ -95,15 +99,22 @@ impl BackupFacts {
             && options.unpacking.head(path, HEAD, &Silent).is_some_and(|head| is_database(&head))
     }
 
-    /// Estimates when the backup at `path` was taken. A name that etcdsnap generated has the exact time. Otherwise the file time
-    /// `modified` is used. Copying changes that, so a date in the name limits the result to that day, in any time zone.
+    /// Estimates when the backup at `path` was taken. A name that etcdsnap generated has the exact
+    /// time. Otherwise the file time `modified` is used. Copying changes that, so a date in the
+    /// name limits the result to that day, in any time zone.
     pub fn likely_time(path: &Path, modified: Time) -> Time {
-        const HOUR: Duration = Duration::from_secs(3600);
-        match (Name::of(path), named_day(path)) {
-            (Some(name), _) => name.time,
-            (None, Some(day)) => modified.clamp(day.minus(14 * HOUR), day.plus(36 * HOUR)),
-            (None, None) => modified,
+        const DAY: Duration = Duration::from_secs(24 * 3600);
+        const MAX_ZONE_AHEAD_OF_UTC: Duration = Duration::from_secs(14 * 3600);
+        const MAX_ZONE_BEHIND_UTC: Duration = Duration::from_secs(12 * 3600);
+
+        if let Some(generated_name) = Name::of(path) {
+            return generated_name.time;
         }
+        let Some(day_start) = named_day(path) else { return modified };
+
+        let earliest = day_start.minus(MAX_ZONE_AHEAD_OF_UTC);
+        let latest = day_start.plus(DAY + MAX_ZONE_BEHIND_UTC);
+        modified.clamp(earliest, latest)
     }
 
     /// Takes over what the manifest of a compressed snapshot says.
@@ -117,39 +128,45 @@ impl BackupFacts {
         self.members = manifest.members.iter().copied().collect_set();
     }
 
-    /// Takes over the revision, the consistent index and the members from the backup's `db`. An error changes nothing.
+    /// Takes over the revision, the consistent index and the members from the backup's `db`. An
+    /// error changes nothing.
     pub fn add_db(&mut self, db: Db<'_>) -> Result<(), mvcc::Error> {
         let store = Store::new(db);
         let revision = KeySpace::open(&store)?.current_revision();
-        let index = MetaRecords::read(&store)?.0.consistent_index;
+        let (meta, _) = MetaRecords::read(&store)?;
+
         self.members = members(&store)?.records.iter().map(|member| member.id).collect_set();
         self.revision = Some(revision);
-        self.index = index;
+        self.index = meta.consistent_index;
         Ok(())
     }
 
-    /// Opens the backup, which may mean unpacking it, and adds what its db says. If that fails, the facts only record the attempt.
+    /// Opens the backup, which may mean unpacking it, and adds what its db says. If that fails, the
+    /// facts only record the attempt.
     pub fn read_db(&mut self, options: &Options, progress: &dyn Progress) {
         let opened = open(&self.path, &options.outlined(Wanted::default()), progress);
         self.is_db_read = true;
         self.is_of_other_program = matches!(opened, Err(Error::NotEtcd { .. }));
+
         let Ok(opened) = opened else { return };
-        let mut with_db = self.clone();
-        if opened.database().is_ok_and(|db| with_db.add_db(db).is_ok()) && opened.check().is_ok() {
-            *self = with_db;
+        let Ok(db) = opened.database() else { return };
+        let mut updated_facts = self.clone();
+        if updated_facts.add_db(db).is_ok() && opened.check().is_ok() {
+            *self = updated_facts;
         }
     }
 
     /// Opens the backup as a compressed snapshot. Returns `None` if it is none, or cannot be read.
-    fn open_container(&self, options: &Options) -> Option<Container> {
+    fn open_compressed_snapshot(&self, options: &Options) -> Option<Container> {
         Archive::open(&self.path, &options.unpacking, &Silent).ok()??.container().ok()?
     }
 
-    /// Whether each key of `writes` has its last write in this backup at the given revision. Returns `None` if that cannot be found out
-    /// cheaply.
+    /// Whether each key of `writes` has its last write in this backup at the given revision.
+    /// Returns `None` if that cannot be found out cheaply.
     ///
-    /// A backup whose db was read before is opened again, and only its last records are searched for later writes. Of the other
-    /// backups, only those in our own compressed format can answer, from their index of live keys and without being unpacked.
+    /// A backup whose db was read before is opened again, and only its last records are searched
+    /// for later writes. Of the other backups, only those in our own compressed format can answer,
+    /// from their index of live keys and without being unpacked.
     pub fn has_writes(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
@@ -157,28 +174,36 @@ impl BackupFacts {
         progress: &dyn Progress,
     ) -> Option<bool> {
         /// How many of the last records are searched for a later write.
-        const LAST_RECORDS: usize = 4096;
+        const MAX_SEARCHED_RECORDS: usize = 4096;
+
         if !self.is_db_read {
-            return self.open_container(options)?.has_live(writes);
+            return self.open_compressed_snapshot(options)?.has_live(writes);
         }
+
         let opened = open(&self.path, &options.outlined(Wanted::default()), progress).ok()?;
-        let space = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
-        let mut has_all = true;
+        let keyspace = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
+
+        let mut are_all_current = true;
         for (&key, &revision) in writes {
             let record_key = RecordKey { revision, tombstone: false }.encode();
-            let item = space.bucket()?.item(&record_key).ok()?;
+            let item = keyspace.bucket()?.item(&record_key).ok()?;
             let record = item.as_ref().and_then(|item| Record::decode(item).ok());
-            has_all &= record.is_some_and(|record| record.kv.key == key);
+            let has_write = record.is_some_and(|record| record.kv.key == key);
+            are_all_current &= has_write;
         }
-        for item in &space.bucket()?.last_items(LAST_RECORDS).ok()? {
+
+        for item in &keyspace.bucket()?.last_items(MAX_SEARCHED_RECORDS).ok()? {
             // The empty record of a revision bump is no write.
             if item.value.is_empty() {
                 continue;
             }
             let Record { key, kv } = Record::decode(item).ok()?;
-            has_all &= writes.get(kv.key).is_none_or(|&revision| key.revision <= revision);
+            let is_overwritten =
+                writes.get(kv.key).is_some_and(|&revision| key.revision > revision);
+            are_all_current &= !is_overwritten;
         }
+
         opened.check().ok()?;
-        Some(has_all)
+        Some(are_all_current)
     }
 }

@@ -1,7 +1,8 @@
-//! Describes backups by what they say about themselves, and compares them by that. Nothing here is verified.
+//! Describes backups by what they say about themselves, and compares them by that. Nothing here is
+//! verified.
 //!
-//! [`BackupFacts`] is the description. `order` compares two backups, and `series` groups many. The callers keep their own policies:
-//! `prune` must keep more than `recover` reads.
+//! [`BackupFacts`] is the description. `order` compares two backups, and `series` groups many. The
+//! callers keep their own policies: `prune` must keep more than `recover` reads.
 
 mod facts;
 mod order;

@@ -1,0 +1,393 @@
+//! Reads a WAL and applies it to a db: checks the db, decides where a server would start, and
+//! replays the entries from there in memory.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, OnceLock},
+};
+
+use super::{
+    DbState, Error, NotReplayed, Opened, Options, WalFacts,
+    db_check::{DbCheck, check_db, check_pages_before_replay, parse_member_db},
+    db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
+    foreign_files::find_foreign_files,
+    new_wal::began_beside_db,
+    on_disk::BaseFile,
+    origin::StateOrigin,
+    wal_state::{ReplayOutcome, WalState},
+};
+use crate::{
+    base::{finding::Finding, limits::Limits, parallel, progress::Progress, source::Source},
+    formats::{bolt, wal::Log},
+    input::datadir::{Located, MemberFiles},
+    input::in_place::Outline,
+    input::replay::{self, Base, Boot, BootError, RaftFiles, ReadSnapfile, Until, empty_db},
+    keyspace::schema::{MetaRecords, Store, members::members, meta::ConfState},
+    keyspace::snapshot::Image,
+};
+
+pub(super) struct DbAndWal {
+    pub located: Located,
+    pub db_file: Option<Source>,
+    /// Set if `db_file` is only the outline of a compressed snapshot.
+    pub outline: Option<Arc<Outline>>,
+    pub member_files: MemberFiles,
+    /// Whether the db does not belong to the WAL's member. If so, the contents must show that the
+    /// WAL continues from it.
+    pub is_db_foreign: bool,
+}
+
+pub(super) fn apply_wal(
+    input: DbAndWal,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let DbAndWal { located, db_file, outline, member_files, is_db_foreign } = input;
+
+    let (raft_files, page_findings) = parallel::join(
+        || options.raft_files(&member_files),
+        || check_pages_before_replay(&member_files, db_file.as_ref(), progress),
+    );
+    let raft_files = raft_files.map_err(Error::Wal)?;
+    let page_findings =
+        page_findings.map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
+    let base_file =
+        db_file.as_ref().and_then(|file| BaseFile::describe(&Image::of_member(file.bytes())));
+
+    let wal = raft_files.as_log();
+    let mut raft_snapshots = raft_files.snapfiles();
+    let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
+    if !is_db_foreign
+        && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
+        && began_beside_db(&member_files, wal, &db)
+    {
+        facts.began_beside_db = true;
+        // A server ignores the raft snapshots of the lost WAL.
+        facts.foreign_files.retain(|path| path.extension() != Some("snap".as_ref()));
+        raft_snapshots.retain(|snapshot| !snapshot.shows_lost_end(wal));
+    }
+
+    let builder = StateBuilder {
+        member_files: &member_files,
+        wal,
+        wal_facts: &facts,
+        raft_snapshots,
+        is_db_foreign,
+        outline: outline.as_deref(),
+        options,
+        progress,
+    };
+    let BuiltState { db, db_check, replay_outcome } = builder.build(db_file, page_findings)?;
+
+    let mut opened = db.into_opened(located, base_file, outline);
+    opened.wal_state = Some(WalState {
+        raft_files,
+        member_files,
+        facts,
+        db_check,
+        replay_outcome,
+        scan: OnceLock::new(),
+    });
+    Ok(opened)
+}
+
+fn describe_wal(
+    member_files: &MemberFiles,
+    db_file: Option<&Source>,
+    raft_files: &RaftFiles,
+    raft_snapshots: &[ReadSnapfile],
+) -> WalFacts {
+    let wal = raft_files.as_log();
+    let has_segments = !member_files.segments.is_empty();
+
+    WalFacts {
+        first_index: wal.entries.first().map(|first| first.entry.index),
+        last_index: wal.last_index(),
+        commit: has_segments.then(|| wal.hard_state.commit()),
+        term: has_segments.then(|| wal.hard_state.term()),
+        segments: member_files.segments.len(),
+        end: has_segments.then(|| wal.end.clone()),
+        metadata: wal.metadata,
+        begins_at_first: wal.begins_at_first(),
+        restored: wal.restored(),
+        foreign_files: find_foreign_files(member_files, raft_files, raft_snapshots),
+        oversized: wal.oversized,
+        summary: (db_file.is_none() && has_segments).then(|| wal.summary()),
+        began_beside_db: false,
+    }
+}
+
+struct BuiltState {
+    db: SelectedDb,
+    db_check: DbCheck,
+    replay_outcome: ReplayOutcome,
+}
+
+impl BuiltState {
+    fn without_replay(db_file: Option<Source>, db_check: DbCheck, error: BootError) -> Self {
+        let db_file = if db_check.state == DbState::Blank { None } else { db_file };
+        let is_db_damaged = matches!(db_check.state, DbState::Unreadable | DbState::Damaged);
+        let is_wal_missing = matches!(error, BootError::NoLog { .. });
+        let replay_outcome = if is_db_damaged && db_file.is_some() && !is_wal_missing {
+            ReplayOutcome::DbDamaged
+        } else {
+            ReplayOutcome::Failed(NotReplayed::new(error.into()))
+        };
+
+        let db_file = db_file.unwrap_or_else(|| Source::from_bytes(Vec::new()));
+        Self {
+            db: SelectedDb::from_file(db_file),
+            db_check: db_check.without_findings(),
+            replay_outcome,
+        }
+    }
+
+    fn after_failed_replay(
+        base: Base,
+        base_db: SelectedDb,
+        db_check: DbCheck,
+        error: replay::Error,
+    ) -> Self {
+        let db = match base_db.origin {
+            // Do not return the empty db, because it would look like a valid answer.
+            StateOrigin::Rebuilt { replaced_db: Some(db_file) } if base == Base::Empty => {
+                SelectedDb::from_file(db_file)
+            }
+            _ => base_db,
+        };
+
+        let replay_outcome = ReplayOutcome::Failed(NotReplayed::new(error));
+        Self { db, db_check: db_check.without_findings(), replay_outcome }
+    }
+
+    fn after_replay(
+        base: Base,
+        mut db: SelectedDb,
+        db_check: DbCheck,
+        replayed: replay::Replayed,
+    ) -> Result<Self, Error> {
+        if let Some(patch) = &replayed.patched {
+            db.source = patch_in_memory(db.source, patch)?;
+        }
+
+        let is_unchanged_db_file = base == Base::Db && replayed.patched.is_none();
+        let db_check = if is_unchanged_db_file { db_check.without_findings() } else { db_check };
+        let replay_outcome = ReplayOutcome::Replayed(Box::new(replayed.report));
+        Ok(Self { db, db_check, replay_outcome })
+    }
+}
+
+/// The db to which entries are applied: the given file, one that the leader sent, or an empty one.
+struct SelectedDb {
+    source: Source,
+    origin: StateOrigin,
+    received_db_path: Option<PathBuf>,
+}
+
+impl SelectedDb {
+    fn from_file(source: Source) -> Self {
+        Self { source, origin: StateOrigin::File, received_db_path: None }
+    }
+
+    /// The parameters describe the given db file, which need not be the selected one.
+    fn into_opened(
+        self,
+        located: Located,
+        base_file: Option<BaseFile>,
+        outline: Option<Arc<Outline>>,
+    ) -> Opened {
+        let mut opened = Opened { origin: self.origin, ..Opened::alone(located, self.source) };
+        if let Some(received_db_path) = self.received_db_path {
+            opened.located.db = received_db_path;
+            return opened;
+        }
+
+        opened.base_file = base_file.map(|file| BaseFile { sha256: None, ..file });
+        if opened.origin.replaced_db().is_none() {
+            opened.outline = outline;
+        }
+        opened
+    }
+}
+
+struct StateBuilder<'b, 'wal> {
+    member_files: &'b MemberFiles,
+    wal: &'b Log<'wal>,
+    wal_facts: &'b WalFacts,
+    raft_snapshots: Vec<ReadSnapfile>,
+    is_db_foreign: bool,
+    outline: Option<&'b Outline>,
+    options: &'b Options,
+    progress: &'b dyn Progress,
+}
+
+impl<'wal> StateBuilder<'_, 'wal> {
+    fn build(
+        self,
+        db_file: Option<Source>,
+        page_findings: Option<Vec<Finding>>,
+    ) -> Result<BuiltState, Error> {
+        // Entries are only applied to an intact page tree. If the WAL could replace the db, the
+        // records are checked too.
+        let record_check_depth = self.wal_facts.is_complete().then_some(self.options.depth);
+        let db_check = check_db(db_file.as_ref(), page_findings, record_check_depth, self.progress)
+            .map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
+
+        let intact_db_meta = meta_of_intact_db(db_file.as_ref(), &db_check);
+        let boot = match self.plan_boot(intact_db_meta.as_ref(), db_check.meta.as_ref()) {
+            Ok(boot) => boot,
+            Err(error) => return Ok(BuiltState::without_replay(db_file, db_check, error)),
+        };
+
+        let base_db = self.select_db(boot.base, db_file)?;
+        if base_db.received_db_path.is_some() && !is_openable_db(&base_db.source) {
+            return Ok(BuiltState {
+                db: base_db,
+                db_check: DbCheck::new(DbState::Unreadable),
+                replay_outcome: ReplayOutcome::DbDamaged,
+            });
+        }
+
+        let db = self.parse_base_db(boot.base, &base_db.source)?;
+        match self.replay_wal(&db, &boot) {
+            Ok(replayed) => BuiltState::after_replay(boot.base, base_db, db_check, replayed),
+            Err(replay::Error::Interrupted(interrupted)) => Err(interrupted.into()),
+            Err(error) => Ok(BuiltState::after_failed_replay(boot.base, base_db, db_check, error)),
+        }
+    }
+
+    fn plan_boot(
+        &self,
+        intact_db_meta: Option<&MetaRecords>,
+        readable_db_meta: Option<&MetaRecords>,
+    ) -> Result<Boot<'wal>, BootError> {
+        let Self { member_files, wal, wal_facts, raft_snapshots, options, .. } = self;
+
+        let db_index = readable_db_meta.and_then(|meta| meta.consistent_index).unwrap_or_default();
+        let is_db_past_target = options.to.is_some_and(|target_index| target_index < db_index);
+        if options.from_wal || (is_db_past_target && wal_facts.is_complete()) {
+            return Boot::from_log(member_files, wal, readable_db_meta, raft_snapshots);
+        }
+
+        if intact_db_meta.is_none() {
+            let last_wal_index = wal.last_index().unwrap_or_default();
+            if db_index > last_wal_index {
+                // The damaged db contains more than the WAL, so the WAL alone would not give the
+                // newest state.
+                return Err(BootError::LogBehind { committed: db_index, last: last_wal_index });
+            }
+            if wal_facts.began_beside_db {
+                return Err(BootError::NewLog);
+            }
+        }
+
+        let boot = Boot::new(member_files, wal, intact_db_meta, raft_snapshots)?;
+        if let Base::Received(received_index) = boot.base
+            && let Some(path) = self.received_db_path(received_index)
+            && !open_db_file(path, options).is_ok_and(|file| is_openable_db(&file))
+        {
+            // The member's own db or the WAL alone may be enough.
+            let mut remaining_files = self.member_files.clone();
+            remaining_files.received.retain(|(index, _)| *index != received_index);
+            let fallback = Boot::new(&remaining_files, wal, intact_db_meta, raft_snapshots);
+            return Ok(fallback.unwrap_or(boot));
+        }
+        Ok(boot)
+    }
+
+    fn received_db_path(&self, raft_index: u64) -> Option<&Path> {
+        let (_, path) =
+            self.member_files.received.iter().find(|(index, _)| *index == raft_index)?;
+        Some(path)
+    }
+
+    fn select_db(&self, base: Base, db_file: Option<Source>) -> Result<SelectedDb, Error> {
+        // Not expected: a base is only chosen if its file exists.
+        let missing_db_error = || Error::NoDb { path: self.member_files.db.clone() };
+
+        match base {
+            Base::Db => db_file.map(SelectedDb::from_file).ok_or_else(missing_db_error),
+            Base::Received(raft_index) => {
+                let path = self.received_db_path(raft_index).ok_or_else(missing_db_error)?;
+                Ok(SelectedDb {
+                    source: open_db_file(path, self.options)?,
+                    origin: StateOrigin::Rebuilt { replaced_db: db_file },
+                    received_db_path: Some(path.to_owned()),
+                })
+            }
+            Base::Empty => Ok(SelectedDb {
+                source: Source::from_bytes(empty_db()?),
+                origin: StateOrigin::Rebuilt { replaced_db: db_file },
+                received_db_path: None,
+            }),
+        }
+    }
+
+    fn parse_base_db<'db>(
+        &'db self,
+        base: Base,
+        db_file: &'db Source,
+    ) -> Result<bolt::Db<'db>, Error> {
+        let bytes = db_file.bytes();
+        let image = match self.outline {
+            Some(outline) if base == Base::Db => Image::abridged(bytes, outline.original(bytes)),
+            _ => Image::of_member(bytes),
+        };
+        image
+            .db(Limits::default())
+            .map_err(|error| prefer_file_changed_error(error.into(), Some(db_file)))
+    }
+
+    /// Fails if the WAL does not belong to `db`.
+    fn replay_wal(
+        &self,
+        db: &bolt::Db<'_>,
+        boot: &Boot<'wal>,
+    ) -> Result<replay::Replayed, replay::Error> {
+        let until = Until { commit: self.options.commit, to: self.options.to };
+        let starts_from_db_file = boot.base == Base::Db;
+
+        if starts_from_db_file && self.wal_facts.began_beside_db {
+            let (meta, _) = MetaRecords::read(&Store::new(*db))?;
+            let target = boot.target(self.wal, meta.consistent_index.unwrap_or_default(), until)?;
+            return replay::replay_to(db, self.wal, boot, target, self.progress);
+        }
+
+        if starts_from_db_file && self.is_db_foreign {
+            replay::require_kin(db, self.wal, self.progress)?;
+        }
+        replay::replay(db, self.wal, boot, until, self.progress)
+    }
+}
+
+fn is_openable_db(db_file: &Source) -> bool {
+    Image::of_member(db_file.bytes()).db(Limits::default()).is_ok()
+}
+
+fn meta_of_intact_db(db_file: Option<&Source>, db_check: &DbCheck) -> Option<MetaRecords> {
+    let db_file = db_file?;
+    if db_check.state != DbState::Sound {
+        return None;
+    }
+
+    let mut meta = db_check.meta.clone()?;
+    if meta.conf_state.is_none() {
+        meta.conf_state = conf_state_from_member_list(db_file);
+    }
+    Some(meta)
+}
+
+/// etcd 3.4 stores raft's configuration only in raft snapshots, but the db lists the same members.
+fn conf_state_from_member_list(db_file: &Source) -> Option<ConfState> {
+    let db = Image::of_member(db_file.bytes()).db(Limits::default()).ok()?;
+
+    let mut conf_state = ConfState::default();
+    for member in members(&Store::new(db)).ok()?.records {
+        if member.is_learner {
+            conf_state.learners.push(member.id.0);
+        } else {
+            conf_state.voters.push(member.id.0);
+        }
+    }
+    Some(conf_state)
+}

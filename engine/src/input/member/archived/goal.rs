@@ -1,0 +1,73 @@
+//! The point in time or the raft index at which the replay of a continuous archive ends.
+
+use super::Archived;
+use crate::{base::time::Time, input::continuous::Base};
+
+/// A moment of a store. The state of a continuous archive also has the leases and users of that
+/// moment.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Moment {
+    /// Just after this revision of the newest history was written.
+    Revision(i64),
+    /// With every entry that may have been written by this time.
+    At(Time),
+    /// With the entries that were certainly written before this time.
+    Before(Time),
+}
+
+/// Where a replay ends: at the first of the two, or else with the log.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Goal {
+    pub index: Option<u64>,
+    pub moment: Option<Moment>,
+}
+
+impl Goal {
+    pub(super) const END_OF_RUN: Self = Self { index: None, moment: None };
+
+    pub(super) fn time(&self) -> Option<Time> {
+        match self.moment? {
+            Moment::At(time) | Moment::Before(time) => Some(time),
+            Moment::Revision(_) => None,
+        }
+    }
+
+    /// Each timeline has its own revisions and raft indexes.
+    pub(super) fn is_revision_or_index(&self) -> bool {
+        match self.moment {
+            Some(moment) => matches!(moment, Moment::Revision(_)),
+            None => self.index.is_some(),
+        }
+    }
+
+    pub(super) fn can_start_from(&self, base: &Base) -> bool {
+        if self.index.is_some_and(|last_index| base.index > last_index) {
+            return false;
+        }
+
+        match self.moment {
+            // A base at this revision may have later leases, users and compactions.
+            Some(Moment::Revision(revision)) => base.revision < revision,
+            Some(Moment::At(time) | Moment::Before(time)) => base.time <= time,
+            None => true,
+        }
+    }
+
+    pub(super) fn is_reached(&self, position: &Archived) -> bool {
+        if self.index.is_some_and(|last_index| position.index >= last_index) {
+            return true;
+        }
+
+        match self.moment {
+            Some(Moment::Revision(revision)) => position.revision >= revision,
+            Some(Moment::At(time)) => position.complete_until > time,
+            Some(Moment::Before(time)) => {
+                let may_next_entry_be_too_late =
+                    position.next_entry_time.is_some_and(|next| next.latest > time);
+                position.complete_until >= time || may_next_entry_be_too_late
+            }
+            None => false,
+        }
+    }
+}

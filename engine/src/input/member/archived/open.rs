@@ -1,0 +1,110 @@
+//! The steps of opening a continuous archive.
+
+use std::path::Path;
+
+use super::{
+    Goal,
+    choose::{BaseChooser, ReplayedBase},
+    continued::WalDecision,
+    earlier::describe_earlier_timelines,
+    findings::{describe_replay, warning},
+    history::join_history,
+};
+use crate::{
+    base::finding::{Code, Finding},
+    base::progress::Progress,
+    input::archive,
+    input::continuous::{Clocks, Run, disorder, runs},
+    input::member::{Error, Opened, Options, origin::StateOrigin},
+};
+
+/// Opens the point in time that `options` name, or else the newest.
+pub(in crate::input::member) fn open_point_in_time(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let archive_error = |error| Error::of_archive(path, error);
+    let goal = Goal { index: options.to, moment: options.moment };
+    let mut remarks = Vec::new();
+
+    let runs = runs(path, &options.unpacking).map_err(archive_error)?;
+    let clocks =
+        read_clock_corrections(&runs, goal, options, &mut remarks).map_err(archive_error)?;
+    if options.from_wal {
+        let why = "WAL chunks in a continuous archive cannot be read without a base snapshot";
+        return Err(Error::NoMoment { path: path.to_owned(), why: why.to_owned() });
+    }
+
+    let chooser = BaseChooser { path, runs: &runs, clocks: clocks.into(), goal, options, progress };
+    let mut replayed = chooser.replay_from_nearest_base(&mut remarks)?;
+    remarks.extend(describe_replay(&replayed.start, &replayed.position, goal, &runs));
+    let wal_decision = WalDecision::decide(&mut replayed, goal, &runs, options)?;
+
+    if let Some(mut changes) = options.changes.clone() {
+        if matches!(wal_decision, WalDecision::Apply(_)) {
+            // The conditions in the WAL's transactions may read any key.
+            changes.keys = None;
+        }
+        replayed = join_history(replayed, &runs, &changes, &mut remarks, options, progress)?;
+    } else {
+        remarks.extend(describe_earlier_timelines(&replayed, &runs, options, progress)?);
+    }
+
+    let highest_revision =
+        highest_revision_of_all_timelines(&replayed, &runs, options).map_err(archive_error)?;
+    let ReplayedBase { mut opened, mut position, .. } = replayed;
+    position.highest = highest_revision;
+    position.runs = runs.into();
+    if position.lost.is_some() {
+        opened.deltas_lost_to = Some(highest_revision.max(position.revision.saturating_add(1)));
+    }
+    path.clone_into(&mut opened.located.path);
+
+    let opened = Opened { remarks, origin: StateOrigin::from_archive(position), ..opened };
+    wal_decision.execute(opened, options, progress)
+}
+
+/// Only a question about a time needs the steps of the archiver's clock.
+fn read_clock_corrections(
+    runs: &[Run],
+    goal: Goal,
+    options: &Options,
+    remarks: &mut Vec<Finding>,
+) -> Result<Clocks, archive::Error> {
+    let clock_warning = |message| warning(Code::ArchiveClock, message);
+    remarks.extend(disorder(runs).map(clock_warning));
+
+    let changes_since = options.changes.as_ref().and_then(|changes| changes.since);
+    let Some(requested_time) = changes_since.or(goal.time()) else {
+        return Ok(Clocks::default());
+    };
+
+    let lists_all_chunks = false;
+    let clocks = Clocks::read(runs, lists_all_chunks, &options.unpacking)?;
+    if changes_since.is_some() {
+        remarks.extend(clocks.doubts_since(requested_time).map(clock_warning));
+    } else {
+        remarks.extend(clocks.doubts(Some(requested_time)).map(clock_warning));
+    }
+    Ok(clocks)
+}
+
+fn highest_revision_of_all_timelines(
+    replayed: &ReplayedBase,
+    runs: &[Run],
+    options: &Options,
+) -> Result<i64, archive::Error> {
+    let is_replayed_to_end =
+        options.moment.is_none() && options.to.is_none() && replayed.position.lost.is_none();
+
+    let mut highest_revision = replayed.position.highest;
+    for timeline_runs in runs.chunk_by(|run, next| run.history == next.history) {
+        let Some(last_run) = timeline_runs.last() else { continue };
+        if is_replayed_to_end && *last_run == replayed.start.run {
+            continue;
+        }
+        highest_revision = highest_revision.max(last_run.highest_revision(&options.unpacking)?);
+    }
+    Ok(highest_revision)
+}

@@ -1,0 +1,72 @@
+//! How far the replay of a continuous archive has come, and when its revisions were written.
+
+use std::{ops::RangeInclusive, sync::Arc};
+
+use super::{Moment, changes::JoinedHistory};
+use crate::{
+    base::time::Time,
+    input::{continuous::Run, datadir::RaftIdentity},
+};
+
+/// The bounds of the time at which something was written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct TimeWindow {
+    pub earliest: Time,
+    pub latest: Time,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct TimedRevisions {
+    pub revisions: RangeInclusive<i64>,
+    pub written: TimeWindow,
+}
+
+/// The point in time of a continuous archive that a state shows.
+#[derive(Clone, Debug)]
+pub(crate) struct Archived {
+    pub moment: Option<Moment>,
+    pub identity: Option<RaftIdentity>,
+    /// Raft index of its last entry.
+    pub index: u64,
+    pub revision: i64,
+    /// No timeline of the archive has a higher revision.
+    pub highest: i64,
+    /// Number of entries after the base.
+    pub applied: u64,
+    /// The compaction mark of the base. The state still has all later records.
+    pub base_compact_revision: i64,
+    /// Set if the state has the changes of several bases.
+    pub joined: Option<JoinedHistory>,
+    pub(super) revision_times: Arc<Vec<TimedRevisions>>,
+    /// When its last entry was written, unless that is in the base.
+    pub(super) last_entry_time: Option<TimeWindow>,
+    /// When the next entry was written, if that was read.
+    pub(super) next_entry_time: Option<TimeWindow>,
+    /// No later entry was committed before this time.
+    pub(super) complete_until: Time,
+    /// The damage that ended the replay before its goal.
+    pub lost: Option<String>,
+    /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
+    pub backwards: Option<String>,
+    /// All runs of the archive, the oldest first.
+    pub runs: Arc<[Run]>,
+    /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
+    /// measured times.
+    pub time_is_in_wal: bool,
+}
+
+impl Archived {
+    /// The newest revision that was certainly written by `time`, which is not before the base.
+    pub fn known_by(&self, time: Time) -> i64 {
+        let first_uncertain = self.revision_times.iter().find(|timed| timed.written.latest > time);
+        first_uncertain.map_or(self.revision, |timed| timed.revisions.start() - 1)
+    }
+
+    /// The earliest and the latest time of `revision`, unless it is in the base.
+    pub fn written(&self, revision: i64) -> Option<(Time, Time)> {
+        let position =
+            self.revision_times.partition_point(|timed| *timed.revisions.end() < revision);
+        let TimedRevisions { revisions, written } = self.revision_times.get(position)?;
+        revisions.contains(&revision).then_some((written.earliest, written.latest))
+    }
+}

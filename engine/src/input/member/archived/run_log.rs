@@ -1,0 +1,188 @@
+//! Reads the entries of an archiver run, including those after a lost WAL chunk.
+
+use super::{Goal, Start};
+use crate::{
+    base::collections::SharedSort,
+    base::{finding::Code, progress::Progress},
+    formats::bolt::{Db, patch::Patched},
+    formats::pb::{entry::Decoded, wire::EntryRef},
+    input::continuous::{Run, block::Block, pieces},
+    input::datadir::Located,
+    input::member::{Error, Opened, Options, origin::StateOrigin},
+    input::replay::{self, Line, State},
+    keyspace::schema::Store,
+};
+
+/// The readable entries of a run since one of its bases. There may be gaps between them.
+#[derive(Default)]
+pub(crate) struct RunLog {
+    blocks: Vec<Block>,
+    /// The last entry that the name of a file shows.
+    pub promised: u64,
+    pub has_base: bool,
+}
+
+struct ArchivedEntry<'b> {
+    entry: EntryRef<'b>,
+    /// Of the member that wrote the entry.
+    release_line: Line,
+}
+
+impl RunLog {
+    fn read_from(run: &Run, first_index: u64, options: &Options) -> Result<Self, Error> {
+        let unpacking = &options.unpacking;
+        let archive_error = |error| Error::of_archive(&run.path, error);
+        let contents = run.contents(unpacking).map_err(archive_error)?;
+        let dir_start_indexes = &contents.folders;
+
+        let last_base_index = contents.bases.last().map(|base| base.index);
+        let mut last_index_by_name =
+            last_base_index.max(dir_start_indexes.last().copied()).unwrap_or_default();
+
+        let mut blocks = Vec::new();
+        let skipped_dirs =
+            dir_start_indexes.partition_point(|index| *index < first_index).saturating_sub(1);
+        for dir_start_index in dir_start_indexes.iter().skip(skipped_dirs) {
+            for chunk in pieces(&run.folder(*dir_start_index), unpacking).map_err(archive_error)? {
+                last_index_by_name = last_index_by_name.max(chunk.end.index);
+
+                let has_entries = chunk.end.index > chunk.after;
+                if has_entries && chunk.end.index >= first_index {
+                    blocks.extend(chunk.blocks(run, unpacking).map_err(archive_error)?);
+                }
+            }
+        }
+        Ok(Self { blocks, promised: last_index_by_name, has_base: last_base_index.is_some() })
+    }
+
+    /// The last state of `run`, unless all its bases are damaged, and the entries since its base.
+    pub fn with_end(
+        run: &Run,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<(Option<Opened>, Self), Error> {
+        for start in Start::all(run, options)?.iter().rev() {
+            let (opened, position) = match start.replay(Goal::END_OF_RUN, options, progress) {
+                Err(Error::Unusable { .. }) => continue,
+                replayed => replayed?,
+            };
+
+            let final_state = Opened { origin: StateOrigin::from_archive(position), ..opened };
+            let entries_since_base = Self::read_from(run, start.base.index, options)?;
+            return Ok((Some(final_state), entries_since_base));
+        }
+
+        let all_entries = Self::read_from(run, 0, options)?;
+        Ok((None, all_entries))
+    }
+
+    fn sorted_unique_entries(&self) -> Vec<ArchivedEntry<'_>> {
+        let mut entries = Vec::new();
+        for block in &self.blocks {
+            for stored in block.entries().filter(|entry| entry.index <= self.promised) {
+                let entry = EntryRef {
+                    r#type: Some(stored.kind),
+                    term: stored.term,
+                    index: stored.index,
+                    data: stored.data,
+                };
+                entries.push(ArchivedEntry { entry, release_line: block.line });
+            }
+        }
+
+        entries.shared_sort_by_key(|archived| archived.entry.index);
+        entries.dedup_by_key(|archived| archived.entry.index);
+        entries
+    }
+
+    pub fn entries(&self) -> Vec<EntryRef<'_>> {
+        self.sorted_unique_entries().into_iter().map(|archived| archived.entry).collect()
+    }
+
+    fn contiguous_entries_after(&self, raft_index: u64) -> Vec<ArchivedEntry<'_>> {
+        let later_entries = self
+            .sorted_unique_entries()
+            .into_iter()
+            .filter(|archived| archived.entry.index > raft_index);
+
+        let mut contiguous = Vec::new();
+        let mut previous_index = raft_index;
+        for archived in later_entries {
+            if archived.entry.index - 1 != previous_index {
+                break;
+            }
+            previous_index = archived.entry.index;
+            contiguous.push(archived);
+        }
+        contiguous
+    }
+
+    /// A copy of `state`, which ends at `applied_index`, with the entries that follow it without a
+    /// gap. Returns `None` if there are none, or they cannot be applied. The caller must check that
+    /// both have one timeline.
+    pub fn applied_to(
+        &self,
+        state: &Opened,
+        applied_index: u64,
+        progress: &dyn Progress,
+    ) -> Result<Option<Opened>, Error> {
+        let entries = self.contiguous_entries_after(applied_index);
+        let Some(first_entry) = entries.first() else { return Ok(None) };
+
+        let replayed =
+            replay_into_patch(state.database()?, first_entry.release_line, &entries, progress);
+        progress.go_on()?;
+        let Ok(patch) = replayed else { return Ok(None) };
+
+        let located = Located { member: None, ..state.located.clone() };
+        let patched_db = state.changed(&patch)?;
+        Ok(Some(Opened { outline: state.outline.clone(), ..Opened::alone(located, patched_db) }))
+    }
+}
+
+fn replay_into_patch(
+    db: Db<'_>,
+    first_release_line: Line,
+    entries: &[ArchivedEntry<'_>],
+    progress: &dyn Progress,
+) -> Result<Patched, replay::Error> {
+    let mut state = State::load(&Store::new(db), first_release_line, progress)?;
+    for ArchivedEntry { entry, release_line } in entries {
+        progress.go_on()?;
+        state.restart_as(*release_line);
+        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
+        state.apply(entry.index, entry.term, &decoded)?;
+    }
+    replay::patch(&db, state)
+}
+
+impl Opened {
+    /// For a continuous archive, the entries since the opened base. Those that were applied are
+    /// only read again with `include_applied`.
+    pub(crate) fn run_log(
+        &self,
+        include_applied: bool,
+        options: &Options,
+    ) -> Result<Option<RunLog>, Error> {
+        let Some(position) = self.archived() else { return Ok(None) };
+        let Some(run) = self.own_run() else { return Ok(None) };
+
+        let wants_newest_data = position.moment.is_none();
+        let has_loss_remark = self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
+        let is_archive_damaged = position.lost.is_some() || (wants_newest_data && has_loss_remark);
+        if !is_archive_damaged && !include_applied {
+            let no_entries =
+                RunLog { blocks: Vec::new(), promised: position.index, has_base: true };
+            return Ok(Some(no_entries));
+        }
+
+        let base_index = position.index.saturating_sub(position.applied);
+        let first_index = if include_applied { base_index } else { position.index };
+        let mut entries = RunLog::read_from(run, first_index, options)?;
+        if !is_archive_damaged {
+            // Later entries are not wanted, or an archiver has added them meanwhile.
+            entries.promised = position.index;
+        }
+        Ok(Some(entries))
+    }
+}

@@ -1,0 +1,58 @@
+//! How the archiver runs of a continuous archive relate to the opened state.
+
+use crate::input::{
+    continuous::Run,
+    member::{BackupFacts, Opened, Options},
+};
+
+impl Opened {
+    /// The oldest first. Empty unless this is a continuous archive.
+    pub(in crate::input::member) fn archiver_runs(&self) -> &[Run] {
+        self.archived().map_or(&[], |position| &position.runs)
+    }
+
+    pub(crate) fn own_run(&self) -> Option<&Run> {
+        self.archiver_runs().iter().find(|run| self.comes_from_run(run))
+    }
+
+    pub(crate) fn other_runs(&self) -> impl Iterator<Item = &Run> {
+        self.archiver_runs().iter().filter(|run| !self.comes_from_run(run))
+    }
+
+    fn comes_from_run(&self, run: &Run) -> bool {
+        self.located.db.starts_with(&run.path)
+    }
+
+    /// Whether a restore began the timeline that follows that of `earlier_run`, and the state has
+    /// that timeline or a later one.
+    pub(crate) fn is_restored_after(&self, earlier_run: &Run, options: &Options) -> bool {
+        let Some(opened_run) = self.own_run() else { return false };
+        let runs_up_to_opened =
+            self.archiver_runs().iter().filter(|run| run.history <= opened_run.history);
+        let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
+            runs_up_to_opened.partition(|run| run.history <= earlier_run.history);
+
+        let first_base_of = |run| describe_first_base(run, options);
+        let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
+        let next_base = later_runs.into_iter().find_map(first_base_of);
+        next_base.is_some_and(|base| base.follows_restore(&Vec::from_iter(&earlier_bases)))
+    }
+
+    /// The revision of the first base in the timeline that follows that of `earlier_run`.
+    pub(crate) fn revision_after(&self, earlier_run: &Run, options: &Options) -> Option<i64> {
+        let mut later_runs =
+            self.archiver_runs().iter().filter(|run| run.history > earlier_run.history);
+        later_runs.find_map(|run| describe_first_base(run, options)?.revision)
+    }
+}
+
+fn describe_first_base(run: &Run, options: &Options) -> Option<BackupFacts> {
+    let contents = run.contents(&options.unpacking).ok()?;
+    let base = contents.bases.first()?;
+    Some(BackupFacts {
+        revision: Some(base.revision),
+        index: Some(base.index),
+        cluster: Some(run.cluster),
+        ..BackupFacts::default()
+    })
+}

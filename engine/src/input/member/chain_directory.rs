@@ -1,0 +1,126 @@
+//! Finds the full snapshots and deltas of gardener's etcd-backup-restore in a directory.
+
+use std::{
+    cmp::Ordering,
+    path::{Path, PathBuf},
+};
+
+use crate::input::{
+    archive::{self, Stored, Unapplied, Unpacking},
+    shelf::{Chain, Link, chains},
+};
+
+/// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
+#[derive(Debug, Default)]
+pub(crate) struct ChainDirectory {
+    /// In the order of their revisions.
+    pub chains: Vec<Chain>,
+    orphaned_deltas: Vec<Stored>,
+    upload_chunk_dirs: Vec<PathBuf>,
+}
+
+struct PendingDir {
+    path: PathBuf,
+    may_have_v1_layout: bool,
+}
+
+impl ChainDirectory {
+    /// Returns `None` if there is no full snapshot. `unapplied::find_other_backups` reports a
+    /// directory that cannot be listed.
+    pub(super) fn scan(root: &Path, unpacking: &Unpacking) -> Option<Self> {
+        let mut files = Vec::new();
+        let mut upload_chunk_dirs = Vec::new();
+        let mut pending_dirs = vec![
+            PendingDir { path: root.join("v1"), may_have_v1_layout: true },
+            PendingDir { path: root.join("v2"), may_have_v1_layout: false },
+            PendingDir { path: root.to_owned(), may_have_v1_layout: true },
+        ];
+
+        while let Some(dir) = pending_dirs.pop() {
+            let with_subdirs = true;
+            let Ok(listing) = unpacking.folder(&dir.path, with_subdirs) else { continue };
+            files.extend(listing.files);
+            let linked_snapshots = listing.others.iter().filter(|path| Link::of(path).is_some());
+            files.extend(linked_snapshots.filter_map(|path| unpacking.stored(path).ok()?));
+
+            for subdir in listing.folders {
+                let name = subdir.file_name().unwrap_or_default().as_encoded_bytes();
+                if dir.may_have_v1_layout && name.starts_with(b"Backup-") {
+                    pending_dirs.push(PendingDir { path: subdir, may_have_v1_layout: false });
+                } else if Link::of_chunks(&subdir).is_some() {
+                    upload_chunk_dirs.push(subdir);
+                }
+            }
+        }
+
+        let (chains, orphaned_deltas) = chains(&files);
+        (!chains.is_empty()).then_some(Self { chains, orphaned_deltas, upload_chunk_dirs })
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = &Stored> {
+        self.chains.iter().flat_map(Chain::files).chain(&self.orphaned_deltas)
+    }
+
+    /// The files outside `opened_chain` that its state at `reached_revision` may lack.
+    pub(super) fn unapplied_files(
+        &self,
+        opened_chain: &Chain,
+        reached_revision: i64,
+    ) -> Vec<Unapplied> {
+        let mut unapplied = Vec::new();
+        for chain in &self.chains {
+            let reason = match chain.history.cmp(&opened_chain.history) {
+                Ordering::Equal => continue,
+                Ordering::Less => {
+                    "belongs to an earlier timeline, which ended when the cluster's revision went backwards; to read that timeline, specify its newest snapshot file"
+                }
+                Ordering::Greater => {
+                    "belongs to a later timeline, which began when the cluster's revision went backwards; to read that timeline, specify its newest snapshot file"
+                }
+            };
+            unapplied.extend(chain.files().map(|file| Unapplied::unknown(&file.path, reason)));
+        }
+
+        // Deltas outlive their full snapshot when old files are removed.
+        let is_superseded = |delta: Link| {
+            delta.last <= reached_revision && delta.created <= opened_chain.time.seconds()
+        };
+        for delta in &self.orphaned_deltas {
+            if !Link::of(&delta.path).is_some_and(is_superseded) {
+                let reason = "a delta whose full snapshot is missing";
+                unapplied.push(Unapplied::unknown(&delta.path, reason));
+            }
+        }
+
+        let covered_revision = reached_revision.max(*opened_chain.revisions().end());
+        for dir in &self.upload_chunk_dirs {
+            let last_revision = Link::of_chunks(dir).map(|name| name.last);
+            if last_revision > Some(covered_revision) {
+                let reason = "the chunks of an upload that was not finished";
+                unapplied.push(Unapplied { last_revision, ..Unapplied::unknown(dir, reason) });
+            }
+        }
+        unapplied
+    }
+}
+
+pub(super) fn list_chains(dir: &Path, unpacking: &Unpacking) -> Result<Vec<Chain>, archive::Error> {
+    let with_subdirs = false;
+    let (chains, _orphaned_deltas) = chains(&unpacking.folder(dir, with_subdirs)?.files);
+    Ok(chains)
+}
+
+pub(super) fn chain_ending_with_delta(delta_path: &Path, unpacking: &Unpacking) -> Option<Chain> {
+    if Link::of(delta_path)?.is_full {
+        return None;
+    }
+
+    let is_requested_delta = |delta: &Stored| delta.path.file_name() == delta_path.file_name();
+    for mut chain in list_chains(delta_path.parent()?, unpacking).ok()? {
+        if let Some(position) = chain.deltas.iter().position(is_requested_delta) {
+            chain.deltas.truncate(position + 1);
+            return Some(chain);
+        }
+    }
+    None
+}

@@ -1,0 +1,59 @@
+//! Opens the db and the WAL in a member's data dir.
+
+use std::sync::Arc;
+
+use super::{
+    Error, Opened, Options,
+    apply_wal::{DbAndWal, apply_wal},
+    db_file::{DbWithoutBuckets, open_db_file, require_etcd_db},
+    replaced_values::replace_values,
+};
+use crate::{
+    base::{progress::Progress, source::Source},
+    input::{archive::PackedMember, datadir::Located},
+    keyspace::snapshot::Image,
+};
+
+pub(super) fn open_member(
+    located: Located,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let member_files = match &located.member {
+        Some((_, member_dir)) if !options.no_wal => {
+            Some(options.unpacking.member_files(member_dir, options.wal_dir.as_deref())?)
+        }
+        _ => None,
+    };
+    let db_file = open_db_if_present(&located, options)?;
+
+    let Some(member_files) = member_files else {
+        let db_file = db_file.ok_or_else(|| Error::NoDb { path: located.db.clone() })?;
+        return Ok(Opened::alone(located, db_file));
+    };
+
+    let db_file = db_file.map(|file| replace_values(file, &options.values)).transpose()?;
+    let input = DbAndWal { located, db_file, outline: None, member_files, is_db_foreign: false };
+    apply_wal(input, options, progress)
+}
+
+/// Opens a member in a tar or zip file.
+pub(super) fn open_packed_member(
+    member: Arc<PackedMember>,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let opened = open_member(member.located(), options, progress)?;
+    Ok(opened.unpacked_from(member.unpacked()))
+}
+
+fn open_db_if_present(located: &Located, options: &Options) -> Result<Option<Source>, Error> {
+    if !options.unpacking.has(&located.db)? {
+        return Ok(None);
+    }
+
+    let db_file = open_db_file(&located.db, options)?;
+    let image = Image::of_member(db_file.bytes());
+    require_etcd_db(&located.db, image, DbWithoutBuckets::Accept, options)?;
+    Ok(Some(db_file))
+}

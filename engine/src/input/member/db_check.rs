@@ -1,0 +1,197 @@
+//! Checks a member's db file before its WAL is applied, and answers the questions about that file.
+
+use super::{Error, Opened, wal_state::ReplayOutcome};
+use crate::{
+    base::finding::{self, Finding, Purpose},
+    base::{limits::Limits, progress::Progress, source::Source},
+    formats::bolt,
+    input::datadir::{MemberFiles, is_blank},
+    input::replay::{Base, DbMembers},
+    keyspace::schema::{MetaRecords, Store},
+    keyspace::snapshot::{Depth, Image, verify_records},
+};
+
+/// The state of a member's database file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DbState {
+    /// Pages, records and history are sound, as far as they were checked.
+    Sound,
+    /// The file does not exist.
+    Missing,
+    /// The file contains only zeros.
+    Blank,
+    /// There is no valid meta page.
+    Unreadable,
+    /// Pages or records are damaged.
+    Damaged,
+}
+
+/// The result of checking a member's database file.
+#[derive(Debug)]
+pub(super) struct DbCheck {
+    pub state: DbState,
+    /// Its settings, if they can be read.
+    pub meta: Option<MetaRecords>,
+    /// Its members, if it is sound and has a log.
+    pub members: Option<DbMembers>,
+    /// The findings in the file, if the state was created without it.
+    pub findings: Vec<Finding>,
+    /// The findings in its pages, or `None` if they were not checked.
+    pub page_findings: Option<Vec<Finding>>,
+    /// Whether it has a stored freelist.
+    pub has_freelist: bool,
+    pub open_error: Option<bolt::Error>,
+}
+
+impl DbCheck {
+    pub fn new(state: DbState) -> Self {
+        Self {
+            state,
+            meta: None,
+            members: None,
+            findings: Vec::new(),
+            page_findings: None,
+            has_freelist: false,
+            open_error: None,
+        }
+    }
+
+    /// Removes the findings. If the answer shows the db file itself, its reader finds them again.
+    pub fn without_findings(self) -> Self {
+        Self { findings: Vec::new(), ..self }
+    }
+}
+
+pub(super) fn parse_member_db(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
+    Image::without_trailer(Image::of_member(file.bytes()).database()).db(Limits::default())
+}
+
+/// Checks the pages of a db that can be opened. Without a WAL, nothing is applied, and later steps
+/// check the file.
+pub(super) fn check_pages_before_replay(
+    member_files: &MemberFiles,
+    db_file: Option<&Source>,
+    progress: &dyn Progress,
+) -> Result<Option<Vec<Finding>>, Error> {
+    let has_wal = !member_files.segments.is_empty();
+    match db_file.map(parse_member_db) {
+        Some(Ok(db)) if has_wal => Ok(Some(bolt::check::check(&db, progress)?)),
+        _ => Ok(None),
+    }
+}
+
+/// `page_findings` come from [`check_pages_before_replay`].
+pub(super) fn check_db(
+    db_file: Option<&Source>,
+    page_findings: Option<Vec<Finding>>,
+    record_check_depth: Option<Depth>,
+    progress: &dyn Progress,
+) -> Result<DbCheck, Error> {
+    let Some(db_file) = db_file else { return Ok(DbCheck::new(DbState::Missing)) };
+    if is_blank(db_file.bytes()) {
+        return Ok(DbCheck::new(DbState::Blank));
+    }
+    let db = match parse_member_db(db_file) {
+        Ok(db) => db,
+        Err(error) => {
+            return Ok(DbCheck { open_error: Some(error), ..DbCheck::new(DbState::Unreadable) });
+        }
+    };
+
+    let meta = MetaRecords::read(&Store::new(db)).ok().map(|(meta, _)| meta);
+    let Some(page_findings) = page_findings else {
+        return Ok(DbCheck { meta, ..DbCheck::new(DbState::Sound) });
+    };
+
+    let is_damage = |finding: &Finding| finding.hinders(Purpose::Serving);
+    let mut findings = page_findings.clone();
+    if let Some(depth) = record_check_depth
+        && !page_findings.iter().any(is_damage)
+    {
+        let record_findings = verify_records(&db, depth, progress)?;
+        findings.extend(record_findings.into_iter().filter(is_damage));
+        finding::sort(&mut findings);
+    }
+
+    let is_damaged = findings.iter().any(is_damage);
+    Ok(DbCheck {
+        state: if is_damaged || meta.is_none() { DbState::Damaged } else { DbState::Sound },
+        meta,
+        members: if is_damaged { None } else { DbMembers::read(&Store::new(db)) },
+        findings,
+        page_findings: Some(page_findings),
+        has_freelist: db.meta().freelist.is_some(),
+        open_error: None,
+    })
+}
+
+impl Opened {
+    fn db_check(&self) -> Option<&DbCheck> {
+        self.wal_state.as_ref().map(|wal| &wal.db_check)
+    }
+
+    /// The state of the member's database file, or `None` if the log was not read.
+    pub fn db_state(&self) -> Option<DbState> {
+        self.db_check().map(|check| check.state)
+    }
+
+    /// Why the member's database file cannot be opened, for example because it is big-endian.
+    pub fn db_error(&self) -> Option<&bolt::Error> {
+        self.db_check()?.open_error.as_ref()
+    }
+
+    /// The findings in the member's database file that are not visible in the resulting state.
+    pub fn file_findings(&self) -> &[Finding] {
+        self.db_check().map_or(&[], |check| &check.findings)
+    }
+
+    /// The findings in the pages of the resulting state, if they were checked on opening and are
+    /// sound.
+    pub fn known_pages(&self) -> Option<&[Finding]> {
+        let wal = self.wal_state.as_ref()?;
+        let is_db_intact = wal.db_check.state == DbState::Sound;
+        let intact_db_findings =
+            if is_db_intact { wal.db_check.page_findings.as_deref() } else { None };
+
+        match &wal.replay_outcome {
+            ReplayOutcome::Replayed(report) => match report.base {
+                // Intact pages, plus the ones that the replay added.
+                Base::Db if report.applied > 0 && intact_db_findings.is_some() => Some(&[]),
+                Base::Db => intact_db_findings,
+                Base::Empty => Some(&[]),
+                Base::Received(_) => None,
+            },
+            ReplayOutcome::Failed(_) if self.replaced_db().is_none() => intact_db_findings,
+            ReplayOutcome::Failed(_) | ReplayOutcome::DbDamaged => None,
+        }
+    }
+
+    /// The settings in the member's db file, before the WAL was applied. `None` if they cannot be
+    /// read.
+    pub(crate) fn meta_on_disk(&self) -> Option<&MetaRecords> {
+        self.db_check()?.meta.as_ref()
+    }
+
+    /// The number of learners in the member's db file; 0 unless that file is intact.
+    pub(crate) fn learners_on_disk(&self) -> usize {
+        let members = self.db_check().and_then(|check| check.members.as_ref());
+        members.map_or(0, |members| members.learners())
+    }
+
+    /// The findings in the pages that bbolt visits when it opens the member's db file. It visits
+    /// none if the file has a stored freelist.
+    pub(crate) fn walked_page_findings(&self) -> &[Finding] {
+        match self.db_check() {
+            Some(check) if !check.has_freelist => {
+                check.page_findings.as_deref().unwrap_or_default()
+            }
+            _ => &[],
+        }
+    }
+
+    /// Whether the consistent index of the member's db file could be read. Only then is it known
+    /// whether the WAL reaches it.
+    pub(crate) fn has_db_index(&self) -> bool {
+        self.meta_on_disk().is_some_and(|meta| meta.consistent_index.is_some())
+    }
+}

@@ -1,0 +1,94 @@
+//! The steps on a db file that all kinds of input share. None of them changes the file.
+
+use std::path::Path;
+
+use super::{Error, Options};
+use crate::{
+    base::limits::Limits,
+    base::sha256::States,
+    base::source::{self, Source},
+    formats::bolt::patch::Patched,
+    input::{archive::Unpacked, datadir::is_tar},
+    keyspace::schema::{NotEtcd, Program, program},
+    keyspace::snapshot::{Image, Trailer},
+};
+
+pub(super) fn open_db_file(path: &Path, options: &Options) -> Result<Source, Error> {
+    let db_file = options.unpacking.source(path, options.access);
+    db_file.map_err(|source| Error::Open { path: path.to_path_buf(), source })
+}
+
+/// A server leaves such a db in its member dir if it is killed before its first commit.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DbWithoutBuckets {
+    Accept,
+    Refuse,
+}
+
+/// Refuses a database of another program. Anything that cannot be opened is accepted here and
+/// handled later.
+pub(super) fn require_etcd_db(
+    path: &Path,
+    image: Image<'_>,
+    without_buckets: DbWithoutBuckets,
+    options: &Options,
+) -> Result<(), Error> {
+    let Ok(db) = image.db(Limits::default()) else { return Ok(()) };
+    if is_tar(image.database()) || options.any_program {
+        return Ok(());
+    }
+
+    let not_etcd = match program(&db) {
+        Program::Etcd => return Ok(()),
+        Program::Unknown if without_buckets == DbWithoutBuckets::Accept => return Ok(()),
+        Program::Unknown => NotEtcd::default(),
+        Program::Other(other_program) => other_program,
+    };
+    Err(Error::NotEtcd { path: path.to_path_buf(), found: not_etcd })
+}
+
+/// If there is a checksum, it must match, because a WAL is only applied to an intact database.
+pub(super) fn verify_and_strip_checksum(
+    path: &Path,
+    snapshot: Source,
+    unpacked: Option<&Unpacked>,
+) -> Result<Source, Error> {
+    let sha256_hints = unpacked.map_or(States::NONE, |unpacked| &unpacked.hints);
+    let image = Image::split(snapshot.bytes()).with_hints(sha256_hints);
+    if let Trailer::Present(stored_checksum) = image.trailer()
+        && image.digest() != stored_checksum
+    {
+        return Err(Error::Digest { path: path.to_path_buf() });
+    }
+
+    let db_len = image.database().len() as u64;
+    snapshot.overlaid(db_len, &[]).map_err(overlay_error)
+}
+
+pub(super) fn patch_in_memory(db_file: Source, patch: &Patched) -> Result<Source, Error> {
+    db_file.overlaid(patch.offset, &patch.writes()).map_err(overlay_error)
+}
+
+/// The file may have changed before its copy was made.
+fn overlay_error(source: source::Error) -> Error {
+    match &source {
+        source::Error::Changed { path, .. } => Error::Moved { path: path.clone(), source },
+        _ => Error::Apply(source),
+    }
+}
+
+/// If `db_file` has changed, `error` may only be a consequence of that.
+pub(super) fn prefer_file_changed_error(error: Error, db_file: Option<&Source>) -> Error {
+    let Some(db_file) = db_file else { return error };
+    if matches!(error, Error::Interrupted(_)) {
+        return error;
+    }
+
+    match db_file.check() {
+        Ok(()) => error,
+        Err(source) => {
+            let path = db_file.path().unwrap_or(Path::new("")).to_path_buf();
+            Error::Moved { path, source }
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Opens a full snapshot of gardener's etcd-backup-restore with its deltas.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    Commit, Error, Opened, Options, Unpack,
+    chain_directory::{ChainDirectory, list_chains},
+    db_file::{patch_in_memory, verify_and_strip_checksum},
+    origin::StateOrigin,
+    single_file::open_file,
+    unapplied::unlistable_directory,
+};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    base::limits::Limits,
+    base::{progress::Progress, time::Time},
+    input::archive::{Stored, Unapplied, Unpacked, Unpacking, is_url},
+    input::datadir::Located,
+    input::replay::Deltas,
+    input::shelf::{Chain, Link, last_revision_by_name},
+    keyspace::snapshot::Image,
+};
+
+/// Opens the chain that reaches furthest, or the one of its timeline that has the revision
+/// [`Options::to`].
+pub(super) fn open_furthest_chain(
+    path: &Path,
+    directory: &ChainDirectory,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let target_revision = target_revision(options);
+    let timeline = directory.chains.last().map(|chain| chain.history);
+    let timeline_chains = directory.chains.iter().filter(|chain| Some(chain.history) == timeline);
+    let begins_by_target = |chain: &&Chain| *chain.revisions().start() <= target_revision;
+    let Some(chain) = timeline_chains.clone().rfind(begins_by_target) else {
+        let why = format!("all full snapshots are newer than revision {target_revision}");
+        return Err(Error::NoMoment { path: path.to_owned(), why });
+    };
+
+    let mut opened = open_chain(path, chain, options, progress)?;
+    opened.stored_by = timeline_chains.flat_map(revision_times_from_names).collect();
+
+    let ignores_later_revisions = options.to.is_some();
+    let covered_revision = if ignores_later_revisions {
+        i64::MAX
+    } else {
+        opened.known_current_revision().unwrap_or(*chain.revisions().start())
+    };
+    opened.report_unapplied(directory.unapplied_files(chain, covered_revision));
+    Ok(opened)
+}
+
+/// Opens `chain`, which the caller named by `path`. [`Options::to`] is the last revision to apply.
+pub(super) fn open_chain(
+    path: &Path,
+    chain: &Chain,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let needs_wal =
+        options.from_wal || options.wal_dir.is_some() || options.commit != Commit::default();
+    if needs_wal {
+        return Err(Error::NoMember { path: chain.full.path.clone() });
+    }
+
+    let mut opened = open_full_snapshot(chain, options, progress)?;
+    opened.located.path = path.to_path_buf();
+    let is_snapshot_usable = opened.database().is_ok() && !opened.lost_data_in_unpacking();
+    if is_snapshot_usable && !chain.deltas.is_empty() {
+        opened = apply_deltas(opened, chain, options, progress)?;
+    }
+
+    opened.stored_by = revision_times_from_names(chain).collect();
+    opened.remarks.extend(exclude_tag_warning(path, chain, &options.unpacking));
+    report_missed_target(&mut opened, chain, options);
+    opened.report_unapplied(overlapping_deltas(chain, target_revision(options)));
+    Ok(opened)
+}
+
+fn target_revision(options: &Options) -> i64 {
+    options.to.map_or(i64::MAX, |revision| revision.try_into().unwrap_or(i64::MAX))
+}
+
+fn open_full_snapshot(
+    chain: &Chain,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    // Deltas change pages.
+    let unpack = match options.unpack.sufficient_outline() {
+        Some(wanted) if chain.deltas.is_empty() => Unpack::Outline(wanted, None),
+        _ => Unpack::Pages(None),
+    };
+
+    let snapshot_options = Options { to: None, unpack, ..options.clone() };
+    open_file(Located::file(&chain.full.path), &snapshot_options, progress)
+}
+
+fn apply_deltas(
+    full_snapshot: Opened,
+    chain: &Chain,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let base_file = full_snapshot.base_file();
+    let Opened { located, source, unpacked, mut remarks, .. } = full_snapshot;
+    let db_file = verify_and_strip_checksum(&chain.full.path, source, unpacked.as_ref())?;
+    let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
+
+    let replay_error =
+        |source| Error::Deltas { path: chain.full.path.clone(), source: Box::new(source) };
+    let mut replay = Deltas::new(db).map_err(replay_error)?;
+    let applied = replay_until_target_or_damage(&mut replay, chain, options, progress)?;
+    let (patch, new_lease_count) = replay.finish().map_err(replay_error)?;
+    let patched_db = patch_in_memory(db_file, &patch)?;
+
+    remarks.extend(applied.findings(chain, new_lease_count));
+    Ok(Opened {
+        base_file,
+        // The metadata describes the full snapshot alone.
+        unpacked: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
+        remarks,
+        deltas_lost_to: applied.damage.is_some().then(|| *chain.revisions().end()),
+        origin: StateOrigin::from_deltas(applied.paths),
+        ..Opened::alone(located, patched_db)
+    })
+}
+
+struct AppliedDeltas {
+    paths: Vec<PathBuf>,
+    snapshot_revision: i64,
+    reached_revision: i64,
+    damage: Option<Finding>,
+}
+
+impl AppliedDeltas {
+    fn findings(&self, chain: &Chain, new_lease_count: u64) -> Vec<Finding> {
+        let message = format!(
+            "applied {} to {}, from revision {} to {}",
+            counted(self.paths.len() as u64, "delta", "deltas"),
+            file_name(&chain.full),
+            self.snapshot_revision,
+            self.reached_revision
+        );
+        let mut findings = vec![Finding::note(Code::DeltasApplied, Place::File, message)];
+
+        if new_lease_count > 0 {
+            let leases = counted(new_lease_count, "lease was", "leases were");
+            let message = format!(
+                "{leases} granted after the full snapshot. Delta snapshots do not record lease TTLs, so the attached keys will not expire"
+            );
+            findings.push(Finding::warning(Code::DeltasApplied, Place::File, message));
+        }
+
+        findings.extend(self.damage.clone());
+        findings
+    }
+}
+
+fn replay_until_target_or_damage(
+    replay: &mut Deltas<'_>,
+    chain: &Chain,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<AppliedDeltas, Error> {
+    let snapshot_revision = replay.revision;
+    let target_revision = target_revision(options);
+    let mut paths = Vec::new();
+    let mut damage = None;
+
+    progress.begin("unpack", chain.deltas.iter().map(|delta| delta.bytes).sum());
+    for delta in &chain.deltas {
+        let delta_revision = last_revision_by_name(delta);
+        if delta_revision <= snapshot_revision {
+            continue;
+        }
+        if replay.revision >= target_revision {
+            break;
+        }
+
+        let outcome = match options.unpacking.read_whole(&delta.path, progress) {
+            Ok(bytes) => replay.apply(&bytes, (delta_revision, target_revision)),
+            Err(error) if error.is_damage() => Err(format!("cannot be read: {error}")),
+            Err(error) => return Err(Error::of_archive(&delta.path, error)),
+        };
+        if let Err(reason) = outcome {
+            let message = format!(
+                "{} {reason}; the data ends at revision {}, although the deltas continue to {}",
+                file_name(delta),
+                replay.revision,
+                chain.revisions().end()
+            );
+            damage = Some(Finding::damage(Code::DeltaLost, Place::File, message));
+            break;
+        }
+
+        paths.push(delta.path.clone());
+        progress.advance(delta.bytes);
+    }
+    Ok(AppliedDeltas { paths, snapshot_revision, reached_revision: replay.revision, damage })
+}
+
+/// The last revision of each file, and the end of the second in which the file was named.
+fn revision_times_from_names(chain: &Chain) -> impl Iterator<Item = (i64, Time)> {
+    let names = chain.files().filter_map(|file| Link::of(&file.path));
+    names.map(|name| (name.last, Time::from_seconds(name.created.saturating_add(1))))
+}
+
+/// A warning for objects, which can have the tag. A copy in a file system has lost it.
+fn exclude_tag_warning(path: &Path, chain: &Chain, unpacking: &Unpacking) -> Option<Finding> {
+    let is_in_object_store = is_url(&chain.full.path)
+        && !path.starts_with("file://")
+        && unpacking.series_in(path).is_none();
+    let message =
+        "the x-etcd-snapshot-exclude tag was not read, so objects with this tag are not excluded";
+    is_in_object_store.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
+}
+
+fn report_missed_target(opened: &mut Opened, chain: &Chain, options: &Options) {
+    let reached_revision = opened.known_current_revision();
+    let target_revision = target_revision(options);
+
+    if reached_revision < Some(target_revision) {
+        // The damage that has stopped them has its own finding.
+        let reason = "a delta snapshot that cannot be applied because of damage or a gap";
+        for delta in &chain.deltas {
+            if Some(last_revision_by_name(delta)) > reached_revision {
+                opened.unapplied.push(unapplied_delta(delta, reason));
+            }
+        }
+    }
+
+    if options.to.is_some()
+        && let Some(reached_revision) = reached_revision
+        && reached_revision != target_revision
+    {
+        let message = format!(
+            "the delta chain reaches revision {reached_revision}, but revision {target_revision} was requested"
+        );
+        opened.remarks.push(Finding::warning(Code::MomentNotReached, Place::File, message));
+    }
+}
+
+fn overlapping_deltas(chain: &Chain, target_revision: i64) -> Vec<Unapplied> {
+    let reason = "some revisions are in both this delta snapshot and the previous one, and the two copies were not compared";
+
+    let mut overlapping = Vec::new();
+    for (previous, delta) in chain.deltas.iter().zip(chain.deltas.iter().skip(1)) {
+        if let Some(previous_name) = Link::of(&previous.path)
+            && let Some(name) = Link::of(&delta.path)
+            && name != previous_name
+            && name.first <= previous_name.last.min(target_revision)
+        {
+            overlapping.push(Unapplied::unknown(&delta.path, reason));
+        }
+    }
+    overlapping
+}
+
+/// If the caller has named one file of a chain, records the deltas after it.
+pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &Unpacking) {
+    let Some(opened_name) = Link::of(path) else { return };
+    let Some(dir) = path.parent() else { return };
+    let chains = match list_chains(dir, unpacking) {
+        Ok(chains) => chains,
+        Err(error) => {
+            opened.report_unapplied(vec![unlistable_directory(dir, &error)]);
+            return;
+        }
+    };
+
+    let is_opened_file = |file: &Stored| file.path.file_name() == path.file_name();
+    let Some(opened_chain) = chains.iter().find(|chain| chain.files().any(is_opened_file)) else {
+        return;
+    };
+    let Some(opened_revision) = opened.known_current_revision() else { return };
+    let covered_revision = opened_revision.max(opened_name.last);
+
+    let later_deltas: Vec<_> = chains
+        .iter()
+        .filter(|chain| chain.history == opened_chain.history)
+        .flat_map(|chain| &chain.deltas)
+        .filter(|delta| last_revision_by_name(delta) > covered_revision)
+        .collect();
+    let Some(last_delta) = later_deltas.last() else { return };
+
+    let file_kind = if opened_name.is_full { "full snapshot" } else { "delta" };
+    let message = format!(
+        "{} next to this {file_kind} (revisions {} to {}); to apply those revisions, specify the last delta, {}",
+        counted(later_deltas.len() as u64, "delta is", "deltas are"),
+        covered_revision.saturating_add(1),
+        last_revision_by_name(last_delta),
+        last_delta.path.display()
+    );
+    opened.remarks.push(Finding::warning(Code::DeltasLeftOut, Place::File, message));
+
+    let reason = "a delta snapshot that is newer than the specified file";
+    opened.unapplied.extend(later_deltas.into_iter().map(|delta| unapplied_delta(delta, reason)));
+}
+
+fn unapplied_delta(delta: &Stored, reason: &str) -> Unapplied {
+    let last_revision = Some(last_revision_by_name(delta));
+    Unapplied { last_revision, ..Unapplied::unknown(&delta.path, reason) }
+}
+
+fn file_name(file: &Stored) -> String {
+    file.path.file_name().unwrap_or_default().display().to_string()
+}

@@ -1,0 +1,131 @@
+//! Keeps inputs open between jobs, for as long as their files do not change.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+use super::{Error, Opened, Options, open};
+use crate::{
+    base::{memory_watch::MemoryWatch, progress::Progress},
+    input::{archive, in_place::Wanted},
+    keyspace::snapshot::Depth,
+};
+
+#[derive(Debug, Default)]
+pub(crate) struct KeptInputs {
+    inputs: Mutex<Vec<KeptInput>>,
+}
+
+#[derive(Debug)]
+struct KeptInput {
+    key: InputKey,
+    checked_depth: Depth,
+    opened: Arc<Opened>,
+}
+
+/// A path, with the options that jobs vary.
+#[derive(Debug, PartialEq, Eq)]
+struct InputKey {
+    path: PathBuf,
+    ignores_wal: bool,
+    wal_dir: Option<PathBuf>,
+    salvages: bool,
+    /// A salvage also depends on whether the job lists changes.
+    salvages_changes: bool,
+}
+
+impl InputKey {
+    fn new(path: &Path, options: &Options) -> Self {
+        let may_have_wal = options.wal_dir.is_some() || !archive::is_file(path);
+        Self {
+            path: path.to_owned(),
+            ignores_wal: options.no_wal && may_have_wal,
+            wal_dir: options.wal_dir.clone(),
+            salvages: options.salvage,
+            salvages_changes: options.salvage && options.changes.is_some(),
+        }
+    }
+}
+
+impl KeptInputs {
+    /// The pool may run another question while an input opens, so the lock must be free by then.
+    fn lock(&self) -> MutexGuard<'_, Vec<KeptInput>> {
+        self.inputs.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn find(&self, key: &InputKey, needed_depth: Depth) -> Option<Arc<Opened>> {
+        let is_match = |input: &&KeptInput| {
+            input.key == *key && [Depth::All, needed_depth].contains(&input.checked_depth)
+        };
+        self.lock().iter().find(is_match).map(|input| Arc::clone(&input.opened))
+    }
+}
+
+/// Like [`open()`]. If `options` keep inputs open, an unchanged one that suits the job serves
+/// again.
+pub(crate) fn open_shared(
+    path: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Arc<Opened>, Error> {
+    open_shared_by(path, options, &|options| open(path, options, progress))
+}
+
+/// Like [`open_shared`], for an input that `open` gives.
+pub(crate) fn open_shared_by<E>(
+    path: &Path,
+    options: &Options,
+    open: &dyn Fn(&Options) -> Result<Opened, E>,
+) -> Result<Arc<Opened>, E> {
+    let Some(kept_inputs) = &options.kept else { return open(options).map(Arc::new) };
+    let key = InputKey::new(path, options);
+    let needed_outline = options.unpack.sufficient_outline();
+
+    let mut widened_options = None;
+    if let Some(kept) = kept_inputs.find(&key, options.depth) {
+        if has_needed_content(&kept, needed_outline) && is_up_to_date(&kept) {
+            return Ok(kept);
+        }
+        // A new outline must still serve the earlier questions.
+        if let Some(needed) = needed_outline
+            && let Some(kept_outline) = kept.outline()
+        {
+            widened_options = Some(options.outlined(needed.and(kept_outline.wanted)));
+        }
+    }
+
+    kept_inputs.lock().retain(|input| input.key != key);
+    let opened = Arc::new(open(widened_options.as_ref().unwrap_or(options))?);
+
+    // After a shortage, the state may lack a file, and the next job would not know why.
+    if MemoryWatch::current().shortage().is_none() {
+        let input = KeptInput { key, checked_depth: options.depth, opened: Arc::clone(&opened) };
+        kept_inputs.lock().push(input);
+    }
+    Ok(opened)
+}
+
+fn has_needed_content(opened: &Opened, needed_outline: Option<Wanted>) -> bool {
+    let Some(outline) = opened.outline() else { return true };
+    needed_outline.is_some_and(|needed| outline.wanted.covers(needed))
+}
+
+fn is_up_to_date(opened: &Opened) -> bool {
+    // A directory of deltas or WAL chunks grows without a change to any file.
+    let is_series_directory = !opened.has_member_dir() && opened.located.path != opened.located.db;
+    !is_series_directory
+        && opened.check().is_ok()
+        && opened.unpacked().is_none_or(|unpacked| unpacked.archive.check().is_ok())
+}
+
+impl Options {
+    /// Whether an earlier job has left the intact compressed snapshot at `path` open.
+    pub(crate) fn has_open_outline(&self, path: &Path) -> bool {
+        let Some(kept_inputs) = &self.kept else { return false };
+        let inputs = kept_inputs.lock();
+        inputs
+            .iter()
+            .any(|input| input.opened.located.path == path && input.opened.outline.is_some())
+    }
+}

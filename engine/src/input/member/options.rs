@@ -1,0 +1,211 @@
+//! The options for opening a path, and the ways in which jobs vary them.
+
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use super::{Changes, Moment, kept_open::KeptInputs, replaced_values::ReplacedValues};
+use crate::{
+    base::finding::Finding,
+    base::source::{self, Access},
+    input::archive::Unpacking,
+    input::datadir::MemberFiles,
+    input::in_place::Wanted,
+    input::replay::{Commit, RaftFiles},
+    input::shelf::Chain,
+    keyspace::snapshot::Depth,
+};
+
+/// Options for opening a path.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct Options {
+    /// Whether to map or to read files.
+    pub access: Access,
+    /// Keys for encrypted files, and object stores.
+    pub unpacking: Unpacking,
+    /// Read the database file alone, without the log.
+    pub no_wal: bool,
+    /// Create the state from the log alone, without the database file. The log must have all
+    /// entries since the first.
+    pub from_wal: bool,
+    /// The directory of the log, if it is not in the member dir.
+    pub wal_dir: Option<PathBuf>,
+    /// Which entries of the log to apply.
+    pub commit: Commit,
+    /// Raft index of the last entry to apply. For a folder with deltas, their last revision to
+    /// apply.
+    pub to: Option<u64>,
+    /// How thoroughly the records of a db are checked before it is used, if the log could replace
+    /// it. A question about a few records need not wait for a full check: it notices damage in
+    /// these records itself ([`Opened::is_replaceable`](super::Opened::is_replaceable)).
+    pub depth: Depth,
+    /// Accept bbolt files of any program, to show their pages and buckets.
+    pub any_program: bool,
+    /// Let the jobs that only read keys, history or objects answer from what is left of a damaged
+    /// input. They then check the whole input first, and
+    /// [`StateRead::losses`](crate::jobs::StateRead::losses) says what the answer lacks.
+    /// [`open`](super::open()) and the jobs that check or write files ignore this.
+    pub salvage: bool,
+    /// The moment to read; `None` for the job's revision, or else the newest.
+    /// [`open`](super::open()) follows it in a continuous archive.
+    /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
+    pub moment: Option<Moment>,
+    /// What was uncertain when a time became the revision of `moment`.
+    pub(crate) doubts: Vec<Finding>,
+    /// For a continuous archive: the changes that the job lists.
+    pub(crate) changes: Option<Changes>,
+    /// Whether the job searches the WAL for changes that the db no longer has.
+    pub(crate) searches_past: bool,
+    /// What the job needs of a compressed or packed backup.
+    pub(crate) unpack: Unpack,
+    /// The records of a member's db that get another value.
+    pub(crate) values: ReplacedValues,
+    /// The chain to read instead of the path, which is its full snapshot.
+    pub(crate) chain: Option<Arc<Chain>>,
+    /// The inputs that stay open between jobs.
+    pub(crate) kept: Option<Arc<KeptInputs>>,
+    /// Whether the first query about keys builds the index for all later ones.
+    pub(crate) indexes_at_once: bool,
+}
+
+/// What a job needs of a compressed or packed backup.
+#[derive(Clone, Debug)]
+pub(crate) enum Unpack {
+    /// Its pages. If the job names a directory, it can make the unpacked file its output there.
+    Pages(Option<PathBuf>),
+    /// Only its records. The job must read every value of the key space through
+    /// [`Opened::values`](super::Opened::values).
+    Records,
+    /// This outline of a sound compressed snapshot, and the pages of any other archive. The pages,
+    /// or the live records, go to this directory.
+    Outline(Wanted, Option<PathBuf>),
+}
+
+impl Unpack {
+    pub(super) fn sufficient_outline(&self) -> Option<Wanted> {
+        match self {
+            Self::Pages(_) => None,
+            Self::Records => Some(Wanted { values: true, ..Wanted::default() }),
+            Self::Outline(wanted, _) => Some(*wanted),
+        }
+    }
+
+    pub(super) fn output_directory(&self) -> Option<&Path> {
+        match self {
+            Self::Pages(directory) | Self::Outline(_, directory) => directory.as_deref(),
+            Self::Records => None,
+        }
+    }
+}
+
+impl Default for Options {
+    /// Uses everything that the member has, and reads files instead of mapping them.
+    fn default() -> Self {
+        Self::new(Access::Read)
+    }
+}
+
+impl Options {
+    /// Uses everything that the member has.
+    pub fn new(access: Access) -> Self {
+        Self {
+            access,
+            unpacking: Unpacking::default(),
+            no_wal: false,
+            from_wal: false,
+            wal_dir: None,
+            commit: Commit::default(),
+            to: None,
+            depth: Depth::All,
+            any_program: false,
+            salvage: false,
+            moment: None,
+            doubts: Vec::new(),
+            changes: None,
+            searches_past: false,
+            unpack: Unpack::Pages(None),
+            values: ReplacedValues::new(),
+            chain: None,
+            kept: None,
+            indexes_at_once: false,
+        }
+    }
+
+    /// The same, but reading jobs leave their input open for the next job with these options.
+    /// Unlike a [`Reader`](crate::Reader), this opens nothing before a job needs it. Do not change
+    /// the options about the log afterwards.
+    #[must_use]
+    pub fn keeping_open(&self) -> Self {
+        Self { kept: Some(Arc::default()), ..self.clone() }
+    }
+
+    /// The same for a job that must see the damage of an input, and never its salvaged data.
+    pub(crate) fn unsalvaged(&self) -> Self {
+        Self { salvage: false, ..self.clone() }
+    }
+
+    /// The same for a job that writes. It must not turn a file that stays open into its output.
+    pub(crate) fn for_writing_job(&self) -> Self {
+        let mut options = self.unsalvaged();
+        if let Unpack::Pages(directory) | Unpack::Outline(_, directory) = &mut options.unpack
+            && self.kept.is_some()
+        {
+            *directory = None;
+        }
+        options
+    }
+
+    /// The same access to files, without the options about a member's log.
+    pub(crate) fn for_file(&self) -> Self {
+        Self { unpacking: self.unpacking.clone(), salvage: self.salvage, ..Self::new(self.access) }
+    }
+
+    /// The same for a job that needs this of an archive. A log is only applied to pages, and
+    /// changes them.
+    pub(crate) fn needing(&self, unpack: Unpack) -> Self {
+        let unpack = if self.asks_for_log() { Unpack::Pages(None) } else { unpack };
+        Self { unpack, ..self.clone() }
+    }
+
+    /// The same for a job that needs only this outline of a compressed snapshot.
+    pub(crate) fn outlined(&self, wanted: Wanted) -> Self {
+        self.needing(Unpack::Outline(wanted, None))
+    }
+
+    /// The same for a job that reads `revision`, where 0 is the latest.
+    pub(crate) fn at_revision(&self, revision: i64) -> Self {
+        let requested = (revision > 0).then_some(Moment::Revision(revision));
+        Self { moment: self.moment.or(requested), ..self.clone() }
+    }
+
+    pub(crate) fn searching_past_if(self, searches_past: bool) -> Self {
+        Self { searches_past: self.searches_past || searches_past, ..self }
+    }
+
+    /// The same for a job that lists changes, also those that a compaction has removed from the
+    /// member.
+    pub(crate) fn with_changes(&self, changes: Changes) -> Self {
+        Self { changes: Some(changes), ..self.clone() }
+    }
+
+    /// Opens the raft files among `files`, which may be in an archive.
+    pub(crate) fn raft_files(&self, files: &MemberFiles) -> Result<RaftFiles, source::Error> {
+        RaftFiles::open_with(files, self.access, &|path, access| {
+            self.unpacking.source(path, access)
+        })
+    }
+
+    pub(super) fn wal_dir_to_apply(&self) -> Option<&Path> {
+        if self.no_wal { None } else { self.wal_dir.as_deref() }
+    }
+
+    /// Whether one of the options needs a member's log.
+    pub(crate) fn asks_for_log(&self) -> bool {
+        self.from_wal
+            || self.wal_dir.is_some()
+            || self.to.is_some()
+            || self.commit != Commit::default()
+    }
+}

@@ -1,0 +1,155 @@
+//! Applies a WAL to data from elsewhere: to a backup, to the db of another member, or to the backup
+//! that the WAL's cluster was restored from.
+
+use std::path::Path;
+
+use super::{
+    Error, Opened, Options,
+    apply_wal::{DbAndWal, apply_wal},
+    open,
+};
+use crate::{
+    base::{progress::Progress, source::Source},
+    input::datadir::Located,
+    input::replay::{self, restored},
+};
+
+/// `db_file` must not end with a SHA-256 checksum.
+pub(super) fn apply_foreign_wal(
+    located: Located,
+    db_file: Source,
+    wal_dir: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let member_files = options.unpacking.log_files(&located.db, wal_dir)?;
+    let input = DbAndWal {
+        located,
+        db_file: Some(db_file),
+        outline: None,
+        member_files,
+        is_db_foreign: true,
+    };
+    apply_wal(input, options, progress)
+}
+
+/// If the WAL of a restored cluster could not be applied to `backup`, applies it as after a
+/// restore. Only does so if the WAL shows the revision bump for certain, because the caller takes
+/// the revisions for those of the cluster.
+pub(super) fn retry_as_restored_backup(
+    backup: Opened,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let Some(wal) = &backup.wal_state else { return Ok(backup) };
+    let is_wal_from_restore = wal.facts.restored.is_some();
+    let has_replay_failed = backup.not_replayed().is_some();
+    if !is_wal_from_restore || !has_replay_failed || options.from_wal {
+        return Ok(backup);
+    }
+
+    let Ok(db) = backup.database() else { return Ok(backup) };
+    let start_revision = match restored::origin(&[db], wal.raft_files.as_log(), None, progress) {
+        Ok(Ok(origin)) if origin.bump.is_some() && origin.is_usual => origin.start,
+        Err(replay::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
+        _ => return Ok(backup),
+    };
+
+    let replayed = backup.restored(&wal.member_files.wal_dir, start_revision, options, progress)?;
+    Ok(replayed.unwrap_or(backup))
+}
+
+impl Opened {
+    /// Applies another log to this state. The log must continue from it. Use this for the log of a
+    /// member whose own db is lost.
+    ///
+    /// # Errors
+    /// Those of [`open()`], and [`Error::Moved`] if the files that were already read have changed.
+    pub fn continued(
+        self,
+        wal_dir: &Path,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        self.check()?;
+
+        let base_file = self.base_file();
+        let located = Located { member: None, ..self.located };
+        let replayed = apply_foreign_wal(located, self.source, wal_dir, options, progress)?;
+
+        Ok(Self {
+            origin: self.origin.continued_by(replayed.origin),
+            base_file,
+            unpacked: self.unpacked,
+            remarks: self.remarks,
+            unapplied: self.unapplied,
+            packed_series: self.packed_series,
+            packed_tree: self.packed_tree,
+            doubts: self.doubts,
+            ..replayed
+        })
+    }
+
+    /// A copy of this state with the WAL in `wal_dir` applied, which must continue from it.
+    pub(crate) fn extended(
+        &self,
+        wal_dir: &Path,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let input = DbAndWal {
+            member_files: options.unpacking.log_files(&self.located.db, wal_dir)?,
+            located: Located { member: None, ..self.located.clone() },
+            db_file: Some(self.clone_source()?),
+            outline: self.outline.clone(),
+            is_db_foreign: true,
+        };
+
+        let replayed = apply_wal(input, options, progress)?;
+        Ok(Self { base_file: self.base_file(), ..replayed })
+    }
+
+    /// This file as a restore that began at `start_revision` left it, with the WAL in `wal_dir`
+    /// applied. Returns `None` if its pages cannot be changed.
+    pub(crate) fn restored(
+        &self,
+        wal_dir: &Path,
+        start_revision: i64,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Option<Self>, Error> {
+        let member_files = options.unpacking.log_files(&self.located.db, wal_dir)?;
+        let raft_files = options.raft_files(&member_files).map_err(Error::Wal)?;
+        let Ok(restore_patch) =
+            restored::image(&self.database()?, raft_files.as_log(), start_revision)
+        else {
+            return Ok(None);
+        };
+
+        let input = DbAndWal {
+            located: Located { member: None, ..self.located.clone() },
+            db_file: Some(self.changed(&restore_patch)?),
+            outline: self.outline.clone(),
+            member_files,
+            is_db_foreign: false,
+        };
+        let replayed = apply_wal(input, options, progress)?;
+        Ok(Some(Self { base_file: self.base_file(), ..replayed }))
+    }
+
+    /// The state that its WAL gives alone. `options` must be those that it was opened with.
+    pub(crate) fn log_alone(
+        &self,
+        last_index: u64,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Self, Error> {
+        let wal_only = &Options { from_wal: true, to: Some(last_index), ..options.clone() };
+        match self.files() {
+            Some(files) if !self.has_member_dir() => {
+                self.extended(&files.wal_dir, wal_only, progress)
+            }
+            _ => open(&self.located.path, wal_only, progress),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! An input whose db is only the outline of a compressed snapshot, and the way to its full pages.
+
+use super::{Error, Opened, read_cache::ReadCache};
+use crate::{
+    base::{progress::Progress, sha256::States},
+    input::archive,
+    input::in_place::{Outline, Values},
+};
+
+impl Opened {
+    /// Describes the compressed snapshot if the database is only its outline.
+    pub(crate) fn outline(&self) -> Option<&Outline> {
+        self.outline.as_deref()
+    }
+
+    /// The values of the key space.
+    pub(crate) fn values(&self) -> Values<'_> {
+        Values::new(self.outline(), self.bytes())
+    }
+
+    /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
+    pub(crate) fn plain_bytes(&self) -> u64 {
+        match self.outline() {
+            Some(outline) => outline.container.plain_bytes() + outline.added_bytes(self.bytes()),
+            None => self.bytes().len() as u64,
+        }
+    }
+
+    /// Decompresses the snapshot if the database is only its outline.
+    pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
+        let Some(outline) = self.outline() else { return Ok(None) };
+        let decompressed = self.decompress_snapshot(outline, progress);
+        decompressed.map(Some).map_err(|error| Error::of_archive(&self.located.db, error))
+    }
+
+    fn decompress_snapshot(
+        &self,
+        outline: &Outline,
+        progress: &dyn Progress,
+    ) -> Result<Self, archive::Error> {
+        let has_applied_wal = outline.is_continued(self.bytes());
+        if has_applied_wal {
+            let message = "cannot decompress the snapshot after WAL entries have been applied to it, because those changes would be lost";
+            return Err(archive::Error::Undecodable(message.into()));
+        }
+
+        let (temp_file, verification, _) = archive::decompress(
+            &outline.container,
+            States::NONE,
+            &outline.plaintext,
+            None,
+            progress,
+        )?;
+        if let Some(finding) = verification.findings.into_iter().next() {
+            return Err(archive::Error::Undecodable(finding.message));
+        }
+
+        let source = temp_file.source(&self.located.db, outline.access)?;
+        Ok(Self::alone(self.located.clone(), source))
+    }
+
+    /// Replaces an outline with the pages of its snapshot.
+    pub(crate) fn require_pages(&mut self, progress: &dyn Progress) -> Result<(), Error> {
+        let Some(outline) = &self.outline else { return Ok(()) };
+        let archive_error = |error| Error::of_archive(&self.located.db, error);
+        let decompressed = self.decompress_snapshot(outline, progress).map_err(archive_error);
+
+        if let Some(unpacked) = &mut self.unpacked {
+            let sha256_states =
+                outline.container.states().map_err(|error| archive_error(error.into()))?;
+            unpacked.hints = sha256_states.unwrap_or_default();
+        }
+
+        // What was verified must be what was decompressed.
+        self.check_state()?;
+        self.source = decompressed?.source;
+        self.outline = None;
+        self.read_cache = ReadCache::default();
+        Ok(())
+    }
+}

@@ -1,0 +1,38 @@
+//! Gives records of a db other values before its WAL is applied. The file does not change.
+
+use super::Error;
+use crate::{
+    base::{limits::Limits, source::Source},
+    keyspace::schema::{Store, bucket},
+    keyspace::snapshot::Image,
+};
+
+/// Keys in the bucket `key`, each with a new value of the same length.
+pub(crate) type ReplacedValues = Vec<(Vec<u8>, Vec<u8>)>;
+
+/// Skips a record that the db lacks, or that has another length.
+pub(super) fn replace_values(
+    db_file: Source,
+    replacements: &ReplacedValues,
+) -> Result<Source, Error> {
+    if replacements.is_empty() {
+        return Ok(db_file);
+    }
+
+    let file_address = db_file.bytes().as_ptr().addr();
+    let store = Store::new(Image::of_member(db_file.bytes()).db(Limits::default())?);
+    let mut writes = Vec::new();
+    if let Some(records) = store.bucket(bucket::KEY)? {
+        for (key, new_value) in replacements {
+            if let Some(old_value) = records.get(key)?
+                && old_value.len() == new_value.len()
+                && let Some(file_offset) = old_value.as_ptr().addr().checked_sub(file_address)
+            {
+                writes.push((file_offset as u64, new_value.as_slice()));
+            }
+        }
+    }
+
+    let file_len = db_file.len() as u64;
+    db_file.overlaid(file_len, &writes).map_err(Error::Apply)
+}

@@ -1,0 +1,99 @@
+//! Opens a db or a snapshot, which may be compressed, encrypted, or in a tar or zip file.
+
+use std::path::Path;
+
+use super::{
+    Error, InputKind, Opened, Options,
+    data_dir::open_packed_member,
+    db_file::{DbWithoutBuckets, open_db_file, require_etcd_db, verify_and_strip_checksum},
+    open::open_by_kind,
+    other_wal::{apply_foreign_wal, retry_as_restored_backup},
+};
+use crate::{
+    base::progress::Progress,
+    input::archive::{self, Archive, Unpacked},
+    input::datadir::Located,
+    input::in_place::Outline,
+};
+
+/// Opens a file, either alone or with a WAL that continues from it.
+pub(super) fn open_file(
+    located: Located,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let unpacked_input = unpack_if_packed(&located, options, progress)
+        .map_err(|error| Error::of_archive(&located.db, error))?;
+    let opened = match unpacked_input {
+        Some(opened) => opened,
+        None => Opened::alone(located.clone(), open_db_file(&located.db, options)?),
+    };
+
+    if let Some(member) = opened.packed_member().cloned() {
+        drop(opened);
+        return open_packed_member(member, options, progress);
+    }
+    let contains_series = opened.unpacked().is_some_and(|unpacked| unpacked.series.is_some());
+    if contains_series {
+        let kind = InputKind::detect_packed_series(&located.db, &options.unpacking)?;
+        return open_by_kind(kind, &located.db, options, progress);
+    }
+
+    let wal_dir = options.wal_dir_to_apply();
+    if wal_dir.is_none() && options.asks_for_log() {
+        return Err(Error::NoMember { path: located.path });
+    }
+    // Without some of its pages, a database may look like that of another program.
+    if !opened.lost_data_in_unpacking() {
+        require_etcd_db(&located.db, opened.image(), DbWithoutBuckets::Refuse, options)?;
+    }
+
+    match wal_dir {
+        Some(wal_dir) => apply_wal_to_backup(opened, wal_dir, options, progress),
+        None => Ok(opened),
+    }
+}
+
+fn apply_wal_to_backup(
+    backup: Opened,
+    wal_dir: &Path,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Opened, Error> {
+    let base_file = backup.base_file();
+    let Opened { located, source, unpacked, remarks, unapplied, .. } = backup;
+    let db_file = verify_and_strip_checksum(&located.db, source, unpacked.as_ref())?;
+
+    let first_attempt = apply_foreign_wal(located, db_file, wal_dir, options, progress)?;
+    let replayed = retry_as_restored_backup(first_attempt, options, progress)?;
+    Ok(Opened { base_file, unpacked, remarks, unapplied, ..replayed })
+}
+
+fn unpack_if_packed(
+    located: &Located,
+    options: &Options,
+    progress: &dyn Progress,
+) -> Result<Option<Opened>, archive::Error> {
+    let output_dir = options.unpack.output_directory();
+    let unpacking = &options.unpacking.keeping(&located.db, output_dir, progress)?;
+    let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
+        return Ok(None);
+    };
+
+    if let Some(wanted) = options.unpack.sufficient_outline() {
+        if wanted.values {
+            archive = archive.downloaded(unpacking, progress)?;
+        }
+        if let Some((source, outline)) =
+            Outline::read(&archive, options.access, wanted, output_dir, progress)?
+        {
+            let unpacked = Unpacked::in_place(archive, &outline.container);
+            let opened = Opened::alone(located.clone(), source).unpacked_from(unpacked);
+            return Ok(Some(Opened { outline: Some(outline.into()), ..opened }));
+        }
+    }
+
+    let content = archive.unpack(unpacking, output_dir, options.access, progress)?;
+    let Some((source, unpacked)) = content else { return Ok(None) };
+    Ok(Some(Opened::alone(located.clone(), source).unpacked_from(unpacked)))
+}

@@ -1,0 +1,72 @@
+//! Checks that the files of an opened input have not changed since they were opened.
+
+use super::{Error, Opened, wal_state::WalState};
+use crate::{
+    base::source::{self, Change, Source},
+    input::archive,
+};
+
+impl Opened {
+    /// Checks that all files could be read and did not change. Call this before you show any
+    /// answer.
+    ///
+    /// # Errors
+    /// [`Error::Moved`]
+    pub fn check(&self) -> Result<(), Error> {
+        // Jobs add the revisions to their answers after this check, so it must cover them.
+        self.known_revisions();
+
+        let wal_unchanged = self.wal_state.as_ref().map_or(Ok(()), check_wal_unchanged);
+        let replaced_db_unchanged = self.origin.replaced_db().map_or(Ok(()), Source::check);
+
+        self.check_state()?;
+        replaced_db_unchanged.and(wal_unchanged).map_err(|source| self.moved(source))
+    }
+
+    /// Like [`Opened::check`], but only for the file that contains the state. This is enough if the
+    /// log is not read again, and much cheaper if the member has thousands of segments.
+    ///
+    /// # Errors
+    /// [`Error::Moved`]
+    pub fn check_state(&self) -> Result<(), Error> {
+        self.source.check().map_err(|source| self.moved(source))?;
+        self.check_compressed_snapshot_unchanged()
+    }
+
+    /// Like [`Opened::check_state`] once that has passed, but only fails if the bytes of the state
+    /// may have changed since.
+    pub(crate) fn check_contents(&self) -> Result<(), Error> {
+        self.source.check_contents().map_err(|source| self.moved(source))?;
+        match self.check_compressed_snapshot_unchanged() {
+            Err(Error::Moved { source, .. }) if source.leaves_contents_unchanged() => Ok(()),
+            result => result,
+        }
+    }
+
+    /// An outline still reads its values from the compressed snapshot.
+    fn check_compressed_snapshot_unchanged(&self) -> Result<(), Error> {
+        if self.outline.is_none() {
+            return Ok(());
+        }
+        let Some(unpacked) = self.unpacked() else { return Ok(()) };
+
+        unpacked.archive.check().map_err(|error| match error {
+            archive::Error::Source(source) => self.moved(source),
+            error => Error::of_archive(&self.located.db, error),
+        })
+    }
+
+    /// The error if the file can no longer be read.
+    pub(crate) fn moved(&self, source: source::Error) -> Error {
+        Error::Moved { path: self.located.db.clone(), source }
+    }
+}
+
+fn check_wal_unchanged(wal: &WalState) -> Result<(), source::Error> {
+    wal.raft_files.check()?;
+    if wal.member_files.has_new_segment() {
+        let path = wal.member_files.wal_dir.clone();
+        return Err(source::Error::Changed { path, change: Change::Written });
+    }
+    Ok(())
+}

@@ -1,0 +1,283 @@
+//! Files in a data dir that no server reads, but that can have data: logs that a server set aside,
+//! copies with another name, and data dirs inside this one.
+
+use std::{
+    cell::LazyCell,
+    path::{Path, PathBuf},
+};
+
+use super::{BackupFacts, Error, Opened, Options, open};
+use crate::{
+    base::finding::Severity,
+    base::limits::Limits,
+    base::progress::{Interrupted, Progress, Silent},
+    base::source::Access,
+    formats::bolt::Db,
+    formats::wal::{Log, LoggedEntry, Segment, SegmentName},
+    input::datadir,
+    input::inventory::{Entry, EntryKind, Inventory},
+    input::replay::matching::differences::against_rest,
+    keyspace::mvcc::{self, KeySpace},
+    keyspace::schema::{MetaRecords, Store},
+    keyspace::snapshot::Image,
+};
+
+/// A file or directory with data that no server reads.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Stray {
+    /// Its path.
+    pub path: PathBuf,
+    /// What it is.
+    pub kind: StrayKind,
+    /// Whether it has data that the member's own state lacks.
+    pub is_needed: bool,
+}
+
+/// The kinds of data that no server reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StrayKind {
+    /// A database with this revision.
+    Db(i64),
+    /// A data dir. `None` if its db cannot be read.
+    DataDir(Option<i64>),
+    /// A segment of a log.
+    Log {
+        /// The name with which a server reads it, if its own name contains that.
+        name: Option<SegmentName>,
+        /// The first and the last raft index among the entries that the member's log lacks.
+        lacking: Option<(u64, u64)>,
+    },
+}
+
+impl StrayKind {
+    fn may_have_data_beyond(self, member_revision: Option<i64>) -> bool {
+        match self {
+            Self::Db(revision) | Self::DataDir(Some(revision)) => {
+                member_revision.is_none_or(|member_revision| member_revision < revision)
+            }
+            Self::DataDir(None) => true,
+            Self::Log { lacking, .. } => lacking.is_some(),
+        }
+    }
+}
+
+impl Opened {
+    /// Lists all that lies in this member's data dir and WAL dir, and is no part of its state.
+    pub(crate) fn inventory(&self, progress: &dyn Progress) -> Result<Vec<Entry>, Interrupted> {
+        let Some(files) = self.files() else { return Ok(Vec::new()) };
+        if !self.has_member_dir() {
+            return Ok(Vec::new());
+        }
+
+        // The opened db is a received one if the state begins with that.
+        let is_not_opened_db = |path: &Path| path != self.located.db;
+        Inventory::new(&self.unpacking, progress).only(&is_not_opened_db).around(files, self.top())
+    }
+
+    /// The directory that the caller means by the path of this member.
+    pub(crate) fn top(&self) -> &Path {
+        match &self.packed_tree {
+            Some(tree) if self.is_packed_member() => &tree.root,
+            _ => &self.located.path,
+        }
+    }
+
+    /// Finds the data in this member's data dir that no server reads.
+    ///
+    /// # Errors
+    /// If a file changes while it is read.
+    pub fn strays(&self, access: Access) -> Result<Vec<Stray>, Error> {
+        let Some(files) = self.files() else { return Ok(Vec::new()) };
+        let member_revision = self.database().ok().and_then(read_revision);
+        let options = &Options { unpacking: self.unpacking.clone(), ..Options::new(access) };
+        // Reading the WAL takes long, and few members have an unused segment.
+        let member_entries = LazyCell::new(|| self.list_member_entries());
+
+        let mut skipped_dirs = Vec::new();
+        let default_wal_dir = files.member.join("wal");
+        if default_wal_dir != files.wal_dir {
+            // The caller has chosen another WAL than that in the member dir.
+            skipped_dirs.push(default_wal_dir);
+        }
+
+        let mut unused_files = Vec::new();
+        for entry in self.inventory(&Silent)? {
+            let path = &entry.path;
+            let is_received_db = files.received.iter().any(|(_, received)| received == path);
+            if is_received_db || skipped_dirs.iter().any(|dir| path.starts_with(dir)) {
+                continue;
+            }
+
+            let kind = match entry.kind {
+                EntryKind::Member => {
+                    skipped_dirs.push(path.clone());
+                    Some(StrayKind::DataDir(data_dir_revision(path, options)))
+                }
+                EntryKind::Segment => inspect_unused_segment(path, &member_entries, options)?,
+                EntryKind::Backup | EntryKind::Unfinished => {
+                    backup_revision(&entry, options).map(StrayKind::Db)
+                }
+                _ => None,
+            };
+            if let Some(kind) = kind {
+                let is_needed = kind.may_have_data_beyond(member_revision);
+                unused_files.push(Stray { path: entry.path, kind, is_needed });
+            }
+        }
+        Ok(unused_files)
+    }
+
+    fn list_member_entries(&self) -> MemberEntries {
+        let wal_entries =
+            self.raft_files().map(|files| files.as_log().effective()).unwrap_or_default();
+        let last_wal_index = wal_entries.last().map_or(0, |logged| logged.entry.index);
+
+        let meta = self.database().and_then(|db| MetaRecords::read(&Store::new(db))).ok();
+        let db_index = meta.and_then(|(meta, _)| meta.consistent_index).unwrap_or_default();
+
+        MemberEntries {
+            in_wal: wal_entries.iter().map(EntryId::of).collect(),
+            last_index: last_wal_index.max(db_index),
+            has_wal: self.files().is_some_and(|files| !files.segments.is_empty()),
+            is_only_member: self.report().is_some_and(|report| report.target.alone),
+        }
+    }
+}
+
+/// Whether `db` would count as damaged if `unused_wal` were its own.
+pub(crate) fn lacks_writes(
+    db: Db<'_>,
+    db_index: u64,
+    unused_wal: &Log<'_>,
+) -> Result<bool, mvcc::Error> {
+    if unused_wal.last_index() < Some(db_index) {
+        return Ok(false);
+    }
+
+    let knows_leases = false;
+    let differences = against_rest(&Store::new(db), unused_wal, (db_index, knows_leases))?;
+    Ok(differences.iter().any(|finding| finding.severity == Severity::Damage))
+}
+
+#[derive(Clone, Copy)]
+struct EntryId {
+    index: u64,
+    term: u64,
+}
+
+impl EntryId {
+    fn of(logged: &LoggedEntry<'_>) -> Self {
+        Self { index: logged.entry.index, term: logged.entry.term }
+    }
+}
+
+/// The raft entries that a member has.
+struct MemberEntries {
+    /// In ascending order.
+    in_wal: Vec<EntryId>,
+    /// Of its WAL or its db.
+    last_index: u64,
+    has_wal: bool,
+    is_only_member: bool,
+}
+
+impl MemberEntries {
+    fn lacks(&self, entry: EntryId) -> bool {
+        let Ok(position) = self.in_wal.binary_search_by_key(&entry.index, |known| known.index)
+        else {
+            return entry.index > self.last_index;
+        };
+
+        // Only a single voter decides itself what replaces an entry. Otherwise a leader of a later
+        // term did.
+        let was_overwritten =
+            self.in_wal.get(position).is_some_and(|known| known.term != entry.term);
+        self.is_only_member && was_overwritten
+    }
+}
+
+fn inspect_unused_segment(
+    path: &Path,
+    member_entries: &MemberEntries,
+    options: &Options,
+) -> Result<Option<StrayKind>, Error> {
+    let file = options
+        .unpacking
+        .source(path, options.access)
+        .map_err(|source| Error::Open { path: path.to_owned(), source })?;
+
+    let is_plain_segment = datadir::foreign(file.bytes()).is_some_and(|format| format.is_segment());
+    let kind =
+        is_plain_segment.then(|| compare_segment_with_member(path, file.bytes(), member_entries));
+
+    file.check().map_err(|source| Error::Moved { path: path.to_path_buf(), source })?;
+    Ok(kind)
+}
+
+fn compare_segment_with_member(
+    path: &Path,
+    bytes: &[u8],
+    member_entries: &MemberEntries,
+) -> StrayKind {
+    let name = original_segment_name(path);
+    let placeholder_name = SegmentName { sequence: 0, index: 0 };
+    let segment = Log::read(&[Segment { name: name.unwrap_or(placeholder_name), bytes }]);
+
+    let before_damage = segment.effective();
+    let after_damage = segment.behind.iter().flat_map(|behind| &behind.entries);
+    let entries = before_damage.iter().chain(after_damage).map(EntryId::of);
+
+    let mut needed_indexes =
+        min_and_max_index(entries.clone().filter(|entry| member_entries.lacks(*entry)));
+    if needed_indexes.is_none() && !member_entries.has_wal {
+        // A member cannot start without a WAL, even if its db has every entry.
+        needed_indexes = min_and_max_index(entries);
+    }
+    StrayKind::Log { name, lacking: needed_indexes }
+}
+
+fn min_and_max_index(entries: impl Iterator<Item = EntryId>) -> Option<(u64, u64)> {
+    let mut indexes = entries.map(|entry| entry.index);
+    let first = indexes.next()?;
+    Some(indexes.fold((first, first), |(min, max), index| (min.min(index), max.max(index))))
+}
+
+pub(super) fn read_revision(db: Db<'_>) -> Option<i64> {
+    KeySpace::open(&Store::new(db)).ok().map(|keyspace| keyspace.current_revision())
+}
+
+fn data_dir_revision(dir: &Path, options: &Options) -> Option<i64> {
+    let opened = open(dir, &Options { no_wal: true, ..options.clone() }, &Silent).ok()?;
+    read_revision(opened.database().ok()?)
+}
+
+/// A large backup that another program has packed is left to the ledger.
+fn backup_revision(entry: &Entry, options: &Options) -> Option<i64> {
+    BackupFacts::of_file(entry, options).revision.or_else(|| {
+        let source = options.unpacking.source(&entry.path, options.access).ok()?;
+        read_revision(Image::split(source.bytes()).db(Limits::default()).ok()?)
+    })
+}
+
+/// Finds the name of a segment in that of a copy, such as `.NAME.Zv81hQ` by `rsync` or
+/// `NAME.broken` by a server.
+fn original_segment_name(path: &Path) -> Option<SegmentName> {
+    const SEGMENT_NAME_LEN: usize = "0000000000000000-0000000000000000.wal".len();
+    let name = path.file_name()?.to_str()?;
+    (0..name.len()).find_map(|start| SegmentName::parse(name.get(start..start + SEGMENT_NAME_LEN)?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_of_a_segment_shows_its_name() {
+        let name = SegmentName { sequence: 1, index: 0x2b };
+        for copy in [format!("{name}.broken"), format!(".{name}.x7Yk2Q"), format!("{name}.bak")] {
+            assert_eq!(original_segment_name(Path::new(&copy)), Some(name), "{copy}");
+        }
+        assert_eq!(original_segment_name(Path::new("wal.bak")), None);
+    }
+}

@@ -1,0 +1,39 @@
+//! Facts that take a pass over all WAL entries, and that only some questions need.
+
+use super::{Opened, wal_state::WalState};
+use crate::{
+    input::replay::{Base, Requests},
+    input::v2store,
+    keyspace::schema::servers::{Obstacle, Server},
+};
+
+#[derive(Debug)]
+pub(super) struct WalScan {
+    pub requests: Requests,
+    /// The releases that do not start with the members in the db.
+    pub membership_obstacles: Vec<(Server, Obstacle)>,
+    /// `None` if there cannot be a v2 store.
+    pub v2_summary: Option<Result<v2store::Summary, v2store::Error>>,
+}
+
+impl Opened {
+    pub(super) fn cached_wal_scan<'w>(&self, wal: &'w WalState) -> &'w WalScan {
+        wal.scan.get_or_init(|| self.scan_wal(wal))
+    }
+
+    fn scan_wal(&self, wal: &WalState) -> WalScan {
+        let log = wal.raft_files.as_log();
+        let raft_snapshots = wal.raft_files.snapfiles();
+
+        let summarize_v2 = || self.read_v2_store(wal, &raft_snapshots).map(|store| store.summary());
+        let v2_summary = self.may_have_v2_store().then(summarize_v2);
+
+        let membership_obstacles = match (&wal.db_check.members, self.report()) {
+            (Some(members), Some(report)) if report.base == Base::Db => {
+                members.obstacles(log, &raft_snapshots, report.consistent_index)
+            }
+            _ => Vec::new(),
+        };
+        WalScan { requests: Requests::of(log, &raft_snapshots), membership_obstacles, v2_summary }
+    }
+}
