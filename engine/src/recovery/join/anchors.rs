@@ -1,206 +1,341 @@
-//! Finds the places where the revision after an entry is known.
+//! Finds the anchors: the places in the WAL where the revision of the store is known.
 //!
-//! A commit has both numbers. A record that only one entry wrote pins them too, but values repeat: pins count only if they fit a
-//! commit in their run, or if several fit each other.
+//! A bbolt commit has both a raft index and a revision. A record that only one put matches links
+//! them too, but values repeat. So such matches count only if they are consistent with a commit
+//! among the same contiguous entries, or if several are consistent with each other.
+
+use std::cmp::Reverse;
 
 use hashbrown::HashMap;
 
 use super::{
-    chain::Chain,
-    effects::{explains, request},
-    outlook::{Left, Outlook},
-    slot::{Slot, within},
+    chain::JoinedWal,
+    prediction::{WritePrediction, WritePredictor},
+    requests::{can_have_written, decode_request},
+    slot::{FIRST_WRITE_REVISION, HistorySlot, slots_of_txn},
 };
 use crate::{
     base::collections::SharedSort,
-    formats::pb::{requestpb::KeyWrite, wire::EntryRef},
+    formats::pb::{
+        requestpb::{InternalRaftRequest, KeyWrite},
+        wire::{EntryRef, KeyValueRef},
+    },
     input::replay::matching::writes::digest,
 };
 
-/// So many pins that fit each other are no accident.
-const ENOUGH: usize = 3;
-/// How many rows of pins that contradict each other are followed.
-const ROWS: usize = 16;
+/// So many matches that are consistent with each other are no accident.
+const MIN_CONSISTENT_MATCHES: usize = 3;
+const MAX_COMPETING_SEQUENCES: usize = 16;
 
-/// The revision after the entry `index`.
+/// The revision of the store after the entry with this raft index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Point {
+pub(super) struct RevisionAtIndex {
     pub index: u64,
     pub revision: i64,
     pub is_guess: bool,
 }
 
-impl Point {
-    /// An entry makes at most one revision.
-    pub fn fits(self, other: Self) -> bool {
-        let (one, later) = (self.min(other), self.max(other));
-        one.revision <= later.revision
-            && later.revision.abs_diff(one.revision) <= later.index - one.index
+impl RevisionAtIndex {
+    /// An entry creates at most one revision.
+    pub fn is_consistent_with(self, other: Self) -> bool {
+        let earlier = self.min(other);
+        let later = self.max(other);
+        let entries_between = later.index - earlier.index;
+
+        earlier.revision <= later.revision
+            && later.revision.abs_diff(earlier.revision) <= entries_between
+    }
+
+    pub fn has_reached(self, target: Self) -> bool {
+        self.revision >= target.revision && self.index >= target.index
     }
 }
 
-/// An entry that can make a revision.
-pub(super) struct Write<'c, 'a> {
-    pub entry: &'c EntryRef<'a>,
-    pub outlook: Outlook,
-    /// Number of the writes up to this one that certainly made a revision.
-    certain: i64,
-}
-
-/// The revision after `done` writes of a run.
+/// The revision of the store after the first writes of some [`ContiguousEntries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Anchor {
-    pub done: usize,
+pub(super) struct RevisionAnchor {
+    pub applied_writes: usize,
     pub revision: i64,
     pub is_guess: bool,
 }
 
-/// A stretch of the chain without a hole.
-pub(super) struct Run<'c, 'a> {
-    /// The index before its first entry, and that of its last.
-    bounds: (u64, u64),
-    pub writes: Vec<Write<'c, 'a>>,
+impl RevisionAnchor {
+    /// The last applied write must have created a revision.
+    fn before_last_write(self) -> Self {
+        Self { applied_writes: self.applied_writes - 1, revision: self.revision - 1, ..self }
+    }
+}
+
+/// An entry that can create a revision.
+pub(super) struct WriteEntry<'w, 'a> {
+    pub entry: &'w EntryRef<'a>,
+    pub prediction: WritePrediction,
+    /// Includes this write.
+    certain_revisions_so_far: i64,
+}
+
+/// A part of the joined WAL without a missing index.
+pub(super) struct ContiguousEntries<'w, 'a> {
+    index_before_first: u64,
+    last_index: u64,
+    pub writes: Vec<WriteEntry<'w, 'a>>,
     /// Ascending.
-    pub anchors: Vec<Anchor>,
+    pub anchors: Vec<RevisionAnchor>,
 }
 
-/// For each content: the run and the number of its only write, and the revision of its only record.
-type Contents = HashMap<u64, Option<((usize, usize), Option<i64>)>>;
+/// From `first_refusable_index` on, servers may have refused any write.
+pub(super) fn split_and_anchor_wal<'w, 'a>(
+    wal: &'w JoinedWal<'a>,
+    slots: &[HistorySlot<'a>],
+    db_positions: &[RevisionAtIndex],
+    first_refusable_index: u64,
+) -> Vec<ContiguousEntries<'w, 'a>> {
+    let mut matcher = PutMatcher::default();
+    let mut wal_parts = Vec::new();
+    for (part_number, entries) in wal.contiguous_parts().enumerate() {
+        wal_parts.push(ContiguousEntries::new(
+            part_number,
+            entries,
+            first_refusable_index,
+            &mut matcher,
+        ));
+    }
 
-/// Divides `chain`, and anchors its runs. From the entry `refusing` on, servers may have refused any write.
-pub(super) fn runs<'c, 'a>(
-    chain: &'c Chain<'a>,
-    slots: &[Slot<'a>],
-    commits: &[Point],
-    refusing: u64,
-) -> Vec<Run<'c, 'a>> {
-    let mut contents = Contents::new();
-    let runs = chain.runs().enumerate().map(|(at, run)| Run::of(at, run, refusing, &mut contents));
-    let mut runs = Vec::from_iter(runs);
-    for kv in slots.iter().filter(|slot| !slot.tombstone && !slot.is_shaky()).filter_map(Slot::kv) {
-        if let Some(known) = contents.get_mut(&digest(kv.key, kv.lease, kv.value)) {
-            let first = known.filter(|(_, revision)| revision.is_none());
-            *known = first.map(|(write, _)| (write, Some(kv.mod_revision)));
+    let trusted_puts = slots.iter().filter(|slot| !slot.tombstone && !slot.is_suspect());
+    for record in trusted_puts.filter_map(HistorySlot::key_value) {
+        matcher.add_db_record(&record);
+    }
+    matcher.add_unique_matches_as_anchors(&mut wal_parts);
+
+    let mut known_positions = db_positions.to_vec();
+    let mut most_anchors_first = Vec::from_iter(&mut wal_parts);
+    most_anchors_first.shared_sort_by_key(|part| Reverse(part.anchors.len()));
+    for part in most_anchors_first {
+        part.keep_consistent_anchors(db_positions, &known_positions);
+        let outer_anchors = [part.anchors.first(), part.anchors.last()].into_iter().flatten();
+        known_positions.extend(outer_anchors.map(|anchor| part.raft_position(*anchor)));
+        part.extend_anchors_backwards(slots);
+    }
+    wal_parts
+}
+
+#[derive(Clone, Copy, PartialEq)]
+struct WriteLocation {
+    part_number: usize,
+    /// Includes this write.
+    applied_writes: usize,
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum PutMatch {
+    OnlyInWal(WriteLocation),
+    Unique { write: WriteLocation, revision: i64 },
+    Ambiguous,
+}
+
+/// Matches puts with records by their key, lease and value. All puts must be added first.
+#[derive(Default)]
+struct PutMatcher {
+    matches_by_digest: HashMap<u64, PutMatch>,
+}
+
+impl PutMatcher {
+    fn add_wal_puts(&mut self, request: &InternalRaftRequest, location: WriteLocation) {
+        let only_this_entry = PutMatch::OnlyInWal(location);
+
+        for write in request.writes() {
+            let KeyWrite::Put(put) = write else { continue };
+            let content_digest = digest(&put.key, put.lease, &put.value);
+            let put_match = self.matches_by_digest.entry(content_digest).or_insert(only_this_entry);
+            if *put_match != only_this_entry {
+                *put_match = PutMatch::Ambiguous;
+            }
         }
     }
-    for ((run, done), revision) in contents.into_values().flatten() {
-        runs[run].anchors.extend(revision.map(|revision| Anchor {
-            done,
-            revision,
-            is_guess: false,
-        }));
+
+    fn add_db_record(&mut self, record: &KeyValueRef<'_>) {
+        let content_digest = digest(record.key, record.lease, record.value);
+        let Some(put_match) = self.matches_by_digest.get_mut(&content_digest) else { return };
+
+        *put_match = match *put_match {
+            PutMatch::OnlyInWal(write) => PutMatch::Unique { write, revision: record.mod_revision },
+            PutMatch::Unique { .. } | PutMatch::Ambiguous => PutMatch::Ambiguous,
+        };
     }
-    let (mut known, mut order) = (commits.to_vec(), Vec::from_iter(&mut runs));
-    order.shared_sort_by_key(|run| std::cmp::Reverse(run.anchors.len()));
-    for run in order {
-        run.anchor(commits, &known);
-        let ends = run.anchors.first().into_iter().chain(run.anchors.last());
-        known.extend(ends.map(|anchor| run.point(*anchor)));
-        run.extend_backwards(slots);
+
+    fn add_unique_matches_as_anchors(self, wal_parts: &mut [ContiguousEntries<'_, '_>]) {
+        for put_match in self.matches_by_digest.into_values() {
+            let PutMatch::Unique { write, revision } = put_match else { continue };
+            let anchor =
+                RevisionAnchor { applied_writes: write.applied_writes, revision, is_guess: false };
+            wal_parts[write.part_number].anchors.push(anchor);
+        }
     }
-    runs
 }
 
-impl<'c, 'a> Run<'c, 'a> {
-    fn of(
-        number: usize,
-        entries: &'c [EntryRef<'a>],
-        refusing: u64,
-        contents: &mut Contents,
+impl<'w, 'a> ContiguousEntries<'w, 'a> {
+    fn new(
+        part_number: usize,
+        entries: &'w [EntryRef<'a>],
+        first_refusable_index: u64,
+        matcher: &mut PutMatcher,
     ) -> Self {
-        let (mut writes, mut left, mut certain) = (Vec::new(), Left::default(), 0);
-        for (entry, request) in entries.iter().filter_map(|entry| Some((entry, request(entry)?))) {
-            let Some(outlook) = left.apply(&request, entry.index >= refusing) else { continue };
-            certain += i64::from(outlook.is_certain);
-            writes.push(Write { entry, outlook, certain });
-            let own = Some(((number, writes.len()), None));
-            for write in request.writes() {
-                let KeyWrite::Put(put) = write else { continue };
-                let known = contents.entry(digest(&put.key, put.lease, &put.value)).or_insert(own);
-                *known = own.filter(|_| *known == own);
+        let mut writes = Vec::new();
+        let mut predictor = WritePredictor::default();
+        let mut certain_revisions_so_far = 0;
+
+        for entry in entries {
+            let Some(request) = decode_request(entry) else { continue };
+            let may_be_refused = entry.index >= first_refusable_index;
+            let Some(prediction) = predictor.predict_and_apply(&request, may_be_refused) else {
+                continue;
+            };
+
+            if prediction.certainly_creates_revision {
+                certain_revisions_so_far += 1;
             }
+            writes.push(WriteEntry { entry, prediction, certain_revisions_so_far });
+            matcher.add_wal_puts(
+                &request,
+                WriteLocation { part_number, applied_writes: writes.len() },
+            );
         }
-        let index = |entry: Option<&EntryRef<'_>>| entry.map_or(0, |entry| entry.index);
-        let bounds = (index(entries.first()).saturating_sub(1), index(entries.last()));
-        Self { bounds, writes, anchors: Vec::new() }
-    }
 
-    /// The last index at which `anchor` holds.
-    pub fn point(&self, Anchor { done, revision, is_guess }: Anchor) -> Point {
-        let next = self.writes.get(done);
-        Point {
-            index: next.map_or(self.bounds.1, |it| it.entry.index.saturating_sub(1)),
-            revision,
-            is_guess,
+        Self {
+            index_before_first: entries.first().map_or(0, |first| first.index.saturating_sub(1)),
+            last_index: entries.last().map_or(0, |last| last.index),
+            writes,
+            anchors: Vec::new(),
         }
     }
 
-    fn certain(&self, done: usize) -> i64 {
-        self.writes.get(done.wrapping_sub(1)).map_or(0, |write| write.certain)
+    /// Uses the last raft index at which `anchor` holds.
+    pub fn raft_position(&self, anchor: RevisionAnchor) -> RevisionAtIndex {
+        let index = match self.writes.get(anchor.applied_writes) {
+            Some(next_write) => next_write.entry.index.saturating_sub(1),
+            None => self.last_index,
+        };
+        RevisionAtIndex { index, revision: anchor.revision, is_guess: anchor.is_guess }
     }
 
-    /// Whether the writes between the two can have made the revisions between them.
-    pub fn leads(&self, from: Anchor, to: Anchor) -> bool {
-        let least = self.certain(to.done) - self.certain(from.done);
-        from.done <= to.done
-            && (least..=(to.done - from.done) as i64).contains(&(to.revision - from.revision))
+    fn anchor_at(&self, position: RevisionAtIndex) -> Option<RevisionAnchor> {
+        let RevisionAtIndex { index, revision, is_guess } = position;
+        if !(self.index_before_first..=self.last_index).contains(&index) {
+            return None;
+        }
+
+        let applied_writes = self.writes.partition_point(|write| write.entry.index <= index);
+        Some(RevisionAnchor { applied_writes, revision, is_guess })
     }
 
-    /// Keeps the longest row of its pins that fits the `known` points, and adds its commits.
-    fn anchor(&mut self, commits: &[Point], known: &[Point]) {
-        let own = commits.iter().filter(|it| (self.bounds.0..=self.bounds.1).contains(&it.index));
-        let mut anchors = Vec::from_iter(own.map(|&Point { index, revision, is_guess }| Anchor {
-            done: self.writes.partition_point(|it| it.entry.index <= index),
-            revision,
-            is_guess,
-        }));
-        let previous =
-            |pin: Anchor| Anchor { done: pin.done - 1, revision: pin.revision - 1, ..pin };
-        let mut pins = std::mem::take(&mut self.anchors);
-        pins.sort_unstable();
-        pins.dedup();
-        pins.retain(|pin| {
-            known.iter().all(|it| it.fits(self.point(*pin)))
-                && anchors.iter().all(|it| self.leads(*it, previous(*pin)) || self.leads(*pin, *it))
+    fn last_applied_write(&self, anchor: RevisionAnchor) -> Option<&WriteEntry<'w, 'a>> {
+        self.writes.get(anchor.applied_writes.checked_sub(1)?)
+    }
+
+    fn certain_revisions_up_to(&self, anchor: RevisionAnchor) -> i64 {
+        self.last_applied_write(anchor).map_or(0, |write| write.certain_revisions_so_far)
+    }
+
+    /// Whether the writes between the two can have created the revisions between them.
+    pub fn can_lead_to(&self, from: RevisionAnchor, to: RevisionAnchor) -> bool {
+        if from.applied_writes > to.applied_writes {
+            return false;
+        }
+
+        let min_revisions = self.certain_revisions_up_to(to) - self.certain_revisions_up_to(from);
+        let max_revisions = (to.applied_writes - from.applied_writes) as i64;
+        (min_revisions..=max_revisions).contains(&(to.revision - from.revision))
+    }
+
+    /// Keeps the longest sequence of matched puts that is consistent with `known_positions`, and
+    /// adds anchors for `db_positions`.
+    fn keep_consistent_anchors(
+        &mut self,
+        db_positions: &[RevisionAtIndex],
+        known_positions: &[RevisionAtIndex],
+    ) {
+        let db_anchors =
+            Vec::from_iter(db_positions.iter().filter_map(|position| self.anchor_at(*position)));
+
+        let mut matched_puts = std::mem::take(&mut self.anchors);
+        matched_puts.sort_unstable();
+        matched_puts.dedup();
+        matched_puts.retain(|&put| {
+            let position = self.raft_position(put);
+            let can_precede_or_follow_put = |&anchor: &RevisionAnchor| {
+                self.can_lead_to(anchor, put.before_last_write()) || self.can_lead_to(put, anchor)
+            };
+            known_positions.iter().all(|known| known.is_consistent_with(position))
+                && db_anchors.iter().all(can_precede_or_follow_put)
         });
-        let mut rows: Vec<Vec<Anchor>> = Vec::new();
-        for pin in pins {
-            let fitting = rows
-                .iter_mut()
-                .find(|row| row.last().is_some_and(|it| self.leads(*it, previous(pin))));
-            match fitting {
-                Some(row) => row.push(pin),
-                None => rows.insert(0, vec![pin]),
-            }
-            rows.shared_sort_by_key(|row| std::cmp::Reverse(row.len()));
-            rows.truncate(ROWS);
+
+        let consistent_puts = self.longest_consistent_sequence(matched_puts);
+        let is_guess = db_anchors.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
+
+        self.anchors = db_anchors;
+        for put in consistent_puts {
+            let after_put = RevisionAnchor { is_guess, ..put };
+            self.anchors.extend([after_put.before_last_write(), after_put]);
         }
-        let row = rows.into_iter().next().unwrap_or_default();
-        let is_guess = anchors.is_empty() && row.len() < ENOUGH;
-        anchors.extend(
-            row.into_iter()
-                .map(|pin| Anchor { is_guess, ..pin })
-                .flat_map(|pin| [previous(pin), pin]),
-        );
-        anchors.sort_unstable();
-        anchors.dedup();
-        self.anchors = anchors;
+        self.anchors.sort_unstable();
+        self.anchors.dedup();
     }
 
-    /// Anchors the writes before the first anchor, as long as the records agree.
-    fn extend_backwards(&mut self, slots: &[Slot<'a>]) {
+    fn longest_consistent_sequence(
+        &self,
+        matched_puts: Vec<RevisionAnchor>,
+    ) -> Vec<RevisionAnchor> {
+        let mut sequences: Vec<Vec<RevisionAnchor>> = Vec::new();
+
+        for put in matched_puts {
+            let extensible = sequences.iter_mut().find(|sequence| {
+                sequence.last().is_some_and(|last| self.can_lead_to(*last, put.before_last_write()))
+            });
+            match extensible {
+                Some(sequence) => sequence.push(put),
+                None => sequences.insert(0, vec![put]),
+            }
+
+            sequences.shared_sort_by_key(|sequence| Reverse(sequence.len()));
+            sequences.truncate(MAX_COMPETING_SEQUENCES);
+        }
+
+        sequences.into_iter().next().unwrap_or_default()
+    }
+
+    fn extend_anchors_backwards(&mut self, slots: &[HistorySlot<'a>]) {
         self.anchors.reverse();
-        while let Some(&Anchor { done: done @ 1.., revision: revision @ 2.., is_guess }) =
-            self.anchors.last()
-            && let Some(request) = request(self.writes[done - 1].entry)
+        while let Some(&earliest) = self.anchors.last()
+            && let Some(previous) = self.infer_previous_anchor(earliest, slots)
         {
-            let Outlook { is_certain, is_likely, .. } = self.writes[done - 1].outlook;
-            let mut held = within(slots, revision - 1, revision).iter().filter(|it| !it.is_shaky());
-            let fits = held.find_map(|slot| Some(explains(&request, slot.tombstone, &slot.kv()?)));
-            let revision = revision - i64::from(is_certain || fits.unwrap_or(is_likely));
-            let is_guess = is_guess || !(is_certain || fits == Some(false));
-            self.anchors.push(Anchor { done: done - 1, revision, is_guess });
+            self.anchors.push(previous);
         }
         self.anchors.reverse();
+    }
+
+    fn infer_previous_anchor(
+        &self,
+        anchor: RevisionAnchor,
+        slots: &[HistorySlot<'a>],
+    ) -> Option<RevisionAnchor> {
+        if anchor.revision < FIRST_WRITE_REVISION {
+            return None;
+        }
+        let WriteEntry { entry, prediction, .. } = self.last_applied_write(anchor)?;
+        let request = decode_request(entry)?;
+
+        let matches_db_record = slots_of_txn(slots, anchor.revision)
+            .iter()
+            .filter(|slot| !slot.is_suspect())
+            .find_map(|slot| Some(can_have_written(&request, slot.tombstone, &slot.key_value()?)));
+        let created_revision = prediction.certainly_creates_revision
+            || matches_db_record.unwrap_or(prediction.likely_creates_revision);
+        let is_proven = prediction.certainly_creates_revision || matches_db_record == Some(false);
+
+        Some(RevisionAnchor {
+            applied_writes: anchor.applied_writes - 1,
+            revision: if created_revision { anchor.revision - 1 } else { anchor.revision },
+            is_guess: anchor.is_guess || !is_proven,
+        })
     }
 }

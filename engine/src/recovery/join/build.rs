@@ -1,12 +1,15 @@
-//! Creates the db of a plan in memory. The intact leaves of the family's first file stay in place, so only branches and mended
-//! leaves are new.
+//! Creates the db of a plan in memory. The intact leaves of the family's base copy stay in place,
+//! so only branches and repaired leaves are new.
 
 use std::{collections::BTreeMap, io::Cursor};
 
 use super::{
-    plan::{Plan, Stock},
-    slot::{Body, Slot},
-    tables::Group,
+    copy::Copy,
+    family::BASE_COPY,
+    plan::{JoinPlan, MergedCopies},
+    requests::decode_entry,
+    slot::{HistorySlot, SlotContent},
+    tables::BucketGroup,
 };
 use crate::{
     base::collections::map_of,
@@ -14,7 +17,8 @@ use crate::{
     forensics::salvage::Readable,
     formats::bolt::{
         Db, PageId, TxId, layout,
-        salvage::Found,
+        patch::Patched,
+        salvage::Found as SalvagedLeaf,
         write::{BucketOptions, BucketWriter, Options, PageSize, WriteError, Writer},
     },
     formats::pb::{entry::Decoded, raftpb::ConfState},
@@ -24,146 +28,209 @@ use crate::{
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
-type Pages = Cursor<Vec<u8>>;
+const META_PAGE_COUNT: u64 = 2;
 
-/// The db at the start of `plan`.
-pub(super) fn base(stock: &Stock<'_, '_>, plan: &Plan<'_>) -> Result<Source, member::Error> {
-    let host = stock.family.0[0].copy;
-    let pages = &host.db.pages;
+type PageBuffer = Cursor<Vec<u8>>;
+
+pub(super) fn build_db_at_replay_start(
+    merged: &MergedCopies<'_, '_>,
+    plan: &JoinPlan<'_>,
+) -> Result<Source, member::Error> {
+    let base = merged.family.copies[BASE_COPY].copy;
+    let base_page_bytes = base.db.pages.page_size();
     let page_size =
-        PageSize::new(u32::try_from(pages.page_size()).unwrap_or_default()).unwrap_or_default();
+        PageSize::new(u32::try_from(base_page_bytes).unwrap_or_default()).unwrap_or_default();
     let page_bytes = u64::from(page_size.bytes());
-    let leaves =
-        if page_bytes == pages.page_size() as u64 { host.db.leaves.as_slice() } else { &[] };
-    let last = leaves.iter().max().and_then(|page| pages.leaf(*page, pages.count()));
-    let first = last.map_or(2, |leaf| leaf.page.0 + pages.pages_of(leaf.bytes().len()));
-    let mut writer =
-        Writer::after(Pages::default(), Options { page_size, ..Options::default() }, PageId(first));
-    for (name, records) in small_buckets(plan) {
-        let mut new = writer.bucket(&name, BucketOptions::default())?;
-        records.iter().try_for_each(|(key, value)| new.put(key, value))?;
-        if name == bucket::KEY.as_bytes() {
-            let kept = Vec::from_iter(plan.cut.kept.iter().map(|at| &stock.slots[*at]));
-            put_keys(
-                &mut new,
-                &kept,
-                leaves.iter().filter_map(|page| intact(&host.db, *page, first)),
-            )?;
+    let reusable_pages =
+        if page_bytes == base_page_bytes as u64 { base.db.leaves.as_slice() } else { &[] };
+    let first_new_page = first_page_after_leaves(&base.db, reusable_pages);
+
+    let options = Options { page_size, ..Options::default() };
+    let mut writer = Writer::after(PageBuffer::default(), options, PageId(first_new_page));
+    for (name, records) in buckets_without_key_records(plan) {
+        let mut bucket_writer = writer.bucket(&name, BucketOptions::default())?;
+        for (key, value) in &records {
+            bucket_writer.put(key, value)?;
         }
-        new.close()?;
+        if name == bucket::KEY.as_bytes() {
+            let slots = Vec::from_iter(merged.selected_slots(plan));
+            let leaves = reusable_pages
+                .iter()
+                .filter_map(|page| intact_leaf(&base.db, *page, first_new_page));
+            write_records_reusing_leaves(&mut bucket_writer, &slots, leaves)?;
+        }
+        bucket_writer.close()?;
     }
     let written = writer.finish()?;
-    let ([one, other], offset) = (written.metas(TxId(2))?, first * page_bytes);
-    let writes =
-        [(offset, written.get_ref().get_ref().as_slice()), (0, &one), (page_bytes, &other)];
-    let file = if leaves.is_empty() {
-        Ok(Source::from_bytes(Vec::new()))
+
+    let [first_meta, second_meta] = written.metas(TxId(2))?;
+    let new_pages = written.get_ref().get_ref().as_slice();
+    let new_pages_offset = first_new_page * page_bytes;
+    let writes = [(new_pages_offset, new_pages), (0, &first_meta), (page_bytes, &second_meta)];
+
+    let base_file = if reusable_pages.is_empty() {
+        Source::from_bytes(Vec::new())
     } else {
-        host.files.db.try_clone()
+        base.files.db.try_clone().map_err(member::Error::Apply)?
     };
-    let joined = file.and_then(|file| {
-        let kept = offset.min(file.len() as u64);
-        file.overlaid(kept, &writes)
-    });
-    joined.map_err(member::Error::Apply)
+    let kept_bytes = new_pages_offset.min(base_file.len() as u64);
+    base_file.overlaid(kept_bytes, &writes).map_err(member::Error::Apply)
 }
 
-/// All buckets in order, `key` without its records.
-fn small_buckets(plan: &Plan<'_>) -> BTreeMap<Vec<u8>, Records> {
+fn first_page_after_leaves(db: &Readable<'_>, leaves: &[PageId]) -> u64 {
+    let last_leaf = leaves.iter().max().and_then(|page| db.pages.leaf(*page, db.pages.count()));
+    last_leaf.map_or(META_PAGE_COUNT, |leaf| leaf.page.0 + db.pages.pages_of(leaf.bytes().len()))
+}
+
+fn buckets_without_key_records(plan: &JoinPlan<'_>) -> BTreeMap<Vec<u8>, Records> {
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
-    buckets.extend(plan.tables.iter().flat_map(|chosen| chosen.buckets.clone()));
-    let settings = buckets.entry(bucket::META.into()).or_default();
+    buckets.extend(plan.bucket_groups.iter().flat_map(|group| group.buckets.clone()));
+
+    let finished = plan.records.compact_revision;
     // A watcher must get an error, rather than miss a change.
-    let scheduled = if plan.cut.has_history { plan.cut.compacted } else { plan.start.revision };
-    for (name, main) in
-        [(meta::FINISHED_COMPACT, plan.cut.compacted), (meta::SCHEDULED_COMPACT, scheduled)]
-    {
-        settings.remove(name.as_bytes());
-        settings
-            .extend((main > 0).then(|| (name.into(), Revision { main, sub: 0 }.encode().to_vec())));
-    }
+    let scheduled =
+        if plan.records.has_full_history { finished } else { plan.replay_start.revision };
+
+    let meta_bucket = buckets.entry(bucket::META.into()).or_default();
+    set_compact_revision(meta_bucket, meta::FINISHED_COMPACT, finished);
+    set_compact_revision(meta_bucket, meta::SCHEDULED_COMPACT, scheduled);
     buckets
 }
 
-/// The leaf at `page`, if bbolt reads it as we do, and it ends before the page `end`.
-fn intact<'a>(file: &Readable<'a>, page: PageId, end: u64) -> Option<Found<'a>> {
-    let (leaf, header) = (file.pages.leaf(page, end)?, file.pages.header(page)?);
-    let stated = (header.flags.0, usize::from(header.count), u64::from(header.overflow) + 1);
-    let found = (layout::FLAG_LEAF, leaf.count(), file.pages.pages_of(leaf.end()));
-    (leaf.own_id && leaf.is_whole() && stated == found).then_some(leaf)
+fn set_compact_revision(meta_bucket: &mut Records, key: &str, revision: i64) {
+    if revision > 0 {
+        meta_bucket.insert(key.into(), Revision { main: revision, sub: 0 }.encode().to_vec());
+    } else {
+        meta_bucket.remove(key.as_bytes());
+    }
 }
 
-fn put_keys<'a>(
-    new: &mut BucketWriter<'_, Pages>,
-    mut rest: &[&Slot<'a>],
-    leaves: impl Iterator<Item = Found<'a>>,
+/// The leaf at `page`, if bbolt reads it as we do, and it ends before `page_limit`.
+fn intact_leaf<'a>(db: &Readable<'a>, page: PageId, page_limit: u64) -> Option<SalvagedLeaf<'a>> {
+    let leaf = db.pages.leaf(page, page_limit)?;
+    let header = db.pages.header(page)?;
+
+    let has_correct_page_id = leaf.own_id;
+    let header_matches_content = header.flags.0 == layout::FLAG_LEAF
+        && usize::from(header.count) == leaf.count()
+        && u64::from(header.overflow) + 1 == db.pages.pages_of(leaf.end());
+    (has_correct_page_id && leaf.is_whole() && header_matches_content).then_some(leaf)
+}
+
+struct ReusableLeaf<'a> {
+    first_key: RecordKey,
+    leaf: SalvagedLeaf<'a>,
+}
+
+impl<'a> ReusableLeaf<'a> {
+    fn new(leaf: SalvagedLeaf<'a>) -> Option<Self> {
+        let (first_key, _) = leaf.ends()?;
+        Some(Self { first_key: RecordKey::parse(first_key).ok()?, leaf })
+    }
+}
+
+fn write_records_reusing_leaves<'a>(
+    writer: &mut BucketWriter<'_, PageBuffer>,
+    slots: &[&HistorySlot<'a>],
+    leaves: impl Iterator<Item = SalvagedLeaf<'a>>,
 ) -> Result<(), WriteError> {
-    let key = |slot: &Slot<'_>| RecordKey { revision: slot.at, tombstone: slot.tombstone };
-    let starts = leaves.filter_map(|leaf| Some((RecordKey::parse(leaf.ends()?.0).ok()?, leaf)));
-    let mut leaves = starts.peekable();
-    while let Some(next) = rest.first() {
-        while leaves.next_if(|(first, _)| *first < key(next)).is_some() {}
-        let leaf = leaves.next_if(|(first, _)| *first == key(next)).map(|(_, leaf)| leaf);
-        let is_wanted = |leaf: &Found<'_>| {
-            let pairs = leaf.items().zip(rest);
-            let same = pairs.filter(|(item, slot)| matches!(slot.body, Body::Stored(it) if std::ptr::eq(it, item.value)));
-            same.count() == leaf.count()
-        };
-        let count = match leaf.filter(is_wanted).and_then(|leaf| Some((leaf, leaf.ends()?))) {
-            Some((leaf, ends)) => new.adopt(leaf.page, ends).map(|()| leaf.count())?,
-            None => new.put(&key(next).encode(), &next.message()).map(|()| 1)?,
-        };
-        rest = &rest[count..];
+    let mut leaves = leaves.filter_map(ReusableLeaf::new).peekable();
+    let mut unwritten = slots;
+
+    while let Some(slot) = unwritten.first() {
+        let key = RecordKey { revision: slot.revision, tombstone: slot.tombstone };
+        while leaves.next_if(|leaf| leaf.first_key < key).is_some() {}
+
+        if let Some(ReusableLeaf { leaf, .. }) = leaves.next_if(|leaf| leaf.first_key == key)
+            && starts_with_records_of_leaf(unwritten, &leaf)
+            && let Some(first_and_last_key) = leaf.ends()
+        {
+            writer.adopt(leaf.page, first_and_last_key)?;
+            unwritten = &unwritten[leaf.count()..];
+        } else {
+            writer.put(&key.encode(), &slot.encoded_record())?;
+            unwritten = &unwritten[1..];
+        }
     }
     Ok(())
 }
 
-/// Brings each part of `base` to the end of `plan`. Also returns whether the keys held still while the other parts caught up,
-/// and the last revision that is known to be committed.
-pub(super) fn replayed(
-    base: &Source,
-    stock: &Stock<'_, '_>,
-    plan: &Plan<'_>,
+fn starts_with_records_of_leaf(slots: &[&HistorySlot<'_>], leaf: &SalvagedLeaf<'_>) -> bool {
+    let borrowed_from_leaf = leaf.items().zip(slots).filter(|(item, slot)| match slot.content {
+        SlotContent::FromDb(encoded) => std::ptr::eq(encoded, item.value),
+        SlotContent::FromWal(_) | SlotContent::Boundary => false,
+    });
+    borrowed_from_leaf.count() == leaf.count()
+}
+
+pub(super) struct ReplayResult {
+    pub patch: Patched,
+    /// Whether an entry changed keys while the other buckets caught up with the bucket `key`.
+    pub keys_changed_before_start: bool,
+    pub committed_revision: i64,
+}
+
+/// Brings each bucket of `start_db` to the end of `plan`.
+pub(super) fn replay_joined_wal(
+    start_db: &Source,
+    merged: &MergedCopies<'_, '_>,
+    plan: &JoinPlan<'_>,
     progress: &dyn Progress,
-) -> Result<(crate::formats::bolt::patch::Patched, bool, i64), replay::Error> {
-    let db = Db::from_bytes(base.bytes(), Limits::default())?;
-    let newest = stock.family.tied().max_by_key(|(_, copy)| (copy.reach(), copy.line));
-    let mut state =
-        State::load(&Store::new(db), newest.map_or(Line::V3_4, |(_, copy)| copy.line), progress)?;
-    let ids = |is_learner| {
-        state
-            .membership()
-            .members()
-            .filter(|it| it.is_learner == is_learner)
-            .map(|it| it.id.0)
-            .collect()
-    };
-    let conf = ConfState { voters: ids(false), learners: ids(true), ..ConfState::default() };
-    state.membership_mut().begin(None, &conf);
-    let first = plan.tables.iter().map(|chosen| chosen.index).fold(plan.start.index, u64::min);
-    let terms = stock
-        .commits
-        .all
-        .iter()
-        .filter(|(_, it)| it.index <= plan.end)
-        .filter_map(|(_, it)| it.term);
-    let (mut term, mut held_still) = (terms.fold(0, u64::max), true);
-    let known = stock.family.tied().map(|(_, copy)| copy.known()).fold(0, u64::max);
-    let mut committed = state.keys().revision();
-    for entry in stock.chain.between(first, plan.end) {
+) -> Result<ReplayResult, replay::Error> {
+    let db = Db::from_bytes(start_db.bytes(), Limits::default())?;
+    let mut state = State::load(&Store::new(db), release_of_newest_copy(merged), progress)?;
+    let conf_state = conf_state_from_members(&state);
+    state.membership_mut().begin(None, &conf_state);
+
+    let start = plan.replay_start;
+    let oldest_applied_index =
+        plan.bucket_groups.iter().map(|buckets| buckets.applied_index).fold(start.index, u64::min);
+    let commit_index = merged.family.copies_sharing_raft_log().map(Copy::known).fold(0, u64::max);
+    let db_terms = merged.db_commits.up_to_index(plan.last_index).filter_map(|commit| commit.term);
+
+    let mut last_term = db_terms.fold(0, u64::max);
+    let mut keys_changed_before_start = false;
+    let mut committed_revision = state.keys().revision();
+    for entry in merged.wal.entries_between(oldest_applied_index, plan.last_index) {
         progress.go_on()?;
-        let decoded = Decoded::new(entry.r#type.unwrap_or_default(), entry.data);
-        let chosen = plan.tables.iter().find(|chosen| Some(chosen.group) == Group::of(&decoded));
-        if entry.index > chosen.map_or(plan.start.index, |chosen| chosen.index) {
+        let decoded = decode_entry(entry);
+        if entry.index > applied_index_of_affected_buckets(plan, &decoded) {
             state.apply(entry.index, entry.term, &decoded)?;
         }
-        held_still &=
-            entry.index > plan.start.index || state.keys().revision() == plan.start.revision;
-        if entry.index <= known {
-            committed = state.keys().revision();
+
+        let revision = state.keys().revision();
+        keys_changed_before_start |= entry.index <= start.index && revision != start.revision;
+        if entry.index <= commit_index {
+            committed_revision = revision;
         }
-        term = term.max(entry.term);
+        last_term = last_term.max(entry.term);
     }
-    state.apply(plan.end, term, &Decoded::Empty)?;
-    Ok((replay::patch(&db, state)?, held_still, committed))
+    state.apply(plan.last_index, last_term, &Decoded::Empty)?;
+
+    let patch = replay::patch(&db, state)?;
+    Ok(ReplayResult { patch, keys_changed_before_start, committed_revision })
+}
+
+fn release_of_newest_copy(merged: &MergedCopies<'_, '_>) -> Line {
+    let copies = merged.family.copies_sharing_raft_log();
+    let newest = copies.max_by_key(|copy| (copy.reach(), copy.etcd_release));
+    newest.map_or(Line::V3_4, |copy| copy.etcd_release)
+}
+
+fn conf_state_from_members(state: &State<'_>) -> ConfState {
+    let mut conf_state = ConfState::default();
+    for member in state.membership().members() {
+        if member.is_learner {
+            conf_state.learners.push(member.id.0);
+        } else {
+            conf_state.voters.push(member.id.0);
+        }
+    }
+    conf_state
+}
+
+fn applied_index_of_affected_buckets(plan: &JoinPlan<'_>, entry: &Decoded) -> u64 {
+    let group = BucketGroup::changed_by(entry);
+    let affected = plan.bucket_groups.iter().find(|buckets| Some(buckets.group) == group);
+    affected.map_or(plan.replay_start.index, |buckets| buckets.applied_index)
 }

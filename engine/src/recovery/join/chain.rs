@@ -1,96 +1,180 @@
-//! Joins the logs of a family, backwards from the most up-to-date entry.
+//! Joins the WALs of a family, backwards from the most up-to-date entry.
 //!
-//! An entry belongs to the chain if a later one of its term does, if a log has it directly before the next one, or if it was
-//! committed in its own term. Any other may have been overruled, and stays a hole.
+//! An entry belongs to the joined WAL if a later one of its term does, if a WAL has it directly
+//! before the next one, or if it was committed in its own term. A later leader may have replaced
+//! any other, so its index stays missing.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::{copy::Logged, family::Family};
+use super::{copy::WalEntry, family::Family};
 use crate::formats::pb::wire::EntryRef;
 
 #[derive(Default)]
-pub(super) struct Chain<'a> {
+pub(super) struct JoinedWal<'a> {
     /// Ascending. Indexes may be missing.
     pub entries: Vec<EntryRef<'a>>,
-    /// For each entry, the copy that gave it.
-    pub givers: Vec<u8>,
+    /// For each entry, the position in the family of the copy that gave it.
+    source_copies: Vec<u8>,
 }
 
-impl<'a> Chain<'a> {
-    pub fn of(family: &Family<'a>) -> Self {
-        let mut committed = BTreeMap::new();
-        for (term, index) in family.tied().flat_map(|(_, copy)| &copy.committed) {
-            let known = committed.entry(*term).or_insert(*index);
-            *known = (*index).max(*known);
+impl<'a> JoinedWal<'a> {
+    pub fn new(family: &Family<'a>) -> Self {
+        let terms = KnownTerms::collect(family);
+        let mut cursors = Vec::new();
+        for (source_copy, copy) in (0..).zip(family.copies_sharing_raft_log()) {
+            cursors.push(BackwardCursor {
+                source_copy,
+                unread: &copy.wal_entries,
+                last_read: None,
+            });
         }
-        let logged = family.tied().flat_map(|(_, copy)| &copy.log).map(|it| it.entry.term);
-        let applied = family.tied().flat_map(|(_, copy)| copy.commits()).filter_map(|it| it.term);
-        let newest = logged.chain(applied).max();
-        // Each log up to the current index, and the entry that follows there.
-        let mut logs: Vec<(&[Logged<'a>], Option<&Logged<'a>>)> =
-            family.tied().map(|(_, copy)| (copy.log.as_slice(), None)).collect();
-        let mut chain = Self::default();
-        while let Some(index) =
-            logs.iter().filter_map(|(log, _)| Some(log.last()?.entry.index)).max()
-        {
-            let (next, mut best) = (chain.entries.last().copied(), None::<(u8, &Logged<'a>)>);
-            for (giver, (log, after)) in (0..).zip(&mut logs) {
-                let Some((own, rest)) = log.split_last().filter(|(it, _)| it.entry.index == index)
-                else {
-                    continue;
-                };
-                let term = own.entry.term;
-                let precedes = next.zip(*after).is_some_and(|(next, after)| {
-                    (after.entry.term, after.entry.index - 1, after.piece)
-                        == (next.term, index, own.piece)
-                        && next.index == after.entry.index
-                });
-                let is_last = || {
-                    Some(term) == newest && committed.range(term..).all(|(_, known)| *known < index)
-                };
-                let is_proven = precedes
-                    || next.map_or_else(is_last, |next| next.term == term)
-                    || (committed.get(&term) >= Some(&index)
-                        && next.is_none_or(|it| it.term > term));
-                let rank = |it: &Logged<'_>| (it.entry.term, it.is_checked);
-                if is_proven && best.is_none_or(|(_, best)| rank(own) > rank(best)) {
-                    best = Some((giver, own));
-                }
-                (*log, *after) = (rest, Some(own));
+
+        let mut joined = Self::default();
+        while let Some(index) = cursors.iter().filter_map(BackwardCursor::next_index).max() {
+            let successor = joined.entries.last();
+            let best = cursors
+                .iter_mut()
+                .filter_map(|cursor| cursor.take_entry_at(index))
+                .filter(|candidate| candidate.is_proven(successor, &terms))
+                .reduce(|best, other| if other.is_better_than(&best) { other } else { best });
+
+            if let Some(best) = best {
+                joined.entries.push(best.logged.entry);
+                joined.source_copies.push(best.source_copy);
             }
-            chain.entries.extend(best.map(|(_, logged)| logged.entry));
-            chain.givers.extend(best.map(|(giver, _)| giver));
         }
-        chain.entries.reverse();
-        chain.givers.reverse();
-        chain
+
+        joined.entries.reverse();
+        joined.source_copies.reverse();
+        joined
     }
 
-    /// The stretches without a hole.
-    pub fn runs(&self) -> impl Iterator<Item = &[EntryRef<'a>]> {
-        self.entries.chunk_by(|one, next| one.index == next.index - 1)
+    pub fn contiguous_parts(&self) -> impl Iterator<Item = &[EntryRef<'a>]> {
+        self.entries.chunk_by(|entry, next| entry.index == next.index - 1)
     }
 
-    /// The number of entries up to `index`.
-    pub fn count_to(&self, index: u64) -> usize {
+    fn count_up_to(&self, index: u64) -> usize {
         self.entries.partition_point(|entry| entry.index <= index)
     }
 
-    /// The entries after `index`, up to `to`.
-    pub fn between(&self, index: u64, to: u64) -> &[EntryRef<'a>] {
-        self.entries.get(self.count_to(index)..self.count_to(to)).unwrap_or_default()
+    pub fn entries_between(&self, after_index: u64, last_index: u64) -> &[EntryRef<'a>] {
+        let positions = self.count_up_to(after_index)..self.count_up_to(last_index);
+        self.entries.get(positions).unwrap_or_default()
     }
 
-    /// The first and last index of each hole after `index`, up to `to`.
-    pub fn holes(&self, index: u64, to: u64) -> impl Iterator<Item = (u64, u64)> {
-        let indexes = self.between(index, to).iter().map(|entry| entry.index);
-        let ends = indexes.clone().map(|index| index - 1).chain([to]);
-        let pairs = std::iter::once(index).chain(indexes).zip(ends);
-        pairs.filter(|(after, last)| after < last).map(|(after, last)| (after + 1, last))
+    pub fn source_copies_between(&self, after_index: u64, last_index: u64) -> &[u8] {
+        &self.source_copies[self.count_up_to(after_index)..self.count_up_to(last_index)]
     }
 
-    /// How far the entries lead from `index`.
-    pub fn reach(&self, index: u64) -> u64 {
-        self.holes(index, u64::MAX).next().map_or(u64::MAX, |(first, _)| first - 1)
+    pub fn missing_indexes(
+        &self,
+        after_index: u64,
+        last_index: u64,
+    ) -> impl Iterator<Item = RangeInclusive<u64>> {
+        let present = self.entries_between(after_index, last_index).iter().map(|entry| entry.index);
+        let indexes_before_gaps = std::iter::once(after_index).chain(present.clone());
+        let gap_ends = present.map(|index| index - 1).chain([last_index]);
+
+        indexes_before_gaps
+            .zip(gap_ends)
+            .filter(|(before_gap, gap_end)| before_gap < gap_end)
+            .map(|(before_gap, gap_end)| before_gap + 1..=gap_end)
+    }
+
+    /// The last index to which the entries after `index` lead without a gap.
+    pub fn last_index_reachable_from(&self, index: u64) -> u64 {
+        self.missing_indexes(index, u64::MAX).next().map_or(u64::MAX, |gap| gap.start() - 1)
+    }
+}
+
+struct KnownTerms {
+    commit_index_by_term: BTreeMap<u64, u64>,
+    newest_term: Option<u64>,
+}
+
+impl KnownTerms {
+    fn collect(family: &Family<'_>) -> Self {
+        let mut commit_index_by_term = BTreeMap::new();
+        let mut newest_term = None;
+
+        for copy in family.copies_sharing_raft_log() {
+            for (&term, &index) in &copy.commit_index_by_term {
+                let highest_index = commit_index_by_term.entry(term).or_insert(index);
+                *highest_index = index.max(*highest_index);
+            }
+
+            let wal_terms = copy.wal_entries.iter().map(|logged| logged.entry.term);
+            let db_terms = copy.db_commits().filter_map(|commit| commit.term);
+            newest_term = newest_term.max(wal_terms.chain(db_terms).max());
+        }
+        Self { commit_index_by_term, newest_term }
+    }
+
+    fn was_committed_in_own_term(&self, entry: &EntryRef<'_>) -> bool {
+        self.commit_index_by_term.get(&entry.term) >= Some(&entry.index)
+    }
+
+    fn is_uncommitted_in_newest_term(&self, entry: &EntryRef<'_>) -> bool {
+        let mut since_its_term = self.commit_index_by_term.range(entry.term..);
+        Some(entry.term) == self.newest_term
+            && since_its_term.all(|(_, commit_index)| *commit_index < entry.index)
+    }
+}
+
+struct BackwardCursor<'a> {
+    source_copy: u8,
+    unread: &'a [WalEntry<'a>],
+    last_read: Option<&'a WalEntry<'a>>,
+}
+
+impl<'a> BackwardCursor<'a> {
+    fn next_index(&self) -> Option<u64> {
+        Some(self.unread.last()?.entry.index)
+    }
+
+    fn take_entry_at(&mut self, index: u64) -> Option<EntryCandidate<'a>> {
+        let (logged, earlier) = self.unread.split_last()?;
+        if logged.entry.index != index {
+            return None;
+        }
+
+        self.unread = earlier;
+        let next_in_same_wal = self.last_read.replace(logged);
+        Some(EntryCandidate { source_copy: self.source_copy, logged, next_in_same_wal })
+    }
+}
+
+struct EntryCandidate<'a> {
+    source_copy: u8,
+    logged: &'a WalEntry<'a>,
+    next_in_same_wal: Option<&'a WalEntry<'a>>,
+}
+
+impl EntryCandidate<'_> {
+    /// `successor` is the earliest entry that the joined WAL has so far.
+    fn is_proven(&self, successor: Option<&EntryRef<'_>>, terms: &KnownTerms) -> bool {
+        let entry = &self.logged.entry;
+        let Some(successor) = successor else {
+            return terms.is_uncommitted_in_newest_term(entry)
+                || terms.was_committed_in_own_term(entry);
+        };
+
+        self.directly_precedes(successor)
+            || successor.term == entry.term
+            || (successor.term > entry.term && terms.was_committed_in_own_term(entry))
+    }
+
+    fn directly_precedes(&self, successor: &EntryRef<'_>) -> bool {
+        let Some(next) = self.next_in_same_wal else { return false };
+
+        let is_successor = next.entry.term == successor.term && next.entry.index == successor.index;
+        let is_consecutive = next.entry.index - 1 == self.logged.entry.index;
+        let has_damage_between = next.damaged_ranges_before != self.logged.damaged_ranges_before;
+        is_successor && is_consecutive && !has_damage_between
+    }
+
+    fn is_better_than(&self, other: &Self) -> bool {
+        let rank = |logged: &WalEntry<'_>| (logged.entry.term, logged.is_checksum_verified);
+        rank(self.logged) > rank(other.logged)
     }
 }

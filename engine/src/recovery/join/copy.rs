@@ -1,4 +1,4 @@
-//! What can be read of one input: the rows and commits of its db, and the entries of its log.
+//! What can be read of one input: the records and bbolt commits of its db, and its WAL entries.
 
 use std::{collections::BTreeMap, path::Path};
 
@@ -9,22 +9,22 @@ use crate::{
     formats::wal::{Kind, Log, Payload},
     input::member::RunLog,
     input::replay::{Line, RaftFiles},
+    keyspace::rewrite::Records,
     keyspace::schema::{MetaRecords, bucket, meta},
 };
 
-/// What a checksum of a whole file says.
+/// What the checksum of a whole file says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Digest {
     Absent,
     Matches,
-    /// Any of its values may be wrong.
+    /// Any value in the file may be wrong.
     Fails,
 }
 
-/// The files of an input.
 pub(crate) struct Files<'a> {
     pub path: &'a Path,
-    /// Without the entries of its WAL, which may have been overruled.
+    /// Without the entries of its WAL, which a later leader may have replaced.
     pub db: Source,
     pub digest: Digest,
     pub wal: Option<&'a RaftFiles>,
@@ -32,159 +32,221 @@ pub(crate) struct Files<'a> {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Logged<'a> {
+pub(super) struct WalEntry<'a> {
     pub entry: EntryRef<'a>,
-    /// Counts the damaged places before it. Within a piece, no entry was replaced unseen.
-    pub piece: u32,
-    /// The checksum of the first record after damage lacks its start.
-    pub is_checked: bool,
+    /// Between two entries with the same count, no entry was replaced unseen.
+    pub damaged_ranges_before: u32,
+    /// The checksum of the first record after damage lacks its initial value.
+    pub is_checksum_verified: bool,
+}
+
+impl<'a> WalEntry<'a> {
+    fn before_any_damage(entry: EntryRef<'a>) -> Self {
+        Self { entry, damaged_ranges_before: 0, is_checksum_verified: true }
+    }
 }
 
 pub(crate) struct Copy<'a> {
     pub(super) files: &'a Files<'a>,
     pub(super) db: Readable<'a>,
     /// Ascending, each index at most once.
-    pub(super) log: Vec<Logged<'a>>,
+    pub(super) wal_entries: Vec<WalEntry<'a>>,
     /// For each term, an index up to which the log of its leader was committed.
-    pub(super) committed: BTreeMap<u64, u64>,
-    pub(super) owner: Option<Metadata>,
-    /// Whether its log shows that the cluster began with an empty store.
-    pub(super) began_empty: bool,
-    pub(super) line: Line,
+    pub(super) commit_index_by_term: BTreeMap<u64, u64>,
+    pub(super) wal_owner: Option<Metadata>,
+    pub(super) cluster_began_empty: bool,
+    pub(super) etcd_release: Line,
 }
 
 impl<'a> Copy<'a> {
     /// Returns `None` for a big-endian db, or if the work was interrupted.
     pub fn read(files: &'a Files<'a>, progress: &dyn Progress) -> Option<Self> {
         let db = Readable::of(files.db.bytes(), progress).ok()?;
-        let settings = settings(&db.commits);
-        let line = settings.cluster_version.as_deref().and_then(Line::of).unwrap_or(Line::V3_4);
-        let (log, committed) = Default::default();
-        let mut copy = Self { files, db, log, committed, owner: None, began_empty: false, line };
+        let meta_records = meta_for_release_detection(&db.commits);
+        let cluster_release = meta_records.cluster_version.as_deref().and_then(Line::of);
+        let mut copy = Self {
+            files,
+            db,
+            wal_entries: Vec::new(),
+            commit_index_by_term: BTreeMap::new(),
+            wal_owner: None,
+            cluster_began_empty: false,
+            etcd_release: cluster_release.unwrap_or(Line::V3_4),
+        };
+
         for entry in files.archived.iter().flat_map(RunLog::entries) {
-            copy.push(Logged { entry, piece: 0, is_checked: true });
-            copy.commit(entry.term, entry.index);
+            copy.append_entry(WalEntry::before_any_damage(entry));
+            copy.raise_commit_index(entry.term, entry.index);
         }
-        let applied = copy.commits().filter_map(|commit| Some((commit.term?, commit.index)));
+
+        let applied = copy.db_commits().filter_map(|commit| Some((commit.term?, commit.index)));
         for (term, index) in Vec::from_iter(applied) {
-            copy.commit(term, index);
+            copy.raise_commit_index(term, index);
         }
-        if let Some((wal, log)) =
-            files.wal.map(|wal| (wal, wal.as_log())).filter(|(_, log)| copy.may_own(log))
-        {
-            copy.add_entries(log);
-            copy.add_commits(wal, log);
-            copy.line = Line::detect(&settings, &log.clone().bridged(u64::MAX));
+
+        if let Some(raft_files) = files.wal {
+            let wal = raft_files.as_log();
+            if !copy.is_foreign_wal(wal) {
+                copy.wal_owner = wal_owner(wal);
+                copy.cluster_began_empty = began_with_empty_store(wal);
+                copy.read_wal_entries(wal);
+                copy.read_commit_indexes(raft_files, wal);
+                copy.etcd_release = Line::detect(&meta_records, &wal.clone().bridged(u64::MAX));
+            }
         }
         Some(copy)
     }
 
-    /// Whether nothing shows that `log` is from another cluster than the db, or from before a restore.
-    fn may_own(&self, log: &Log<'_>) -> bool {
-        let owner = owner(log).map(|it| MemberId(it.node_id()).to_string().into_bytes());
-        let lists = |commit: &Commit| {
-            let [now, former] = [bucket::MEMBERS, bucket::MEMBERS_REMOVED]
-                .map(|it| commit.table(it).filter(|it| it.gaps.is_empty()));
-            let (owner, now) = (owner.as_ref()?, now.filter(|it| !it.records.is_empty())?);
-            Some(now.records.contains_key(owner) || former?.records.contains_key(owner))
-        };
-        // From an empty store, each revision takes an entry.
-        let is_restored = |commit: &Commit| {
-            commit.revision.unwrap_or(commit.marks.least).unsigned_abs().saturating_sub(1)
-                > commit.index
-        };
-        self.db.commits.iter().find_map(lists) != Some(false)
-            && !(began_empty(log) && self.commits().any(is_restored))
-    }
-
-    fn add_entries(&mut self, log: &Log<'a>) {
-        (self.owner, self.began_empty) = (owner(log), began_empty(log));
-        for logged in &log.entries {
-            self.push(Logged { entry: logged.entry, piece: 0, is_checked: true });
-        }
-        let Some(behind) = &log.behind else { return };
-        let (mut gaps, mut piece) = (behind.gaps.iter().peekable(), 0);
-        for (at, logged) in behind.entries.iter().enumerate() {
-            let mut is_checked = true;
-            while let Some(gap) = gaps.next_if(|gap| gap.entries_before <= at) {
-                piece += u32::from(gap.lost != Some(0));
-                is_checked = gap.to.offset != logged.offset;
+    /// Whether `wal` is shown to be from another cluster than the db, or from before a restore.
+    fn is_foreign_wal(&self, wal: &Log<'_>) -> bool {
+        if let Some(owner) = wal_owner(wal) {
+            let owner = MemberId(owner.node_id());
+            let db_knows_owner =
+                self.db.commits.iter().find_map(|commit| is_or_was_member(commit, owner));
+            if db_knows_owner == Some(false) {
+                return true;
             }
-            self.push(Logged { entry: logged.entry, piece, is_checked });
+        }
+
+        began_with_empty_store(wal) && self.db_commits().any(has_more_revisions_than_entries)
+    }
+
+    fn read_wal_entries(&mut self, wal: &Log<'a>) {
+        for logged in &wal.entries {
+            self.append_entry(WalEntry::before_any_damage(logged.entry));
+        }
+
+        let Some(after_damage) = &wal.behind else { return };
+        let mut gaps = after_damage.gaps.iter().peekable();
+        let mut damaged_ranges_before = 0;
+        for (position, logged) in after_damage.entries.iter().enumerate() {
+            let mut is_checksum_verified = true;
+            while let Some(gap) = gaps.next_if(|gap| gap.entries_before <= position) {
+                let may_hide_entries = gap.lost != Some(0);
+                if may_hide_entries {
+                    damaged_ranges_before += 1;
+                }
+                let is_first_after_gap = gap.to.offset == logged.offset;
+                is_checksum_verified = !is_first_after_gap;
+            }
+
+            let entry = logged.entry;
+            self.append_entry(WalEntry { entry, damaged_ranges_before, is_checksum_verified });
         }
     }
 
-    fn add_commits(&mut self, wal: &'a RaftFiles, log: &Log<'a>) {
-        let segments = wal.segments();
-        let stretches = log.stretches.iter().chain(log.behind.iter().flat_map(|it| &it.stretches));
-        let records = stretches.flat_map(|stretch| stretch.records(&segments));
+    fn read_commit_indexes(&mut self, raft_files: &'a RaftFiles, wal: &Log<'a>) {
+        let segments = raft_files.segments();
+        let ranges_after_damage = wal.behind.iter().flat_map(|rest| &rest.stretches);
+        let readable_ranges = wal.stretches.iter().chain(ranges_after_damage);
+        let records = readable_ranges.flat_map(|range| range.records(&segments));
+
         for record in records.filter(|record| record.kind != Kind::ENTRY) {
             match record.payload() {
-                Ok(Payload::State(state)) => self.commit(state.term(), state.commit()),
-                Ok(Payload::Snapshot(mark)) => self.commit(mark.term(), mark.index()),
+                Ok(Payload::State(state)) => self.raise_commit_index(state.term(), state.commit()),
+                Ok(Payload::Snapshot(snapshot)) => {
+                    self.raise_commit_index(snapshot.term(), snapshot.index());
+                }
                 _ => {}
             }
         }
     }
 
-    fn push(&mut self, logged: Logged<'a>) {
-        while self.log.pop_if(|last| last.entry.index >= logged.entry.index).is_some() {}
-        self.log.push(logged);
+    /// As in raft, the new entry replaces all entries from its index on.
+    fn append_entry(&mut self, new: WalEntry<'a>) {
+        while self.wal_entries.pop_if(|last| last.entry.index >= new.entry.index).is_some() {}
+        self.wal_entries.push(new);
     }
 
-    fn commit(&mut self, term: u64, index: u64) {
-        let known = self.committed.entry(term).or_default();
-        *known = index.max(*known);
+    fn raise_commit_index(&mut self, term: u64, index: u64) {
+        let commit_index = self.commit_index_by_term.entry(term).or_default();
+        *commit_index = index.max(*commit_index);
     }
 
-    /// The commits that certainly belong to its history.
-    pub(super) fn commits(&self) -> impl Iterator<Item = &Commit> {
+    /// Omits the commits on free pages, which may belong to another history.
+    pub(super) fn db_commits(&self) -> impl Iterator<Item = &Commit> {
         self.db.commits.iter().filter(|commit| !commit.is_free)
     }
 
-    /// Its entries up to `index`.
-    pub(super) fn to(&self, index: u64) -> &[Logged<'a>] {
-        self.log.split_at(self.log.partition_point(|it| it.entry.index <= index)).0
+    pub(super) fn entries_up_to(&self, index: u64) -> &[WalEntry<'a>] {
+        let count = self.wal_entries.partition_point(|logged| logged.entry.index <= index);
+        &self.wal_entries[..count]
     }
 
-    pub(super) fn at(&self, index: u64) -> Option<&Logged<'a>> {
-        self.to(index).last().filter(|it| it.entry.index == index)
+    pub(super) fn entry_at(&self, index: u64) -> Option<&WalEntry<'a>> {
+        self.entries_up_to(index).last().filter(|logged| logged.entry.index == index)
     }
 
-    /// The last entry that its files show to be committed.
+    pub(super) fn is_after_all_damage(&self, entry: &WalEntry<'_>) -> bool {
+        let last_entry = self.wal_entries.last();
+        last_entry.is_some_and(|last| last.damaged_ranges_before == entry.damaged_ranges_before)
+    }
+
+    /// The last entry that the files show to be committed.
     pub(crate) fn known(&self) -> u64 {
-        self.committed.values().copied().chain(self.commits().map(|it| it.index)).fold(0, u64::max)
+        let applied_indexes = self.db_commits().map(|commit| commit.index);
+        self.commit_index_by_term.values().copied().chain(applied_indexes).fold(0, u64::max)
     }
 
-    /// Forgets its entries after `index`.
     pub(crate) fn end_at(&mut self, index: u64) {
-        self.log.truncate(self.to(index).len());
+        self.wal_entries.truncate(self.entries_up_to(index).len());
     }
 
-    /// The last entry that its db or its log has.
+    /// The last entry that the db or the WAL has.
     pub(crate) fn reach(&self) -> u64 {
-        let logged = self.log.last().map_or(0, |last| last.entry.index);
-        self.commits().map(|commit| commit.index).fold(logged, u64::max)
+        let last_wal_index = self.wal_entries.last().map_or(0, |last| last.entry.index);
+        self.db_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
     }
 }
 
-fn owner(log: &Log<'_>) -> Option<Metadata> {
-    log.metadata.or(log.behind.as_ref().and_then(|behind| behind.metadata))
+pub(super) fn intact_bucket<'c>(commit: &'c Commit, name: &str) -> Option<&'c Records> {
+    let table = commit.table(name)?;
+    table.gaps.is_empty().then_some(&table.records)
+}
+
+/// Returns `None` if `commit` does not show it.
+fn is_or_was_member(commit: &Commit, member: MemberId) -> Option<bool> {
+    let members = intact_bucket(commit, bucket::MEMBERS)?;
+    if members.is_empty() {
+        return None;
+    }
+
+    let key = member.to_string().into_bytes();
+    if members.contains_key(&key) {
+        return Some(true);
+    }
+    Some(intact_bucket(commit, bucket::MEMBERS_REMOVED)?.contains_key(&key))
+}
+
+/// Such a db was restored: from an empty store, each revision takes an entry.
+fn has_more_revisions_than_entries(commit: &Commit) -> bool {
+    let revision = commit.revision.unwrap_or(started_compaction(commit));
+    revision.unsigned_abs().saturating_sub(1) > commit.index
+}
+
+/// The revision of the last compaction that had begun, or 0.
+pub(super) fn started_compaction(commit: &Commit) -> i64 {
+    commit.marks.least
+}
+
+fn wal_owner(wal: &Log<'_>) -> Option<Metadata> {
+    wal.metadata.or(wal.behind.as_ref().and_then(|after_damage| after_damage.metadata))
 }
 
 /// The first hard state of a restore votes for a member.
-fn began_empty(log: &Log<'_>) -> bool {
-    log.first_state.is_some_and(|it| (it.term(), it.vote()) == (1, 0))
+fn began_with_empty_store(wal: &Log<'_>) -> bool {
+    wal.first_state.is_some_and(|state| state.term() == 1 && state.vote() == 0)
 }
 
-/// The settings that tell the release of a server.
-fn settings(commits: &[Commit]) -> MetaRecords {
+fn meta_for_release_detection(commits: &[Commit]) -> MetaRecords {
+    let newest_commit = commits.first();
     let version = commits.iter().find_map(|commit| {
         commit.table(bucket::CLUSTER)?.records.get(meta::CLUSTER_VERSION.as_bytes())
     });
+
     MetaRecords {
-        consistent_index: commits.first().map(|commit| commit.index),
-        term: commits.first().and_then(|commit| commit.term),
+        consistent_index: newest_commit.map(|commit| commit.index),
+        term: newest_commit.and_then(|commit| commit.term),
         cluster_version: version.map(|text| String::from_utf8_lossy(text).into_owned()),
         ..MetaRecords::default()
     }

@@ -1,118 +1,230 @@
-//! The key space at one revision of the joined history.
+//! Selects the records of the key space at one revision of the joined history.
 //!
-//! A compaction removes a deletion together with the records before it. So a record from an older copy is only live if a copy
-//! that was compacted since has it too, or if nothing is missing after it.
+//! A compaction removes a deletion together with the records before it. So a record from an older
+//! copy is only live if a copy that was compacted since has it too, or if nothing is missing after
+//! it.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
 use hashbrown::HashMap;
 
-use super::slot::{DENSE, Doubt, Slot, last_before};
-use crate::forensics::salvage::before;
+use super::{
+    family::BASE_COPY,
+    slot::{HistorySlot, RecordDoubt, last_txn_before, start_of_txn},
+};
 
-pub(super) struct Cut<'a> {
-    /// The numbers of its slots, ascending.
-    pub kept: Vec<usize>,
-    /// It has no record that a compaction to this revision removes.
-    pub compacted: i64,
-    /// Whether it lacks nothing above that.
-    pub has_history: bool,
-    /// The first and last transaction of each range that may lack a record.
-    pub holes: Vec<(i64, i64)>,
-    pub doubts: BTreeMap<Doubt, BTreeSet<&'a [u8]>>,
+/// Consecutive transactions that may lack records.
+pub(super) struct HistoryGap {
+    first_revision: i64,
+    last_revision: i64,
+    /// See [`HistorySlot::gap_compacted_by`].
+    pub compacted_by: i64,
 }
 
-/// Each place up to `revision` where records are missing: its transactions, and [`Slot::after`].
-pub(super) fn gaps(slots: &[Slot<'_>], revision: i64) -> impl Iterator<Item = ((i64, i64), i64)> {
-    let end = before(revision.saturating_add(1));
-    let pairs = slots.iter().zip(slots.iter().skip(1).map(|next| next.at).chain([end]));
-    let open =
-        pairs.take_while(move |(slot, _)| slot.at < end).filter(|(slot, _)| slot.after != DENSE);
-    open.map(move |(slot, next)| ((slot.at.main, last_before(next.min(end))), slot.after))
+pub(super) fn gaps_up_to(
+    slots: &[HistorySlot<'_>],
+    revision: i64,
+) -> impl Iterator<Item = HistoryGap> {
+    let limit = start_of_txn(revision.saturating_add(1));
+    let next_revisions = slots.iter().skip(1).map(|next| next.revision).chain([limit]);
+
+    slots
+        .iter()
+        .take_while(move |slot| slot.revision < limit)
+        .zip(next_revisions)
+        .filter(|(slot, _)| slot.is_followed_by_gap())
+        .map(move |(slot, next_revision)| HistoryGap {
+            first_revision: slot.revision.main,
+            last_revision: last_txn_before(next_revision.min(limit)),
+            compacted_by: slot.gap_compacted_by,
+        })
 }
 
-impl<'a> Cut<'a> {
-    /// The history up to `revision`, compacted at least to `compacted`. `is_revoked` tells the leases that have ended by then.
-    pub fn at(
-        slots: &[Slot<'a>],
+/// The record that follows another one of the same key.
+#[derive(Clone, Copy)]
+struct NextRecord {
+    mod_revision: i64,
+    create_revision: i64,
+}
+
+#[derive(Default)]
+pub(super) struct RecordSelection<'a> {
+    revision: i64,
+    last_gap_revision: i64,
+    /// Ascending.
+    pub slot_positions: Vec<usize>,
+    /// No record is selected that a compaction to this revision removes.
+    pub compact_revision: i64,
+    /// Whether nothing is missing above `compact_revision`.
+    pub has_full_history: bool,
+    pub incomplete_revisions: Vec<RangeInclusive<i64>>,
+    pub keys_by_doubt: BTreeMap<RecordDoubt, BTreeSet<&'a [u8]>>,
+}
+
+impl<'a> RecordSelection<'a> {
+    pub fn at_revision(
+        slots: &[HistorySlot<'a>],
         revision: i64,
-        compacted: i64,
-        is_revoked: &dyn Fn(i64) -> bool,
+        min_compact_revision: i64,
+        is_lease_revoked: &dyn Fn(i64) -> bool,
     ) -> Self {
-        let (kept, holes, doubts) = Default::default();
-        let mut cut = Self { kept, compacted, has_history: true, holes, doubts };
-        let mut blind_to = 0;
-        for ((first, last), dead_by) in gaps(slots, revision) {
-            blind_to = last;
-            match cut.holes.last_mut() {
-                _ if dead_by <= revision => cut.compacted = cut.compacted.max(dead_by),
-                Some((_, end)) if *end >= first - 1 => *end = last,
-                _ => cut.holes.push((first, last)),
-            }
+        let mut selection = Self {
+            revision,
+            compact_revision: min_compact_revision,
+            has_full_history: true,
+            ..Self::default()
+        };
+
+        for gap in gaps_up_to(slots, revision) {
+            selection.add_gap(&gap);
         }
-        // For each key, the revision of its next record, and that at which this says the key was created.
-        let mut later = HashMap::new();
-        for (number, slot) in
-            slots.iter().enumerate().rev().filter(|(_, it)| it.at.main <= revision)
+        selection.select_records(slots, is_lease_revoked);
+
+        selection.has_full_history &= selection.has_all_live_keys();
+        selection
+    }
+
+    /// Each key must have a value that an intact copy has.
+    pub fn has_all_live_keys(&self) -> bool {
+        self.incomplete_revisions.is_empty()
+            && self.keys_by_doubt.keys().all(|doubt| *doubt <= RecordDoubt::IntactCopiesDiffer)
+    }
+
+    fn add_gap(&mut self, gap: &HistoryGap) {
+        self.last_gap_revision = gap.last_revision;
+
+        let can_compaction_hide_gap = gap.compacted_by <= self.revision;
+        if can_compaction_hide_gap {
+            self.compact_revision = self.compact_revision.max(gap.compacted_by);
+        } else if let Some(previous) = self.incomplete_revisions.last_mut()
+            && *previous.end() >= gap.first_revision - 1
         {
-            let Some(kv) = slot.kv() else { continue };
-            let next = later.insert(kv.key, (slot.at.main, kv.create_revision));
-            let is_live = next.is_none() && !slot.tombstone;
-            let (is_kept, doubt) = cut.judge(slot, next, (revision, blind_to));
-            let is_outdated = is_live && is_kept && slot.alive_at < blind_to && !kv.key.is_empty();
-            // The key went with its lease, or a missing record has given it another one.
-            if is_outdated && kv.lease != 0 && is_revoked(kv.lease) {
-                cut.has_history &= slot.at.main <= cut.compacted;
+            *previous = *previous.start()..=gap.last_revision;
+        } else {
+            self.incomplete_revisions.push(gap.first_revision..=gap.last_revision);
+        }
+    }
+
+    fn select_records(
+        &mut self,
+        slots: &[HistorySlot<'a>],
+        is_lease_revoked: &dyn Fn(i64) -> bool,
+    ) {
+        let mut next_record_by_key = HashMap::new();
+
+        for (position, slot) in slots.iter().enumerate().rev() {
+            let mod_revision = slot.revision.main;
+            if mod_revision > self.revision {
                 continue;
             }
-            cut.kept.extend(is_kept.then_some(number));
-            for doubt in doubt.into_iter().chain(is_outdated.then_some(Doubt::Outdated)) {
-                cut.doubts.entry(doubt).or_default().insert(kv.key);
+            let Some(kv) = slot.key_value() else { continue };
+            let next = next_record_by_key
+                .insert(kv.key, NextRecord { mod_revision, create_revision: kv.create_revision });
+
+            let is_needed = self.is_record_needed(slot, next);
+            let is_unverified_old_put = next.is_some() && !slot.tombstone && slot.doubt.is_some();
+            let is_selected = is_needed && !is_unverified_old_put;
+            let is_after_compaction = mod_revision > self.compact_revision;
+            if !is_selected && (is_needed || is_after_compaction) {
+                self.has_full_history = false;
+            }
+
+            let may_be_outdated = is_selected
+                && is_latest_put(slot, next)
+                && self.may_gap_hide_update(slot)
+                && !kv.key.is_empty();
+            // The key went with its lease, or a missing record has given it another one.
+            if may_be_outdated && kv.lease != 0 && is_lease_revoked(kv.lease) {
+                self.has_full_history &= !is_after_compaction;
+                continue;
+            }
+
+            if is_selected {
+                self.slot_positions.push(position);
+            }
+            if let Some(doubt) = self.doubt_about_key(slot, next) {
+                self.keys_by_doubt.entry(doubt).or_default().insert(kv.key);
+            }
+            if may_be_outdated {
+                self.keys_by_doubt.entry(RecordDoubt::MaybeOutdated).or_default().insert(kv.key);
             }
         }
-        cut.kept.reverse();
-        cut.has_history &= cut.is_whole();
-        cut
+
+        self.slot_positions.reverse();
     }
 
-    /// Whether the db gets this record, and whether its key is in doubt.
-    fn judge(
-        &mut self,
-        slot: &Slot<'_>,
-        next: Option<(i64, i64)>,
-        (revision, blind_to): (i64, i64),
-    ) -> (bool, Option<Doubt>) {
-        let main = slot.at.main;
-        let is_replaced = next.is_some_and(|(at, created)| at <= self.compacted || created > main);
-        // A copy lacks it, although nothing can have replaced it.
-        let stays_to = if slot.alive_at >= blind_to { revision } else { slot.alive_at };
-        let is_disputed = next.is_none()
-            && !slot.tombstone
-            && slot.dead_by <= stays_to
-            && slot.doubt < Some(Doubt::Guessed);
-        let is_dead = slot.dead_by <= revision && !is_disputed;
-        let is_needed = match (main > self.compacted, slot.tombstone) {
-            (true, _) => !(is_dead && next.is_none() && !slot.tombstone),
-            // Newer servers keep a deletion at the mark.
-            (false, true) => main == self.compacted && slot.copies & 1 == 1 && !is_dead,
-            (false, false) => {
-                !is_replaced && (!is_dead || (next.is_some() && slot.dead_by > self.compacted))
+    fn may_gap_hide_update(&self, slot: &HistorySlot<'_>) -> bool {
+        slot.key_complete_until < self.last_gap_revision
+    }
+
+    /// Whether a copy lacks the record, although nothing can have replaced it.
+    fn is_live_but_missing_from_a_copy(
+        &self,
+        slot: &HistorySlot<'_>,
+        next: Option<NextRecord>,
+    ) -> bool {
+        let live_until =
+            if self.may_gap_hide_update(slot) { slot.key_complete_until } else { self.revision };
+        let is_guess = slot.doubt >= Some(RecordDoubt::Guessed);
+
+        is_latest_put(slot, next) && slot.compacted_by <= live_until && !is_guess
+    }
+
+    fn is_compacted_in_a_copy(&self, slot: &HistorySlot<'_>, next: Option<NextRecord>) -> bool {
+        slot.compacted_by <= self.revision && !self.is_live_but_missing_from_a_copy(slot, next)
+    }
+
+    fn is_record_needed(&self, slot: &HistorySlot<'_>, next: Option<NextRecord>) -> bool {
+        let mod_revision = slot.revision.main;
+        let is_compacted = self.is_compacted_in_a_copy(slot, next);
+
+        if mod_revision > self.compact_revision {
+            let would_revive_deleted_key = is_compacted && is_latest_put(slot, next);
+            return !would_revive_deleted_key;
+        }
+
+        if slot.tombstone {
+            // Newer servers keep a deletion at the compact revision.
+            return mod_revision == self.compact_revision
+                && slot.found_in.contains(BASE_COPY)
+                && !is_compacted;
+        }
+
+        let Some(next) = next else { return !is_compacted };
+        let is_superseded = next.mod_revision <= self.compact_revision;
+        let was_key_recreated = next.create_revision > mod_revision;
+        let survives_compaction = !is_compacted || slot.compacted_by > self.compact_revision;
+        !is_superseded && !was_key_recreated && survives_compaction
+    }
+
+    fn doubt_about_key(
+        &self,
+        slot: &HistorySlot<'_>,
+        next: Option<NextRecord>,
+    ) -> Option<RecordDoubt> {
+        let is_latest = next.is_none();
+        let doubt_affects_key = slot.doubt.is_some_and(|doubt| match doubt {
+            RecordDoubt::UnprovenVersion | RecordDoubt::AllCopiesDamaged => {
+                is_latest && self.is_record_needed(slot, next)
             }
-        };
-        let is_unfit = next.is_some() && !slot.tombstone && slot.doubt.is_some();
-        self.has_history &= if is_needed { !is_unfit } else { main <= self.compacted };
-        let doubt = slot.doubt.filter(|doubt| match doubt {
-            Doubt::Version | Doubt::Torn => is_needed && next.is_none(),
-            Doubt::Guessed => next.is_none(),
-            // It may belong to another key.
-            Doubt::Disputed | Doubt::Discredited | Doubt::Contradicted => !is_dead,
-            Doubt::Outdated => false,
+            RecordDoubt::Guessed => is_latest,
+            // The record may belong to another key.
+            RecordDoubt::IntactCopiesDiffer
+            | RecordDoubt::ChecksumFailed
+            | RecordDoubt::ContradictsWal => !self.is_compacted_in_a_copy(slot, next),
+            RecordDoubt::MaybeOutdated => false,
         });
-        (is_needed && !is_unfit, doubt.or(is_disputed.then_some(Doubt::Disputed)))
-    }
 
-    /// Whether it has every live key, each with a value that an intact copy has.
-    pub fn is_whole(&self) -> bool {
-        self.holes.is_empty() && self.doubts.keys().all(|doubt| *doubt <= Doubt::Disputed)
+        if doubt_affects_key {
+            return slot.doubt;
+        }
+        self.is_live_but_missing_from_a_copy(slot, next).then_some(RecordDoubt::IntactCopiesDiffer)
     }
+}
+
+fn is_latest_put(slot: &HistorySlot<'_>, next: Option<NextRecord>) -> bool {
+    next.is_none() && !slot.tombstone
 }

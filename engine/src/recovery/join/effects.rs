@@ -1,314 +1,293 @@
 //! What an entry can have written, in a key space that is only partly known.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
-use super::slot::{Body, DENSE, Doubt, Slot, last_before, within};
+use super::{
+    partial_keys::PartialKeySpace,
+    slot::{HistorySlot, NO_GAP, RecordDoubt, SlotContent},
+};
 use crate::{
     formats::pb::{
-        entry::Decoded,
-        kvpb::{Compare, CompareTarget, PutRequest},
+        kvpb::{Compare, PutRequest},
         requestpb::{InternalRaftRequest, KeyWrite},
         txnpb::{Request, TxnId, TxnRequest},
-        wire::{EntryRef, KeyValueRef},
-        writes::demanded,
+        wire::KeyValueRef,
     },
-    input::replay::{
-        kv::{Condition, Interval},
-        matching::writes::{is_plain, keeps},
-    },
+    input::replay::{kv::Interval, matching::writes::keeps as keeps_old_value_or_lease},
     keyspace::schema::Revision,
 };
 
-/// Each nested transaction can double the ways through a request.
-const MOST_TXNS: usize = 6;
+/// Each nested transaction can double the paths through a request.
+const MAX_TXNS_PER_REQUEST: usize = 6;
 
-pub(super) fn request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
-    match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
-        Decoded::Request(request) => Some(*request),
-        _ => None,
+/// The writes on one path through the branches of a request.
+type WriteSequence<'r> = Vec<KeyWrite<'r>>;
+
+pub(super) struct PredictedRecord<'a> {
+    pub slot: HistorySlot<'a>,
+    pub is_certainly_written: bool,
+}
+
+/// The changes on one path through the branches of a request.
+#[derive(Default)]
+pub(super) struct RequestEffect<'a> {
+    pub records: Vec<PredictedRecord<'a>>,
+    pub may_delete_unknown_keys: bool,
+    pub changes_known_key: bool,
+}
+
+impl RequestEffect<'_> {
+    pub fn may_write_nothing(&self) -> bool {
+        !self.records.iter().any(|record| record.is_certainly_written)
+    }
+
+    pub fn are_sub_revisions_known(&self) -> bool {
+        let is_order_fixed = self.records.len() <= 1
+            || self.records.iter().all(|record| record.is_certainly_written);
+        is_order_fixed && !self.may_delete_unknown_keys
     }
 }
 
-/// Whether a server that admits `request` makes a revision.
-pub(super) fn is_certain(request: &InternalRaftRequest) -> bool {
-    request
-        .txn
-        .iter()
-        .flat_map(TxnRequest::iter)
-        .all(|(.., it)| it.compare.is_empty() && it.failure.is_empty())
-        && request.writes().any(|write| matches!(write, KeyWrite::Put(put) if is_plain(put)))
-}
-
-/// Whether `request` needs a lease that is not known to exist, an old record, or an old revision.
-pub(super) fn may_fail(request: &InternalRaftRequest, has_lease: impl Fn(i64) -> bool) -> bool {
-    let needs = |put: &PutRequest| keeps(put) || (put.lease != 0 && !has_lease(put.lease));
-    let mut ops = request.txn.iter().flat_map(TxnRequest::iter).flat_map(|(.., txn)| txn.ops());
-    request.writes().any(|write| matches!(write, KeyWrite::Put(put) if needs(put)))
-        || ops.any(|op| matches!(&op.request, Some(Request::Range(range)) if range.revision != 0))
-}
-
-/// Whether `request` can have written this record.
-pub(super) fn explains(
+/// The effects that `request` can have as the transaction `revision`, the likeliest first. Returns
+/// `None` if there are too many.
+pub(super) fn possible_effects<'a>(
+    keys: &PartialKeySpace<'a>,
     request: &InternalRaftRequest,
-    tombstone: bool,
-    kv: &KeyValueRef<'_>,
-) -> bool {
-    let is_its = |write: KeyWrite<'_>| match write {
-        KeyWrite::Put(put) => {
-            !tombstone && put.key == kv.key && (put.ignore_value || put.value == kv.value)
+    entry_data: &'a [u8],
+    revision: i64,
+) -> Option<Vec<RequestEffect<'a>>> {
+    let write_sequences = match &request.txn {
+        Some(txn) if txn.count() > MAX_TXNS_PER_REQUEST => return None,
+        Some(txn) => {
+            possible_write_sequences(keys, txn, TxnId::OUTERMOST, TxnId::OUTERMOST, revision)
         }
-        KeyWrite::Delete(it) => tombstone && Interval::new(&it.key, &it.range_end).contains(kv.key),
+        None => vec![request.writes().collect()],
     };
-    request.writes().any(is_its) || (tombstone && request.lease_revoke.is_some())
-}
 
-/// The changes on one way through a request.
-#[derive(Default)]
-pub(super) struct Effect<'a> {
-    /// Each record, and whether this way certainly writes it.
-    pub records: Vec<(Slot<'a>, bool)>,
-    /// Whether it may also delete keys of which nothing is known.
-    pub is_open: bool,
-    /// Whether it changes anything that is known.
-    pub is_likely: bool,
-}
-
-/// The history up to some revision.
-#[derive(Default)]
-pub(super) struct Known<'a> {
-    pub slots: Vec<Slot<'a>>,
-    /// For each slot, the one that its key had before.
-    previous: Vec<Option<usize>>,
-    latest: BTreeMap<&'a [u8], usize>,
-    /// The keys that each lease ever had.
-    leased: BTreeMap<i64, BTreeSet<&'a [u8]>>,
-    /// The last transaction of which a record may be missing.
-    blind_to: i64,
-    /// From this revision on, no missing record is live.
-    complete_from: i64,
-}
-
-impl<'a> Known<'a> {
-    pub fn push(&mut self, slot: Slot<'a>) {
-        if let Some(last) = self.slots.last().filter(|last| last.after != DENSE) {
-            (self.blind_to, self.complete_from) =
-                (last_before(slot.at), self.complete_from.max(last.after));
-        }
-        let kv = slot.kv();
-        if let Some(kv) = kv.filter(|kv| kv.lease != 0) {
-            self.leased.entry(kv.lease).or_default().insert(kv.key);
-        }
-        self.previous.push(kv.and_then(|kv| self.latest.insert(kv.key, self.slots.len())));
-        self.slots.push(slot);
-    }
-
-    /// Takes back the slots from `count` on. Nothing may be missing before or between them.
-    pub fn truncate(&mut self, count: usize) {
-        for (slot, previous) in self.slots.drain(count..).zip(self.previous.drain(count..)).rev() {
-            match slot.kv().map(|kv| (kv.key, previous)) {
-                Some((key, Some(previous))) => self.latest.insert(key, previous),
-                Some((key, None)) => self.latest.remove(key),
-                None => None,
-            };
-        }
-    }
-
-    pub fn latest(&self, key: &[u8]) -> Option<&Slot<'a>> {
-        self.slots.get(*self.latest.get(key)?)
-    }
-
-    /// The live record of `key` before the transaction `main`, and whether that is certain.
-    fn get(&self, key: &[u8], main: i64) -> (Option<&Slot<'a>>, bool) {
-        let latest = self.latest(key);
-        let live = latest.filter(|slot| !slot.tombstone && slot.dead_by >= main);
-        let is_current = latest
-            .is_some_and(|slot| slot.alive_at >= self.blind_to && slot.doubt <= Some(Doubt::Torn));
-        let is_guess = latest.is_some_and(|slot| {
-            slot.doubt > Some(Doubt::Torn)
-                && (slot.dead_by >= main || slot.doubt != Some(Doubt::Outdated))
-        });
-        (live, !is_guess && (is_current || (live.is_none() && self.complete_from < main)))
-    }
-
-    /// Whether `compare` is likely to hold, and whether that is certain.
-    fn holds(&self, compare: &Compare, main: i64) -> (bool, bool) {
-        let Some(key) = Interval::new(&compare.key, &compare.range_end).single() else {
-            return (true, false);
+    let mut effects = Vec::new();
+    for writes in write_sequences {
+        let mut builder = EffectBuilder {
+            keys,
+            entry_data,
+            revision,
+            effect: RequestEffect::default(),
+            written_keys: BTreeSet::new(),
         };
-        let (condition, (live, is_sure)) = (Condition::new(compare), self.get(key, main));
-        let holds = live
-            .and_then(Slot::kv)
-            .map_or_else(|| condition.holds_for_nothing(), |kv| condition.holds_for(&kv));
-        if is_sure {
-            return (
-                holds,
-                compare.target == CompareTarget::Mod as i32
-                    || live.is_none_or(|slot| slot.doubt.is_none()),
-            );
-        }
-        let Some(named) = demanded(compare).filter(|named| *named > 0) else {
-            return (holds, false);
-        };
-        // The client may have read a record that is missing, but none before the key's last known one.
-        let later = self.latest(key).filter(|slot| slot.at.main > named);
-        let is_missing = later.is_none()
-            && (2..main).contains(&named)
-            && !within(&self.slots, named - 1, named).iter().any(Slot::is_record);
-        (
-            holds || is_missing,
-            !(2..main).contains(&named)
-                || later.is_some_and(|slot| slot.doubt <= Some(Doubt::Torn)),
-        )
-    }
-
-    /// The writes on each way through the transaction `id`, the likeliest first.
-    fn ways<'r>(
-        &self,
-        all: &'r TxnRequest,
-        holder: TxnId,
-        id: TxnId,
-        main: i64,
-    ) -> Vec<Vec<KeyWrite<'r>>> {
-        let txn =
-            if id == TxnId::OUTERMOST { Some(all.outermost()) } else { all.nested(holder, id) };
-        let Some(txn) = txn else { return vec![Vec::new()] };
-        let results = Vec::from_iter(txn.compare.iter().map(|compare| self.holds(compare, main)));
-        let succeeds = results.iter().all(|(holds, _)| *holds);
-        let is_sure =
-            results.contains(&(false, true)) || results.iter().all(|(_, is_sure)| *is_sure);
-        let branch = |success: bool| {
-            txn.branch(success).iter().fold(vec![Vec::new()], |mut ways, op| {
-                let write = match &op.request {
-                    Some(Request::Put(put)) => KeyWrite::Put(put),
-                    Some(Request::DeleteRange(delete)) => KeyWrite::Delete(delete),
-                    Some(Request::Txn(nested)) if *nested > id => {
-                        let inner = self.ways(all, id, *nested, main);
-                        let longer = ways
-                            .iter()
-                            .flat_map(|way| inner.iter().map(|more| [&way[..], more].concat()));
-                        return longer.collect();
-                    }
-                    _ => return ways,
-                };
-                ways.iter_mut().for_each(|way| way.push(write));
-                ways
-            })
-        };
-        std::iter::once(succeeds).chain((!is_sure).then_some(!succeeds)).flat_map(branch).collect()
-    }
-
-    /// The possible effects of `request` as the transaction `main`, or `None` if there are too many. `data` is its entry.
-    pub fn effects(
-        &self,
-        request: &InternalRaftRequest,
-        data: &'a [u8],
-        main: i64,
-    ) -> Option<Vec<Effect<'a>>> {
-        let ways = match &request.txn {
-            Some(txn) if txn.count() > MOST_TXNS => return None,
-            Some(txn) => self.ways(txn, TxnId::OUTERMOST, TxnId::OUTERMOST, main),
-            None => vec![request.writes().collect()],
-        };
-        let effect = |way: Vec<KeyWrite<'_>>| {
-            let mut making = Making {
-                known: self,
-                data,
-                main,
-                effect: Effect::default(),
-                seen: BTreeSet::new(),
-            };
-            for write in way {
-                match write {
-                    KeyWrite::Put(put) => making.put(put)?,
-                    KeyWrite::Delete(it) => making.delete(Interval::new(&it.key, &it.range_end))?,
+        for write in writes {
+            match write {
+                KeyWrite::Put(put) => builder.put(put)?,
+                KeyWrite::Delete(delete) => {
+                    builder.delete_range(Interval::new(&delete.key, &delete.range_end))?
                 }
             }
-            request.lease_revoke.iter().for_each(|revoke| making.revoke(revoke.id));
-            Some(making.effect)
-        };
-        ways.into_iter().map(effect).collect()
-    }
-}
-
-struct Making<'k, 'a> {
-    known: &'k Known<'a>,
-    data: &'a [u8],
-    main: i64,
-    effect: Effect<'a>,
-    seen: BTreeSet<&'a [u8]>,
-}
-
-impl<'a> Making<'_, 'a> {
-    /// The same bytes in the log's file, so that the values of a whole log need no memory.
-    fn in_log(&self, bytes: &[u8]) -> Option<&'a [u8]> {
-        self.data.get(memchr::memmem::find(self.data, bytes)?..)?.get(..bytes.len())
-    }
-
-    fn add(&mut self, kv: KeyValueRef<'a>, doubt: Option<Doubt>, is_certain: bool) {
-        let at = Revision { main: self.main, sub: self.effect.records.len() as i64 };
-        let (tombstone, body) = (kv.version == 0, Body::Logged(Box::new(kv)));
-        self.effect.is_likely |= !tombstone || self.known.get(kv.key, self.main).0.is_some();
-        if self.seen.insert(kv.key) || !tombstone {
-            self.effect
-                .records
-                .push((Slot { tombstone, body, doubt, ..Slot::mark(at, DENSE) }, is_certain));
         }
+        if let Some(revoke) = request.lease_revoke {
+            builder.revoke_lease(revoke.id);
+        }
+        effects.push(builder.effect);
+    }
+    Some(effects)
+}
+
+/// The likeliest comes first.
+fn possible_write_sequences<'r>(
+    keys: &PartialKeySpace<'_>,
+    request: &'r TxnRequest,
+    parent_id: TxnId,
+    txn_id: TxnId,
+    revision: i64,
+) -> Vec<WriteSequence<'r>> {
+    let txn = if txn_id == TxnId::OUTERMOST {
+        Some(request.outermost())
+    } else {
+        request.nested(parent_id, txn_id)
+    };
+    let Some(txn) = txn else { return vec![Vec::new()] };
+
+    let mut all_sequences = Vec::new();
+    for succeeds in possible_compare_results(keys, &txn.compare, revision) {
+        let mut sequences = vec![Vec::new()];
+        for op in txn.branch(succeeds) {
+            match &op.request {
+                Some(Request::Put(put)) => append_to_each(&mut sequences, KeyWrite::Put(put)),
+                Some(Request::DeleteRange(delete)) => {
+                    append_to_each(&mut sequences, KeyWrite::Delete(delete))
+                }
+                Some(Request::Txn(nested_id)) if *nested_id > txn_id => {
+                    let nested =
+                        possible_write_sequences(keys, request, txn_id, *nested_id, revision);
+                    sequences = concat_each_pair(&sequences, &nested);
+                }
+                _ => {}
+            }
+        }
+        all_sequences.append(&mut sequences);
+    }
+    all_sequences
+}
+
+/// Whether a transaction with these `compares` succeeds. The likelier result comes first.
+fn possible_compare_results(
+    keys: &PartialKeySpace<'_>,
+    compares: &[Compare],
+    revision: i64,
+) -> Vec<bool> {
+    let mut likely_succeeds = true;
+    let mut are_all_certain = true;
+
+    for compare in compares {
+        let outcome = keys.evaluate_compare(compare, revision);
+        if outcome.is_certain && !outcome.likely_holds {
+            return vec![false];
+        }
+        likely_succeeds &= outcome.likely_holds;
+        are_all_certain &= outcome.is_certain;
+    }
+
+    if are_all_certain { vec![likely_succeeds] } else { vec![likely_succeeds, !likely_succeeds] }
+}
+
+fn append_to_each<'r>(sequences: &mut [WriteSequence<'r>], write: KeyWrite<'r>) {
+    for sequence in sequences {
+        sequence.push(write);
+    }
+}
+
+fn concat_each_pair<'r>(
+    prefixes: &[WriteSequence<'r>],
+    suffixes: &[WriteSequence<'r>],
+) -> Vec<WriteSequence<'r>> {
+    let mut sequences = Vec::new();
+    for prefix in prefixes {
+        for suffix in suffixes {
+            sequences.push([prefix.as_slice(), suffix].concat());
+        }
+    }
+    sequences
+}
+
+struct EffectBuilder<'k, 'a> {
+    keys: &'k PartialKeySpace<'a>,
+    entry_data: &'a [u8],
+    revision: i64,
+    effect: RequestEffect<'a>,
+    written_keys: BTreeSet<&'a [u8]>,
+}
+
+impl<'a> EffectBuilder<'_, 'a> {
+    /// The same bytes in the WAL's file, so that the values of a whole WAL need no memory.
+    fn borrow_from_entry(&self, bytes: &[u8]) -> Option<&'a [u8]> {
+        let offset = memchr::memmem::find(self.entry_data, bytes)?;
+        self.entry_data.get(offset..)?.get(..bytes.len())
+    }
+
+    fn add_record(
+        &mut self,
+        kv: KeyValueRef<'a>,
+        doubt: Option<RecordDoubt>,
+        is_certainly_written: bool,
+    ) {
+        let tombstone = kv.version == 0;
+        self.effect.changes_known_key |=
+            !tombstone || self.keys.look_up_before(kv.key, self.revision).live_record.is_some();
+
+        let is_first_write_of_key = self.written_keys.insert(kv.key);
+        if tombstone && !is_first_write_of_key {
+            return;
+        }
+
+        let revision = Revision { main: self.revision, sub: self.effect.records.len() as i64 };
+        let content = SlotContent::FromWal(Box::new(kv));
+        let slot =
+            HistorySlot { tombstone, content, doubt, ..HistorySlot::boundary(revision, NO_GAP) };
+        self.effect.records.push(PredictedRecord { slot, is_certainly_written });
     }
 
     fn put(&mut self, put: &PutRequest) -> Option<()> {
-        let (live, is_sure) = self.known.get(&put.key, self.main);
-        let (old, doubt) = (live.and_then(Slot::kv), live.and_then(|slot| slot.doubt));
-        let kv = KeyValueRef {
-            key: self.in_log(&put.key)?,
-            value: old
-                .filter(|_| put.ignore_value)
-                .map(|old| old.value)
-                .or_else(|| self.in_log(&put.value))?,
-            lease: old.filter(|_| put.ignore_lease).map_or(put.lease, |old| old.lease),
-            create_revision: old.map_or(self.main, |old| old.create_revision),
-            mod_revision: self.main,
-            version: old.map_or(1, |old| old.version.saturating_add(1)),
+        let lookup = self.keys.look_up_before(&put.key, self.revision);
+        let old_record = lookup.live_record.and_then(HistorySlot::key_value);
+        let new_record = self.record_after_put(put, old_record)?;
+
+        let old_doubt = lookup.live_record.and_then(|slot| slot.doubt);
+        let is_old_value_known = lookup.is_certain
+            && old_record.is_some()
+            && matches!(old_doubt, None | Some(RecordDoubt::UnprovenVersion));
+        let is_old_version_known =
+            lookup.is_certain && matches!(old_doubt, None | Some(RecordDoubt::AllCopiesDamaged));
+        let doubt = if keeps_old_value_or_lease(put) && !is_old_value_known {
+            Some(RecordDoubt::Guessed)
+        } else if is_old_version_known {
+            None
+        } else {
+            Some(RecordDoubt::UnprovenVersion)
         };
-        let doubt = match doubt {
-            _ if keeps(put) && !(is_sure && old.is_some() && doubt <= Some(Doubt::Version)) => {
-                Some(Doubt::Guessed)
-            }
-            None | Some(Doubt::Torn) if is_sure => None,
-            _ => Some(Doubt::Version),
-        };
-        self.add(kv, doubt, true);
+
+        let is_certainly_written = true;
+        self.add_record(new_record, doubt, is_certainly_written);
         Some(())
     }
 
-    fn delete(&mut self, keys: Interval<'_>) -> Option<()> {
-        let known = self.known;
-        let named = match keys.single() {
-            Some(key) => vec![self.in_log(key)?],
-            None => {
-                self.effect.is_open |= known.complete_from >= self.main;
-                let later = known.latest.range(self.in_log(keys.from())?..).map(|(key, _)| *key);
-                later.take_while(|key| keys.contains(key)).collect()
-            }
-        };
-        for key in named {
-            let (live, is_sure) = known.get(key, self.main);
-            if live.is_some() || !is_sure {
-                self.add(KeyValueRef { key, ..KeyValueRef::default() }, None, is_sure);
-            }
+    fn record_after_put(
+        &self,
+        put: &PutRequest,
+        old_record: Option<KeyValueRef<'a>>,
+    ) -> Option<KeyValueRef<'a>> {
+        Some(KeyValueRef {
+            key: self.borrow_from_entry(&put.key)?,
+            value: match old_record {
+                Some(old) if put.ignore_value => old.value,
+                _ => self.borrow_from_entry(&put.value)?,
+            },
+            lease: match old_record {
+                Some(old) if put.ignore_lease => old.lease,
+                _ => put.lease,
+            },
+            create_revision: old_record.map_or(self.revision, |old| old.create_revision),
+            mod_revision: self.revision,
+            version: old_record.map_or(1, |old| old.version.saturating_add(1)),
+        })
+    }
+
+    fn delete_range(&mut self, range: Interval<'_>) -> Option<()> {
+        if let Some(key) = range.single() {
+            self.delete_key(self.borrow_from_entry(key)?);
+            return Some(());
+        }
+
+        let keys = self.keys;
+        self.effect.may_delete_unknown_keys |= keys.may_have_unknown_keys_before(self.revision);
+
+        let first_key = self.borrow_from_entry(range.from())?;
+        for key in keys.keys_from(first_key).take_while(|key| range.contains(key)) {
+            self.delete_key(key);
         }
         Some(())
     }
 
-    fn revoke(&mut self, lease: i64) {
-        let known = self.known;
-        self.effect.is_open |= known.complete_from >= self.main;
-        for key in known.leased.get(&lease).into_iter().flatten() {
-            let (live, is_sure) = known.get(key, self.main);
-            if live.and_then(Slot::kv).is_some_and(|kv| kv.lease == lease) {
+    fn delete_key(&mut self, key: &'a [u8]) {
+        let lookup = self.keys.look_up_before(key, self.revision);
+        let may_exist = lookup.live_record.is_some() || !lookup.is_certain;
+        if may_exist {
+            self.add_record(tombstone_for(key), None, lookup.is_certain);
+        }
+    }
+
+    fn revoke_lease(&mut self, lease: i64) {
+        let keys = self.keys;
+        self.effect.may_delete_unknown_keys |= keys.may_have_unknown_keys_before(self.revision);
+
+        for key in keys.keys_ever_attached_to(lease) {
+            let lookup = keys.look_up_before(key, self.revision);
+            let live_record = lookup.live_record.and_then(HistorySlot::key_value);
+            if live_record.is_some_and(|kv| kv.lease == lease) {
                 // A missing record may have given the key another lease.
-                let doubt = (!is_sure).then_some(Doubt::Outdated);
-                self.add(KeyValueRef { key, ..KeyValueRef::default() }, doubt, is_sure);
+                let doubt = if lookup.is_certain { None } else { Some(RecordDoubt::MaybeOutdated) };
+                self.add_record(tombstone_for(key), doubt, lookup.is_certain);
             }
         }
     }
+}
+
+fn tombstone_for(key: &[u8]) -> KeyValueRef<'_> {
+    KeyValueRef { key, ..KeyValueRef::default() }
 }

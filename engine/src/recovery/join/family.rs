@@ -1,238 +1,203 @@
-//! Finds the inputs that have one history.
+//! Groups the inputs that have one history into families.
 //!
-//! Ids do not show that: a restore with the old token keeps them, and repeats indexes and revisions. Two inputs are *tied* if
-//! they number their entries alike. Any other input only gives its records, as far as it shares the history.
+//! Ids do not show that: a restore with the old token keeps them, and repeats indexes and
+//! revisions. Two inputs *share a raft log* if they number their entries alike. Any other input
+//! only gives its records, as far as it shares the history.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{
     copy::{Copy, Digest},
-    effects::{explains, is_certain, request},
+    relation::{ComparableCopy, CopyRelation},
 };
-use crate::{
-    base::collections::SharedSort,
-    base::ids::MemberId,
-    forensics::salvage::{Commit, Flaw, Held},
-    formats::pb::{
-        entry::Decoded,
-        raftpb::{ConfChangeType, EntryType},
-        wire::{EntryRef, KeyValueRef},
-    },
-    keyspace::schema::bucket,
-};
+use crate::base::collections::SharedSort;
 
-/// So many of the last revisions of a db are looked for in a log.
-const CHECKED: i64 = 8;
-
-/// An input in a family.
-pub(super) struct Relative<'a> {
-    /// Its index among all copies.
-    pub number: usize,
-    pub copy: &'a Copy<'a>,
-    /// Unless it is tied: the last revision that it is shown to share.
-    pub shared_to: Option<i64>,
-    /// Whether its later revisions are known to differ.
-    pub is_forked: bool,
+/// Some copies of a family, by their positions in it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct CopySet {
+    bits: u64,
 }
 
-/// The inputs of one history. The first has the file whose leaves stay in place. A set of them is a bit mask.
-pub(crate) struct Family<'a>(pub(super) Vec<Relative<'a>>);
+impl CopySet {
+    pub const EMPTY: Self = Self { bits: 0 };
+    const CAPACITY: usize = u64::BITS as usize;
+
+    pub fn only(position: usize) -> Self {
+        Self { bits: 1 << position }
+    }
+
+    pub fn contains(self, position: usize) -> bool {
+        self.bits >> position & 1 == 1
+    }
+
+    pub fn first(self) -> Option<usize> {
+        (self != Self::EMPTY).then_some(self.bits.trailing_zeros() as usize)
+    }
+
+    pub fn insert(&mut self, position: usize) {
+        self.insert_all(Self::only(position));
+    }
+
+    pub fn insert_all(&mut self, other: Self) {
+        self.bits |= other.bits;
+    }
+
+    fn is_single_copy(self) -> bool {
+        self.bits.is_power_of_two()
+    }
+}
+
+/// The position in a family of the copy whose leaves stay in place in the joined db.
+pub(super) const BASE_COPY: usize = 0;
+
+/// What a copy has in common with its family.
+#[derive(Clone, Copy)]
+pub(super) enum SharedHistory {
+    RaftLog,
+    RecordsOnly { last_revision: i64, has_diverged: bool },
+}
+
+pub(super) struct RelatedCopy<'a> {
+    pub position_among_all: usize,
+    pub copy: &'a Copy<'a>,
+    pub shared: SharedHistory,
+}
+
+impl<'a> RelatedCopy<'a> {
+    fn new(compared: &ComparableCopy<'a>, shared: SharedHistory) -> Self {
+        Self { position_among_all: compared.position, copy: compared.copy, shared }
+    }
+
+    pub fn shares_raft_log(&self) -> bool {
+        matches!(self.shared, SharedHistory::RaftLog)
+    }
+
+    pub fn has_diverged(&self) -> bool {
+        matches!(self.shared, SharedHistory::RecordsOnly { has_diverged: true, .. })
+    }
+
+    pub fn last_shared_revision(&self) -> i64 {
+        /// Callers can add to it without an overflow.
+        const UNLIMITED: i64 = i64::MAX - 2;
+
+        match self.shared {
+            SharedHistory::RaftLog => UNLIMITED,
+            SharedHistory::RecordsOnly { last_revision, .. } => last_revision,
+        }
+    }
+}
+
+/// The inputs of one history.
+pub(crate) struct Family<'a> {
+    /// Those that share the raft log come first, beginning with the [`BASE_COPY`].
+    pub(super) copies: Vec<RelatedCopy<'a>>,
+}
+
+struct FamilyCandidate<'c, 'a> {
+    copy: &'c ComparableCopy<'a>,
+    relation: CopyRelation,
+}
 
 impl<'a> Family<'a> {
-    /// Each copy is tied into one family. The order of the copies decides nothing.
+    /// Each copy shares the raft log of one family. The order of the copies decides nothing.
     pub fn all(copies: &'a [Copy<'a>]) -> Vec<Self> {
-        let mut all = Vec::from_iter(copies.iter().enumerate().map(Sorted::of));
-        all.shared_sort_by_key(|one| (Reverse(one.copy.reach()), one.copy.files.path));
-        let (mut families, mut placed) = (Vec::new(), BTreeSet::new());
-        for first in &all {
-            if !placed.insert(first.number) {
+        let mut newest_first = Vec::new();
+        for (position, copy) in copies.iter().enumerate() {
+            newest_first.push(ComparableCopy::new(position, copy));
+        }
+        newest_first
+            .shared_sort_by_key(|input| (Reverse(input.copy.reach()), input.copy.files.path));
+
+        let mut families = Vec::new();
+        let mut grouped_positions = BTreeSet::new();
+        for copy in &newest_first {
+            if grouped_positions.contains(&copy.position) {
                 continue;
             }
-            let mut others = Vec::from_iter(all.iter().map(|one| (one, Relation::default())));
-            let (mut tied, mut next) = (Vec::new(), Some(first));
-            while let Some(new) = next {
-                placed.insert(new.number);
-                tied.push(new.relative(None, false));
-                others.retain(|(one, _)| one.number != new.number);
-                others.iter_mut().for_each(|(one, relation)| relation.add(new, one));
-                next =
-                    others.iter().find(|(_, it)| it.is_tied && !it.is_apart).map(|(one, _)| *one);
-            }
-            tied.shared_sort_by_key(|one| Reverse(one.fitness()));
-            others.retain(|(_, it)| it.shared_to > 0 || (it.has_same_members && !it.is_apart));
-            tied.extend(
-                others.iter().map(|(one, it)| one.relative(Some(it.shared_to), it.is_apart)),
-            );
-            tied.truncate(u64::BITS as usize);
-            families.push(Self(tied));
+
+            let mut family = Self::collect_related_copies(copy, &newest_first);
+            grouped_positions.extend(family.numbers());
+            family.copies.truncate(CopySet::CAPACITY);
+            families.push(family);
         }
         families
     }
 
-    /// The indexes of the tied copies.
+    fn collect_related_copies(
+        first: &ComparableCopy<'a>,
+        all_copies: &[ComparableCopy<'a>],
+    ) -> Self {
+        let mut candidates = Vec::from_iter(
+            all_copies
+                .iter()
+                .map(|copy| FamilyCandidate { copy, relation: CopyRelation::default() }),
+        );
+
+        let mut copies = Vec::new();
+        let mut next_to_add = Some(first);
+        while let Some(added) = next_to_add {
+            copies.push(RelatedCopy::new(added, SharedHistory::RaftLog));
+            candidates.retain(|candidate| candidate.copy.position != added.position);
+            for candidate in &mut candidates {
+                candidate.relation.add_comparison(added, candidate.copy);
+            }
+
+            let matching = candidates.iter().find(|candidate| candidate.relation.shares_raft_log());
+            next_to_add = matching.map(|candidate| candidate.copy);
+        }
+        sort_best_base_first(&mut copies);
+
+        for FamilyCandidate { copy, relation } in candidates {
+            if relation.may_share_records() {
+                let shared = SharedHistory::RecordsOnly {
+                    last_revision: relation.last_shared_revision,
+                    has_diverged: relation.has_diverged,
+                };
+                copies.push(RelatedCopy::new(copy, shared));
+            }
+        }
+        Self { copies }
+    }
+
+    /// The positions, among the copies of all families, of those that share this raft log.
     pub fn numbers(&self) -> impl Iterator<Item = usize> {
-        self.0.iter().filter(|one| one.shared_to.is_none()).map(|one| one.number)
+        let sharing = self.copies.iter().filter(|related| related.shares_raft_log());
+        sharing.map(|related| related.position_among_all)
     }
 
-    /// The tied copies, each with its bit.
-    pub(super) fn tied(&self) -> impl Iterator<Item = (u64, &'a Copy<'a>)> {
-        let tied = self.0.iter().enumerate().filter(|(_, one)| one.shared_to.is_none());
-        tied.map(|(at, one)| (1 << at, one.copy))
+    /// Enumerating them gives their positions in the family.
+    pub(super) fn copies_sharing_raft_log(&self) -> impl Iterator<Item = &'a Copy<'a>> {
+        self.copies.iter().filter(|related| related.shares_raft_log()).map(|related| related.copy)
     }
 
-    fn among(&self, copies: u64) -> impl Iterator<Item = &'a Copy<'a>> + Clone {
-        let chosen = self.0.iter().enumerate().filter(move |(at, _)| copies >> at & 1 == 1);
-        chosen.map(|(_, one)| one.copy)
+    fn select(&self, set: CopySet) -> impl Iterator<Item = &'a Copy<'a>> + Clone {
+        let positions = (0..self.copies.len()).filter(move |position| set.contains(*position));
+        positions.map(|position| self.copies[position].copy)
     }
 
-    /// The number of distinct members. A backup or a copy can inherit a member's flipped bit, so it adds no vote.
-    pub(super) fn votes(&self, copies: u64) -> usize {
-        let owners = self.among(copies).filter_map(|copy| copy.owner);
-        let is_first = |(at, owner): &(usize, _)| !owners.clone().take(*at).any(|it| it == *owner);
-        owners.clone().enumerate().filter(is_first).count()
-    }
+    /// A backup or a second copy can inherit a member's flipped bit, so only members have a vote.
+    pub(super) fn count_distinct_members(&self, set: CopySet) -> usize {
+        let members = self.select(set).filter_map(|copy| copy.wal_owner);
 
-    /// Whether these are only one file, whose checksum fails.
-    pub(super) fn is_discredited(&self, copies: u64) -> bool {
-        copies.is_power_of_two() && self.among(copies).all(|it| it.files.digest == Digest::Fails)
-    }
-}
-
-impl Relative<'_> {
-    /// The file that is compacted furthest and has the most leaves needs the fewest new pages.
-    fn fitness(&self) -> (Option<i64>, usize) {
-        (self.copy.commits().map(|it| it.marks.finished).max(), self.copy.db.leaves.len())
-    }
-}
-
-/// A copy with its flawless records in order.
-struct Sorted<'a> {
-    number: usize,
-    copy: &'a Copy<'a>,
-    records: Vec<&'a Held<'a>>,
-}
-
-impl<'a> Sorted<'a> {
-    fn of((number, copy): (usize, &'a Copy<'a>)) -> Self {
-        let mut records = Vec::from_iter(copy.db.records.iter().filter(|it| it.flaw == Flaw::None));
-        records.shared_sort_by_key(|record| record.at());
-        records.dedup_by_key(|record| record.at());
-        Self { number, copy, records }
-    }
-
-    fn relative(&self, shared_to: Option<i64>, is_forked: bool) -> Relative<'a> {
-        Relative { number: self.number, copy: self.copy, shared_to, is_forked }
-    }
-
-    fn first_of(&self, main: i64) -> Option<&'a Held<'a>> {
-        let at = self.records.partition_point(|record| record.at().main < main);
-        self.records.get(at).copied().filter(|record| record.at().main == main)
-    }
-
-    /// Whether the entries of `other` up to one of its commits made the last revisions of that commit.
-    fn has_applied(&self, other: &Copy<'_>) -> bool {
-        self.copy.commits().any(|commit| self.puts_from(commit, other) > Some(0))
-    }
-
-    /// Counts the last puts of `commit` that `other` has logged in their order. Returns `None` if the two contradict.
-    fn puts_from(&self, commit: &Commit, other: &Copy<'_>) -> Option<usize> {
-        let (revision, last) = (commit.revision?, other.at(commit.index)?);
-        commit.term.is_none_or(|term| term == last.entry.term).then_some(())?;
-        let row = other.to(commit.index).iter().rev().take_while(|it| it.piece == last.piece);
-        let (mut requests, mut puts) = (row.take(256).filter_map(|it| request(&it.entry)), 0);
-        for record in (revision - CHECKED + 1..=revision).rev().map_while(|it| self.first_of(it)) {
-            let kv = KeyValueRef::decode(record.message).ok()?;
-            match requests.find(|it| explains(it, record.tombstone, &kv) || is_certain(it)) {
-                Some(found) if !explains(&found, record.tombstone, &kv) => return None,
-                found => puts += usize::from(found.is_some() && !record.tombstone),
+        let mut count = 0;
+        for (position, member) in members.clone().enumerate() {
+            let is_repeated = members.clone().take(position).any(|earlier| earlier == member);
+            if !is_repeated {
+                count += 1;
             }
         }
-        Some(puts)
+        count
+    }
+
+    pub(super) fn is_single_file_with_bad_checksum(&self, set: CopySet) -> bool {
+        set.is_single_copy() && self.select(set).all(|copy| copy.files.digest == Digest::Fails)
     }
 }
 
-/// How a copy stands to those of a family.
-#[derive(Default)]
-struct Relation {
-    is_tied: bool,
-    /// Whether something contradicts a tie.
-    is_apart: bool,
-    shared_to: i64,
-    has_same_members: bool,
-}
-
-impl Relation {
-    fn add(&mut self, one: &Sorted<'_>, other: &Sorted<'_>) {
-        let (shared_to, is_forked) = shared(one, other);
-        let (a, b) = (one.copy, other.copy);
-        let clusters = a.owner.zip(b.owner).map(|(a, b)| a.cluster_id() == b.cluster_id());
-        self.shared_to = self.shared_to.max(shared_to);
-        self.is_apart |= is_forked || clusters == Some(false) || has_left(a, b) || has_left(b, a);
-        self.is_tied |= one.has_applied(b) || other.has_applied(a);
-        for (x, y) in a.commits().flat_map(|x| b.commits().map(move |y| (x, y))) {
-            let members = x.table(bucket::MEMBERS).zip(y.table(bucket::MEMBERS));
-            self.has_same_members |=
-                members.is_some_and(|(x, y)| x.records.keys().eq(y.records.keys()));
-            let differs = x.revision.zip(y.revision).is_some_and(|(x, y)| x != y);
-            self.is_tied |= (x.index, x.term) == (y.index, y.term) && !differs && shared_to > 0;
-        }
-        let committed = a.committed.values().max().min(b.committed.values().max());
-        for (x, y) in a.log.iter().filter_map(|x| Some((x, b.at(x.entry.index)?))) {
-            // Each member writes the entries of term 1 itself. Only a request has an id that no other history repeats.
-            if (x.entry.term, x.entry.data) == (y.entry.term, y.entry.data) {
-                self.is_tied |= is_normal(&x.entry) && !x.entry.data.is_empty();
-            } else if x.is_checked && y.is_checked && x.entry.term.max(y.entry.term) > 1 {
-                let is_last =
-                    |copy: &Copy<'_>, piece| copy.log.last().is_some_and(|it| it.piece == piece);
-                let is_final =
-                    Some(&x.entry.index) <= committed && is_last(a, x.piece) && is_last(b, y.piece);
-                self.is_apart |= x.entry.term == y.entry.term || is_final;
-            }
-        }
-    }
-}
-
-/// The last revision with an equal put, and whether the histories part after it.
-fn shared(one: &Sorted<'_>, other: &Sorted<'_>) -> (i64, bool) {
-    let (mut theirs, mut shared_to) = (other.records.iter().peekable(), 0);
-    for own in &one.records {
-        while theirs.next_if(|it| it.at() < own.at()).is_some() {}
-        let Some(their) = theirs.next_if(|it| it.at() == own.at()) else { continue };
-        if own.message != their.message && !may_be_damage(own.message, their.message) {
-            return (shared_to, true);
-        }
-        if own.message == their.message && !own.tombstone {
-            shared_to = own.at().main;
-        }
-    }
-    (shared_to, false)
-}
-
-/// Damage changes one byte, or a part of the value, and never the length.
-fn may_be_damage(one: &[u8], other: &[u8]) -> bool {
-    let head =
-        |message| KeyValueRef::decode(message).ok().map(|kv| KeyValueRef { value: &[], ..kv });
-    let differing = one.iter().zip(other).filter(|(one, other)| one != other);
-    one.len() == other.len() && (head(one) == head(other) || differing.count() == 1)
-}
-
-/// Whether a forced start or a removal lies between `one` and the last entries of `other`.
-fn has_left(one: &Copy<'_>, other: &Copy<'_>) -> bool {
-    let is_forced = |entry: &&EntryRef<'_>| {
-        !is_normal(entry)
-            && matches!(Decoded::new(entry.r#type.unwrap_or_default(), entry.data),
-                Decoded::ConfChange(it) if it.id() == 0 && it.r#type() == ConfChangeType::RemoveNode)
-    };
-    let Some(owner) = other.owner.map(|it| MemberId(it.node_id())) else { return false };
-    let removes = |entry: &EntryRef<'_>| {
-        matches!(Decoded::new(entry.r#type.unwrap_or_default(), entry.data),
-            Decoded::ConfChange(it) if it.node_id() == owner.0)
-    };
-    let mut removed = one.commits().filter_map(|commit| commit.table(bucket::MEMBERS_REMOVED));
-    removed.any(|table| table.records.contains_key(owner.to_string().as_bytes()))
-        || one.log.iter().map(|it| &it.entry).filter(is_forced).any(removes)
-}
-
-fn is_normal(entry: &EntryRef<'_>) -> bool {
-    entry.r#type.unwrap_or_default() == EntryType::Normal as i32
+/// The file that is compacted furthest and has the most leaves needs the fewest new pages.
+fn sort_best_base_first(copies: &mut [RelatedCopy<'_>]) {
+    copies.shared_sort_by_key(|related| {
+        let compact_revision = related.copy.db_commits().map(|commit| commit.marks.finished).max();
+        Reverse((compact_revision, related.copy.db.leaves.len()))
+    });
 }

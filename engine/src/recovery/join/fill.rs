@@ -1,244 +1,439 @@
-//! Takes records from the log, where it proves which entry made a revision.
+//! Takes records from the WAL, where it proves which entry created a revision.
 //!
-//! Between two anchors, it tries every way in which the entries can have made exactly these revisions, with the records that the
-//! dbs still have. A revision is proven if all ways give it the same records.
+//! Between two anchors, a search tries every way in which the entries can have created exactly
+//! these revisions, with the records that the dbs still have. A revision is proven if all
+//! solutions give it the same records.
 
 use super::{
-    anchors::{Anchor, Point, Run, Write},
-    effects::{Known, request},
+    anchors::{ContiguousEntries, RevisionAnchor, RevisionAtIndex, WriteEntry},
+    effects::{RequestEffect, possible_effects},
     family::Family,
-    made::{Made, Stored},
-    slot::{DENSE, Doubt, NEVER, Slot, missing_at, within},
+    partial_keys::PartialKeySpace,
+    requests::decode_request,
+    slot::{
+        EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP,
+        RecordDoubt, compaction_of_gap_at, slots_between, sort_and_dedup, start_of_txn,
+    },
+    transaction::{RebuiltTxn, RepairScope, TxnReconciler},
 };
-use crate::{
-    base::progress::{Interrupted, Progress},
-    forensics::salvage::before,
-};
+use crate::base::progress::{Interrupted, Progress};
 
-/// The search between two anchors may take so many steps for each write.
-const STEPS: usize = 32;
+const MIN_SEARCH_STEPS: usize = 1024;
+const SEARCH_STEPS_PER_WRITE: usize = 32;
+const TXNS_COMPARED_PER_STEP: usize = 4;
 
-pub(super) struct Filled<'a> {
-    pub slots: Vec<Slot<'a>>,
-    /// The last point of each run, and its last proven one.
-    pub points: Vec<Point>,
-    /// The transactions whose deletions are not known one by one.
-    pub rough: Vec<i64>,
+pub(super) struct FilledHistory<'a> {
+    pub slots: Vec<HistorySlot<'a>>,
+    /// For each contiguous part of the WAL, the last proven position and the last of all.
+    pub reached_positions: Vec<RevisionAtIndex>,
+    pub revisions_with_inexact_deletions: Vec<i64>,
 }
 
-/// Fills `stored` from `runs`, up to `goal`, from where a replay does better.
-pub(super) fn filled<'a>(
+/// Stops at `target`, from where a replay does better.
+pub(super) fn fill_history_from_wal<'a>(
     family: &Family<'a>,
-    stored: &[Slot<'a>],
-    runs: &[Run<'_, 'a>],
-    (commits, goal): (&[Point], Point),
+    db_slots: &[HistorySlot<'a>],
+    wal_parts: &[ContiguousEntries<'_, 'a>],
+    db_positions: &[RevisionAtIndex],
+    target: RevisionAtIndex,
     progress: &dyn Progress,
-) -> Result<Filled<'a>, Interrupted> {
-    let mut fill = Fill { family, stored, known: Known::default(), done: 1, rough: Vec::new() };
-    fill.known.push(Slot::mark(before(2), DENSE));
-    let mut points = Vec::new();
-    for (at, run) in runs.iter().enumerate() {
-        let mut anchors = run.anchors.iter().copied().skip_while(|it| it.revision < fill.done);
-        // If no db has a later record, the run most likely goes on from here.
-        let next = Anchor { done: 0, revision: fill.done.max(goal.revision), is_guess: true };
-        let is_last =
-            |it: &Point| it.revision >= goal.revision && it.index <= run.point(next).index;
-        let guess = Some(next).filter(|_| {
-            run.anchors.is_empty()
-                && (fill.done >= goal.revision || commits.iter().any(is_last))
-                && points.last().is_none_or(|it: &Point| it.index < goal.index)
-        });
-        let (Some(mut last), rest) = (anchors.next().or(guess), Vec::from_iter(anchors)) else {
-            continue;
-        };
-        fill.pass(last.revision, |_| {});
-        for next in rest {
+) -> Result<FilledHistory<'a>, Interrupted> {
+    let mut filler = HistoryFiller::new(family, db_slots, target);
+
+    for (part_number, part) in wal_parts.iter().enumerate() {
+        let filled_revision = filler.revision;
+        let mut anchors =
+            part.anchors.iter().copied().skip_while(|anchor| anchor.revision < filled_revision);
+        let first_anchor = anchors.next().or_else(|| filler.guess_first_anchor(part, db_positions));
+        let Some(mut anchor) = first_anchor else { continue };
+
+        filler.copy_db_slots_up_to(anchor.revision);
+        for next_anchor in anchors {
             progress.go_on()?;
-            if next.revision >= last.revision {
-                fill.between(run, std::mem::replace(&mut last, next), next);
+            if next_anchor.revision >= anchor.revision {
+                filler.fill_between_anchors(part, anchor, next_anchor);
+                anchor = next_anchor;
             }
         }
-        let later = runs.iter().skip(at + 1).flat_map(|run| &run.anchors).find(|it| !it.is_guess);
-        let mut proven = last;
-        while (last.revision < goal.revision || run.point(last).index < goal.index)
-            && later.is_none_or(|later| last.revision < later.revision)
-            && let Some(next) = fill.step(run, last)
-        {
-            progress.go_on()?;
-            (last, proven) = (next, if next.is_guess { proven } else { next });
-        }
-        points.extend([run.point(proven), run.point(last)]);
+
+        let revision_limit = first_proven_revision(&wal_parts[part_number + 1..]);
+        filler.fill_after_last_anchor(part, anchor, revision_limit, progress)?;
     }
-    fill.pass(goal.revision, |_| {});
-    Ok(Filled { slots: fill.known.slots, points, rough: fill.rough })
+    filler.copy_db_slots_up_to(target.revision);
+
+    Ok(FilledHistory {
+        slots: filler.keys.slots,
+        reached_positions: filler.reached_positions,
+        revisions_with_inexact_deletions: filler.revisions_with_inexact_deletions,
+    })
 }
 
-struct Fill<'f, 'a> {
-    family: &'f Family<'a>,
-    stored: &'f [Slot<'a>],
-    /// It ends with the mark after the revision `done`.
-    known: Known<'a>,
-    done: i64,
-    rough: Vec<i64>,
+fn first_proven_revision(wal_parts: &[ContiguousEntries<'_, '_>]) -> Option<i64> {
+    let mut anchors = wal_parts.iter().flat_map(|part| &part.anchors);
+    anchors.find(|anchor| !anchor.is_guess).map(|anchor| anchor.revision)
 }
 
-/// A write in the search, and the ways that are left for it, the likeliest last.
-struct Frame<'a> {
-    before: Anchor,
-    slots: usize,
-    ways: Vec<Option<Made<'a>>>,
+enum WriteOutcome<'a> {
+    NoRevision,
+    NewRevision(RebuiltTxn<'a>),
 }
 
-/// The records of each revision on the likeliest way, and whether all ways agree on them.
-type Found<'a> = Vec<(Made<'a>, bool)>;
+/// A write to which the search can backtrack.
+struct SearchFrame<'a> {
+    before_write: RevisionAnchor,
+    slot_count: usize,
+    /// The likeliest is the last.
+    untried_outcomes: Vec<WriteOutcome<'a>>,
+}
 
-impl<'a> Fill<'_, 'a> {
-    /// Goes on to the revision `to` with these slots. `missing` is what may lack before them.
-    fn add(&mut self, to: i64, missing: i64, slots: impl IntoIterator<Item = Slot<'a>>) {
-        self.known.slots.last_mut().into_iter().for_each(|mark| mark.after = missing);
-        slots.into_iter().for_each(|slot| self.known.push(slot));
-        self.known.push(Slot::mark(before(to + 1), DENSE));
-        self.done = to;
-    }
+struct SolvedTxn<'a> {
+    txn: RebuiltTxn<'a>,
+    is_same_in_all_solutions: bool,
+}
 
-    /// Goes on to the revision `to` with what the dbs have, which `change` may alter.
-    fn pass(&mut self, to: i64, change: impl FnOnce(&mut Vec<Slot<'a>>)) {
-        if to > self.done {
-            let start = before(self.done + 1);
-            let slots = within(self.stored, self.done, to).iter().filter(|slot| slot.at != start);
-            let mut slots = slots.cloned().collect();
-            change(&mut slots);
-            self.add(to, missing_at(self.stored, start), slots);
-        }
-    }
+#[derive(Default)]
+struct SearchResult<'a> {
+    likeliest_solution: Option<Vec<SolvedTxn<'a>>>,
+    is_exhaustive: bool,
+}
 
-    /// Adds the next revision.
-    fn take(&mut self, mut made: Made<'a>, is_proven: bool) {
-        let main = self.done + 1;
-        if is_proven {
-            self.rough.extend(made.is_rough.then_some(main));
-            return self.add(main, DENSE, made.records);
-        }
-        // A compacted record only matters if it replaces one that would stay otherwise.
-        let replaces = |slot: &Slot<'a>| {
-            let old = slot.kv().and_then(|kv| self.known.latest(kv.key));
-            old.is_some_and(|old| {
-                old.doubt == Some(Doubt::Guessed) || (!old.tombstone && old.dead_by == NEVER)
-            })
+impl<'a> SearchResult<'a> {
+    fn add_solution(&mut self, txns: &[RebuiltTxn<'a>]) {
+        let Some(likeliest) = &mut self.likeliest_solution else {
+            let solved =
+                txns.iter().cloned().map(|txn| SolvedTxn { txn, is_same_in_all_solutions: true });
+            self.likeliest_solution = Some(solved.collect());
+            return;
         };
-        made.records.retain(|slot| slot.copies == 0);
-        for slot in &mut made.records {
-            let matters = slot.dead_by == NEVER || replaces(slot);
-            (slot.doubt, slot.after) =
-                (Some(if matters { Doubt::Guessed } else { Doubt::Outdated }), slot.dead_by);
+
+        for (solved, alternative) in likeliest.iter_mut().zip(txns) {
+            solved.is_same_in_all_solutions &= solved.txn.has_same_records(alternative);
         }
-        self.pass(main, |slots| {
-            // The log's value is likelier than one that is visibly damaged.
-            for slot in slots.iter_mut().filter(|slot| slot.doubt == Some(Doubt::Torn)) {
-                if let Some(logged) = made.records.iter().find(|it| it.at == slot.at) {
-                    slot.body = logged.body.clone();
+    }
+}
+
+struct HistoryFiller<'f, 'a> {
+    family: &'f Family<'a>,
+    db_slots: &'f [HistorySlot<'a>],
+    target: RevisionAtIndex,
+    /// The result so far. It ends with the boundary after `revision`.
+    keys: PartialKeySpace<'a>,
+    revision: i64,
+    reached_positions: Vec<RevisionAtIndex>,
+    revisions_with_inexact_deletions: Vec<i64>,
+}
+
+impl<'f, 'a> HistoryFiller<'f, 'a> {
+    fn new(
+        family: &'f Family<'a>,
+        db_slots: &'f [HistorySlot<'a>],
+        target: RevisionAtIndex,
+    ) -> Self {
+        let mut keys = PartialKeySpace::default();
+        keys.push(HistorySlot::boundary(start_of_txn(FIRST_WRITE_REVISION), NO_GAP));
+
+        Self {
+            family,
+            db_slots,
+            target,
+            keys,
+            revision: EMPTY_STORE_REVISION,
+            reached_positions: Vec::new(),
+            revisions_with_inexact_deletions: Vec::new(),
+        }
+    }
+
+    /// If no db has a later record, entries without an anchor most likely go on from here.
+    fn guess_first_anchor(
+        &self,
+        part: &ContiguousEntries<'_, 'a>,
+        db_positions: &[RevisionAtIndex],
+    ) -> Option<RevisionAnchor> {
+        let has_reached_target_index =
+            self.reached_positions.last().is_some_and(|last| last.index >= self.target.index);
+        if !part.anchors.is_empty() || has_reached_target_index {
+            return None;
+        }
+
+        let revision = self.revision.max(self.target.revision);
+        let guess = RevisionAnchor { applied_writes: 0, revision, is_guess: true };
+        let index_before_writes = part.raft_position(guess).index;
+
+        let follows_all_db_records = self.revision >= self.target.revision
+            || db_positions
+                .iter()
+                .any(|db| db.revision >= self.target.revision && db.index <= index_before_writes);
+        follows_all_db_records.then_some(guess)
+    }
+
+    fn fill_between_anchors(
+        &mut self,
+        part: &ContiguousEntries<'_, 'a>,
+        from: RevisionAnchor,
+        to: RevisionAnchor,
+    ) {
+        let are_anchors_proven = !from.is_guess && !to.is_guess;
+        let mut search = self.search_outcomes(part, from, to, RepairScope::SuspectRecords);
+        if search.likeliest_solution.is_none() && search.is_exhaustive && are_anchors_proven {
+            search = self.search_outcomes(part, from, to, RepairScope::AllRecords);
+        }
+
+        let is_conclusive = search.is_exhaustive && are_anchors_proven;
+        match search.likeliest_solution {
+            Some(solution) => {
+                for solved in solution {
+                    if is_conclusive && solved.is_same_in_all_solutions {
+                        self.append_proven_txn(solved.txn);
+                    } else {
+                        self.append_guessed_txn(solved.txn);
+                    }
                 }
             }
-            slots.extend(made.records);
-            slots.sort_by_key(|slot| slot.at);
-            slots.dedup_by_key(|slot| slot.at);
+            None if is_conclusive => self.copy_contradicted_db_slots_up_to(to.revision),
+            None => self.copy_db_slots_up_to(to.revision),
+        }
+    }
+
+    fn fill_after_last_anchor(
+        &mut self,
+        part: &ContiguousEntries<'_, 'a>,
+        last_anchor: RevisionAnchor,
+        revision_limit: Option<i64>,
+        progress: &dyn Progress,
+    ) -> Result<(), Interrupted> {
+        let mut current = last_anchor;
+        let mut last_proven = last_anchor;
+
+        while !part.raft_position(current).has_reached(self.target)
+            && revision_limit.is_none_or(|limit| current.revision < limit)
+        {
+            let Some(next) = self.apply_next_write(part, current) else { break };
+            progress.go_on()?;
+
+            current = next;
+            if !current.is_guess {
+                last_proven = current;
+            }
+        }
+
+        self.reached_positions.push(part.raft_position(last_proven));
+        self.reached_positions.push(part.raft_position(current));
+        Ok(())
+    }
+
+    fn apply_next_write(
+        &mut self,
+        part: &ContiguousEntries<'_, 'a>,
+        current: RevisionAnchor,
+    ) -> Option<RevisionAnchor> {
+        let write = part.writes.get(current.applied_writes)?;
+        let mut outcomes =
+            self.possible_outcomes(write, current.revision + 1, RepairScope::SuspectRecords)?;
+        let is_guess = current.is_guess || outcomes.len() > 1;
+
+        let likeliest = outcomes.pop()?;
+        match likeliest {
+            WriteOutcome::NewRevision(txn) if is_guess => self.append_guessed_txn(txn),
+            WriteOutcome::NewRevision(txn) => self.append_proven_txn(txn),
+            WriteOutcome::NoRevision => {}
+        }
+
+        let applied_writes = current.applied_writes + 1;
+        Some(RevisionAnchor { applied_writes, revision: self.revision, is_guess })
+    }
+
+    /// A depth-first search for the outcomes of the writes that lead from one anchor to the other.
+    fn search_outcomes(
+        &mut self,
+        part: &ContiguousEntries<'_, 'a>,
+        from: RevisionAnchor,
+        to: RevisionAnchor,
+        repair_scope: RepairScope,
+    ) -> SearchResult<'a> {
+        let initial_slot_count = self.keys.slots.len();
+        let write_count = to.applied_writes - from.applied_writes;
+        let mut steps_left = MIN_SEARCH_STEPS + SEARCH_STEPS_PER_WRITE * write_count;
+
+        let mut result = SearchResult::default();
+        let mut stack: Vec<SearchFrame<'a>> = Vec::new();
+        let mut chosen_txns = Vec::new();
+        let mut current = from;
+        loop {
+            let is_viable = part.can_lead_to(current, to);
+            if is_viable && current.applied_writes == to.applied_writes {
+                result.add_solution(&chosen_txns);
+                steps_left = steps_left.saturating_sub(chosen_txns.len() / TXNS_COMPARED_PER_STEP);
+            } else if is_viable {
+                if steps_left == 0 {
+                    break;
+                }
+                steps_left -= 1;
+
+                let write = &part.writes[current.applied_writes];
+                let outcomes = self.possible_outcomes(write, current.revision + 1, repair_scope);
+                let Some(untried_outcomes) = outcomes else { break };
+                let slot_count = self.keys.slots.len();
+                stack.push(SearchFrame { before_write: current, slot_count, untried_outcomes });
+            }
+
+            while stack.pop_if(|frame| frame.untried_outcomes.is_empty()).is_some() {}
+            let Some(frame) = stack.last_mut() else {
+                result.is_exhaustive = true;
+                break;
+            };
+
+            self.keys.roll_back_to(frame.slot_count);
+            chosen_txns.truncate((frame.before_write.revision - from.revision) as usize);
+            current = self.try_next_outcome(frame, &mut chosen_txns);
+        }
+
+        self.keys.roll_back_to(initial_slot_count);
+        result
+    }
+
+    fn try_next_outcome(
+        &mut self,
+        frame: &mut SearchFrame<'a>,
+        chosen_txns: &mut Vec<RebuiltTxn<'a>>,
+    ) -> RevisionAnchor {
+        let mut after_write = frame.before_write;
+        after_write.applied_writes += 1;
+
+        if let Some(WriteOutcome::NewRevision(txn)) = frame.untried_outcomes.pop() {
+            for record in &txn.records {
+                self.keys.push(record.clone());
+            }
+            chosen_txns.push(txn);
+            after_write.revision += 1;
+        }
+        after_write
+    }
+
+    /// The likeliest outcome is the last. Returns `None` if they cannot be listed.
+    fn possible_outcomes(
+        &self,
+        write: &WriteEntry<'_, 'a>,
+        revision: i64,
+        repair_scope: RepairScope,
+    ) -> Option<Vec<WriteOutcome<'a>>> {
+        let request = decode_request(write.entry)?;
+        let effects = possible_effects(&self.keys, &request, write.entry.data, revision)?;
+        let may_write_nothing =
+            write.prediction.may_fail || effects.iter().any(RequestEffect::may_write_nothing);
+        let mut is_revision_likely = effects.first().is_some_and(|effect| effect.changes_known_key);
+
+        let reconciler = TxnReconciler { db_slots: self.db_slots, revision, repair_scope };
+        let mut likeliest_last = Vec::new();
+        for effect in effects.into_iter().rev() {
+            if let Some(txn) = reconciler.reconcile_effect_with_dbs(effect, &request, &self.keys) {
+                is_revision_likely |= txn.records.iter().any(HistorySlot::is_in_any_db);
+                likeliest_last.push(WriteOutcome::NewRevision(txn));
+            }
+        }
+
+        if may_write_nothing {
+            let position = if is_revision_likely { 0 } else { likeliest_last.len() };
+            likeliest_last.insert(position, WriteOutcome::NoRevision);
+        }
+        Some(likeliest_last)
+    }
+
+    fn append_proven_txn(&mut self, txn: RebuiltTxn<'a>) {
+        let revision = self.revision + 1;
+        if txn.has_inexact_deletions {
+            self.revisions_with_inexact_deletions.push(revision);
+        }
+        self.append_slots(txn.records, NO_GAP, revision);
+    }
+
+    fn append_guessed_txn(&mut self, txn: RebuiltTxn<'a>) {
+        let mut guesses = txn.records;
+        guesses.retain(|record| !record.is_in_any_db());
+        for guess in &mut guesses {
+            // A compacted record only matters if it replaces one that would stay otherwise.
+            let affects_live_keys =
+                guess.compacted_by == NEVER_COMPACTED || self.replaces_surviving_record(guess);
+            guess.doubt = Some(if affects_live_keys {
+                RecordDoubt::Guessed
+            } else {
+                RecordDoubt::MaybeOutdated
+            });
+            guess.gap_compacted_by = guess.compacted_by;
+        }
+
+        self.copy_and_edit_db_slots(self.revision + 1, |slots| {
+            // The WAL's value is likelier than one that is visibly damaged.
+            for slot in slots.iter_mut() {
+                if slot.doubt == Some(RecordDoubt::AllCopiesDamaged)
+                    && let Some(guess) =
+                        guesses.iter().find(|guess| guess.revision == slot.revision)
+                {
+                    slot.content = guess.content.clone();
+                }
+            }
+            slots.extend(guesses);
+            sort_and_dedup(slots);
         });
     }
 
-    fn between(&mut self, run: &Run<'_, 'a>, from: Anchor, to: Anchor) {
-        let is_anchored = !from.is_guess && !to.is_guess;
-        let (mut found, mut is_complete) = self.search(run, (from, to), false);
-        if found.is_none() && is_complete && is_anchored {
-            (found, is_complete) = self.search(run, (from, to), true);
-        }
-        let (family, is_contradicted) = (self.family, is_complete && is_anchored);
-        let Some(found) = found else {
-            return self.pass(to.revision, |slots| {
-                let lonely = slots
-                    .iter_mut()
-                    .filter(|it| is_contradicted && it.is_record() && family.votes(it.copies) < 2);
-                lonely.for_each(|slot| slot.doubt = Some(Doubt::Contradicted));
-            });
-        };
-        for (made, is_agreed) in found {
-            self.take(made, is_agreed && is_complete && is_anchored);
-        }
+    fn replaces_surviving_record(&self, record: &HistorySlot<'a>) -> bool {
+        let Some(kv) = record.key_value() else { return false };
+        let Some(old) = self.keys.latest_record(kv.key) else { return false };
+
+        let is_uncompacted_put = !old.tombstone && old.compacted_by == NEVER_COMPACTED;
+        is_uncompacted_put || old.doubt == Some(RecordDoubt::Guessed)
     }
 
-    /// Also returns whether every way was tried. `corrects` is whether the log may overrule the value of any record.
-    fn search(
+    fn copy_db_slots_up_to(&mut self, last_revision: i64) {
+        self.copy_and_edit_db_slots(last_revision, |_| {});
+    }
+
+    fn copy_contradicted_db_slots_up_to(&mut self, last_revision: i64) {
+        let family = self.family;
+        self.copy_and_edit_db_slots(last_revision, |slots| {
+            for slot in slots.iter_mut().filter(|slot| slot.is_record()) {
+                let is_confirmed_by_second_member =
+                    family.count_distinct_members(slot.found_in) > 1;
+                if !is_confirmed_by_second_member {
+                    slot.doubt = Some(RecordDoubt::ContradictsWal);
+                }
+            }
+        });
+    }
+
+    fn copy_and_edit_db_slots(
         &mut self,
-        run: &Run<'_, 'a>,
-        (from, to): (Anchor, Anchor),
-        corrects: bool,
-    ) -> (Option<Found<'a>>, bool) {
-        let (mut found, mut frames, mut path) =
-            (None::<Found<'a>>, Vec::<Frame<'a>>::new(), Vec::new());
-        let (start, mut steps) = (self.known.slots.len(), STEPS * (to.done - from.done + STEPS));
-        let mut now = from;
-        let is_complete = loop {
-            if run.leads(now, to) && now.done == to.done {
-                let first = found
-                    .get_or_insert_with(|| path.iter().cloned().map(|it| (it, true)).collect());
-                first
-                    .iter_mut()
-                    .zip(&path)
-                    .for_each(|((one, is_agreed), other)| *is_agreed &= one.equals(other));
-                steps = steps.saturating_sub(path.len() / 4);
-            } else if run.leads(now, to) {
-                let ways = self.ways(&run.writes[now.done], now.revision + 1, corrects);
-                let Some(ways) = ways.filter(|_| steps > 0) else { break false };
-                steps -= 1;
-                frames.push(Frame { before: now, slots: self.known.slots.len(), ways });
-            }
-            while frames.pop_if(|frame| frame.ways.is_empty()).is_some() {}
-            let Some(frame) = frames.last_mut() else { break true };
-            self.known.truncate(frame.slots);
-            path.truncate((frame.before.revision - from.revision) as usize);
-            now = Anchor { done: frame.before.done + 1, ..frame.before };
-            if let Some(made) = frame.ways.pop().flatten() {
-                made.records.iter().for_each(|slot| self.known.push(slot.clone()));
-                path.push(made);
-                now.revision += 1;
-            }
-        };
-        self.known.truncate(start);
-        (found, is_complete)
+        last_revision: i64,
+        edit: impl FnOnce(&mut Vec<HistorySlot<'a>>),
+    ) {
+        if last_revision <= self.revision {
+            return;
+        }
+
+        let existing_boundary = start_of_txn(self.revision + 1);
+        let db_slots = slots_between(self.db_slots, self.revision, last_revision).iter();
+        let mut slots =
+            db_slots.filter(|slot| slot.revision != existing_boundary).cloned().collect();
+        edit(&mut slots);
+
+        let leading_gap_compacted_by = compaction_of_gap_at(self.db_slots, existing_boundary);
+        self.append_slots(slots, leading_gap_compacted_by, last_revision);
     }
 
-    /// What `write` can have made as the transaction `main`, the likeliest last; `None` among them for no revision.
-    fn ways(
-        &self,
-        write: &Write<'_, 'a>,
-        main: i64,
-        corrects: bool,
-    ) -> Option<Vec<Option<Made<'a>>>> {
-        let request = request(write.entry)?;
-        let effects = self.known.effects(&request, write.entry.data, main)?;
-        let may_be_idle = write.outlook.may_fail
-            || effects.iter().any(|it| it.records.iter().all(|(_, is_certain)| !is_certain));
-        let stored = Stored { slots: self.stored, main, corrects };
-        let is_likely = effects.first().is_some_and(|it| it.is_likely);
-        let made = effects
-            .into_iter()
-            .rev()
-            .filter_map(|effect| stored.made(effect, &request, &self.known));
-        let mut ways = Vec::from_iter(made.map(Some));
-        let is_seen =
-            ways.iter().flatten().flat_map(|made| &made.records).any(|slot| slot.copies != 0);
-        if may_be_idle {
-            ways.insert(if is_likely || is_seen { 0 } else { ways.len() }, None);
+    fn append_slots(
+        &mut self,
+        slots: Vec<HistorySlot<'a>>,
+        leading_gap_compacted_by: i64,
+        last_revision: i64,
+    ) {
+        if let Some(boundary) = self.keys.slots.last_mut() {
+            boundary.gap_compacted_by = leading_gap_compacted_by;
         }
-        Some(ways)
-    }
+        for slot in slots {
+            self.keys.push(slot);
+        }
 
-    /// Applies the write after the last anchor of a run.
-    fn step(&mut self, run: &Run<'_, 'a>, last: Anchor) -> Option<Anchor> {
-        let mut ways = self.ways(run.writes.get(last.done)?, last.revision + 1, false)?;
-        let is_guess = last.is_guess || ways.len() > 1;
-        if let Some(made) = ways.pop()? {
-            self.take(made, !is_guess);
-        }
-        Some(Anchor { done: last.done + 1, revision: self.done, is_guess })
+        self.keys.push(HistorySlot::boundary(start_of_txn(last_revision + 1), NO_GAP));
+        self.revision = last_revision;
     }
 }

@@ -1,186 +1,305 @@
-//! Joins the rows of all dbs by revision, and decides between copies that differ.
+//! Merges the records of all dbs by revision, and decides between copies that differ.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{
     copy::Digest,
-    family::{Family, Relative},
-    slot::{Body, DENSE, Doubt, NEVER, Slot, are_adjacent, last_before, missing_at},
+    family::{CopySet, Family, RelatedCopy},
+    slot::{
+        FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP, RecordDoubt, SlotContent,
+        are_adjacent, compaction_of_gap_at, is_start_of_txn, last_txn_before, last_txn_up_to,
+        position_of, sort_and_dedup, start_of_txn,
+    },
 };
 use crate::{
     base::progress::{Interrupted, Progress},
-    forensics::salvage::{Flaw, Held, Row, before},
+    forensics::salvage::{Flaw, Held, Row},
+    keyspace::schema::Revision,
 };
 
-/// Equal copies of a record.
-#[derive(Clone, Copy)]
-struct Variant<'a> {
-    message: &'a [u8],
-    tombstone: bool,
-    flaw: Flaw,
-    copies: u64,
-}
-
-struct Union<'a> {
-    slots: Vec<Slot<'a>>,
-    /// For each slot, the least flaw among its copies.
-    flaws: Vec<Flaw>,
-    /// The copies that differ from their slot.
-    others: BTreeMap<usize, Vec<Variant<'a>>>,
-    /// No compaction of the family went further.
-    compacted: i64,
-}
-
 /// Returns every record that a db has, in order. The first slot marks the beginning.
-pub(super) fn joined<'a>(
+///
+/// No compaction of the family may have gone further than `max_compact_revision`.
+pub(super) fn merge_db_records<'a>(
     family: &Family<'a>,
-    compacted: i64,
+    max_compact_revision: i64,
     progress: &dyn Progress,
-) -> Result<Vec<Slot<'a>>, Interrupted> {
-    let mut places = vec![before(2)];
-    for one in &family.0 {
-        let ends = one.copy.db.rows.iter().map(|row| row.revisions.end).filter(|end| end.sub <= 0);
-        let all = one.copy.db.records.iter().map(Held::at).chain(ends.map(|end| before(end.main)));
-        places.extend(all.filter(|at| at.main >= 2 && at.main + at.sub.min(0) <= one.limit()));
-        places.sort();
-        places.dedup();
-    }
-    let nexts = places.iter().skip(1).map(Some).chain([None]);
-    let slots = places.iter().zip(nexts).map(|(at, next)| {
-        Slot::mark(
-            *at,
-            if next.is_some_and(|next| are_adjacent(*at, *next)) { DENSE } else { NEVER },
-        )
-    });
-    let (slots, flaws) = (slots.collect(), vec![Flaw::Torn; places.len()]);
-    let mut union = Union { slots, flaws, others: BTreeMap::new(), compacted };
-    for (at, one) in family.0.iter().enumerate() {
-        for row in &one.copy.db.rows {
+) -> Result<Vec<HistorySlot<'a>>, Interrupted> {
+    let mut merger = RecordMerger::with_empty_slots(&slot_revisions(family), max_compact_revision);
+
+    for (position, source) in family.copies.iter().enumerate() {
+        for readable_range in &source.copy.db.rows {
             progress.go_on()?;
-            union.add(row, one, 1 << at);
+            merger.add_readable_range(readable_range, source, CopySet::only(position));
         }
     }
-    Ok(union.decided(family))
+
+    Ok(merger.resolve_conflicts(family))
 }
 
-impl Relative<'_> {
-    fn limit(&self) -> i64 {
-        self.shared_to.unwrap_or(NEVER - 2)
+/// The revisions of all records, and a boundary where a readable range ends between transactions.
+fn slot_revisions(family: &Family<'_>) -> Vec<Revision> {
+    let mut revisions = vec![start_of_txn(FIRST_WRITE_REVISION)];
+
+    for source in &family.copies {
+        let record_revisions = source.copy.db.records.iter().map(Held::at);
+        let range_ends = source.copy.db.rows.iter().map(|range| range.revisions.end);
+        let txn_boundaries =
+            range_ends.filter(|end| end.sub <= 0).map(|end| start_of_txn(end.main));
+        let is_shared = |revision: &Revision| {
+            revision.main >= FIRST_WRITE_REVISION
+                && last_txn_up_to(*revision) <= source.last_shared_revision()
+        };
+
+        revisions.extend(record_revisions.chain(txn_boundaries).filter(is_shared));
+        revisions.sort();
+        revisions.dedup();
+    }
+    revisions
+}
+
+/// The content on which some copies of a record agree.
+#[derive(Clone, Copy)]
+struct RecordVariant<'a> {
+    encoded: &'a [u8],
+    tombstone: bool,
+    /// The mildest among these copies.
+    flaw: Flaw,
+    found_in: CopySet,
+}
+
+impl RecordVariant<'_> {
+    fn votes(&self, family: &Family<'_>) -> usize {
+        family.count_distinct_members(self.found_in)
+    }
+
+    fn doubt(&self, family: &Family<'_>) -> Option<RecordDoubt> {
+        if family.is_single_file_with_bad_checksum(self.found_in) {
+            return Some(RecordDoubt::ChecksumFailed);
+        }
+
+        match self.flaw {
+            Flaw::None => None,
+            Flaw::Zeros | Flaw::Noise if self.votes(family) > 1 => None,
+            Flaw::Zeros | Flaw::Noise | Flaw::Torn => Some(RecordDoubt::AllCopiesDamaged),
+        }
     }
 }
 
-impl<'a> Union<'a> {
-    fn add(&mut self, row: &Row, one: &Relative<'a>, copies: u64) {
-        let (marks, end) = (row.marks, row.revisions.end.min(before(one.limit() + 1)));
-        // A compaction of another history removes other records.
-        let mark = marks.scheduled.or(one.shared_to.is_none().then_some(self.compacted));
-        let mark = mark.filter(|mark| *mark <= one.limit());
-        // A compaction works in the order of revisions, so a record goes before the one that replaces it.
-        let alive_at = if last_before(end) >= marks.least { marks.least } else { marks.finished };
-        let is_checked = one.copy.files.digest == Digest::Matches;
+struct RecordMerger<'a> {
+    slots: Vec<HistorySlot<'a>>,
+    mildest_flaw_by_slot: Vec<Flaw>,
+    conflicts_by_slot: BTreeMap<usize, Vec<RecordVariant<'a>>>,
+    max_compact_revision: i64,
+}
+
+impl<'a> RecordMerger<'a> {
+    fn with_empty_slots(revisions: &[Revision], max_compact_revision: i64) -> Self {
+        let mut slots = Vec::with_capacity(revisions.len());
+        for (position, &revision) in revisions.iter().enumerate() {
+            let is_next_adjacent =
+                revisions.get(position + 1).is_some_and(|next| are_adjacent(revision, *next));
+            let gap_compacted_by = if is_next_adjacent { NO_GAP } else { NEVER_COMPACTED };
+            slots.push(HistorySlot::boundary(revision, gap_compacted_by));
+        }
+
+        Self {
+            slots,
+            mildest_flaw_by_slot: vec![Flaw::Torn; revisions.len()],
+            conflicts_by_slot: BTreeMap::new(),
+            max_compact_revision,
+        }
+    }
+
+    /// Within `range`, the db lacks only the records that a compaction has removed.
+    fn add_readable_range(&mut self, range: &Row, source: &RelatedCopy<'a>, found_in: CopySet) {
+        let last_shared_revision = source.last_shared_revision();
+        let range_end = range.revisions.end.min(start_of_txn(last_shared_revision + 1));
+        let compact_revision = self.highest_possible_compaction(range, source);
+        let key_complete_until = survived_compaction(range, range_end).min(last_shared_revision);
+        let has_valid_checksum = source.copy.files.digest == Digest::Matches;
+
+        let records = source.copy.db.records_of(range).iter();
         let mut records =
-            one.copy.db.records_of(row).iter().skip_while(|it| it.at().main < 2).peekable();
-        let count = |to| self.slots.partition_point(|slot| slot.at < to);
-        for number in count(row.revisions.start)..count(end) {
-            let next = self.slots.get(number + 1).map(|next| next.at).filter(|next| *next <= end);
-            let slot = &mut self.slots[number];
-            match next.zip(mark) {
-                Some((next, mark)) if last_before(next) <= mark => {
-                    slot.after = slot.after.min(mark)
-                }
-                Some((next, _))
-                    if next.sub <= 0 && next.main - 1 == slot.at.main && slot.at.sub >= 0 =>
-                {
-                    slot.after = DENSE;
-                }
-                _ => {}
+            records.skip_while(|record| record.at().main < FIRST_WRITE_REVISION).peekable();
+        let count_slots_before =
+            |revision| self.slots.partition_point(|slot| slot.revision < revision);
+
+        for position in count_slots_before(range.revisions.start)..count_slots_before(range_end) {
+            let next_revision = self.slots.get(position + 1).map(|next| next.revision);
+            let slot = &mut self.slots[position];
+            if let Some(next_revision) = next_revision
+                && next_revision <= range_end
+            {
+                explain_gap_in_readable_range(slot, next_revision, compact_revision);
             }
-            match records.next_if(|record| record.at() == slot.at) {
-                Some(&Held { message, tombstone, flaw, .. }) => {
-                    slot.alive_at = slot.alive_at.max(alive_at.min(one.limit()));
-                    let flaw = if is_checked { Flaw::None } else { flaw };
-                    self.vote(number, Variant { message, tombstone, flaw, copies });
-                }
-                None => {
-                    let removing = mark.filter(|mark| slot.at.main <= *mark);
-                    slot.dead_by = removing.into_iter().fold(slot.dead_by, i64::min);
-                }
+
+            if let Some(record) = records.next_if(|record| record.at() == slot.revision) {
+                slot.key_complete_until = slot.key_complete_until.max(key_complete_until);
+                let variant = RecordVariant {
+                    encoded: record.message,
+                    tombstone: record.tombstone,
+                    flaw: if has_valid_checksum { Flaw::None } else { record.flaw },
+                    found_in,
+                };
+                self.add_record(position, variant);
+            } else if let Some(compact_revision) = compact_revision
+                && slot.revision.main <= compact_revision
+            {
+                slot.compacted_by = slot.compacted_by.min(compact_revision);
             }
         }
     }
 
-    fn vote(&mut self, number: usize, copy: Variant<'a>) {
-        let (slot, flaw) = (&mut self.slots[number], &mut self.flaws[number]);
+    /// Returns `None` if it may be a compaction of another history, which removes other records.
+    fn highest_possible_compaction(&self, range: &Row, source: &RelatedCopy<'_>) -> Option<i64> {
+        let compact_revision = match range.marks.scheduled {
+            Some(scheduled) => scheduled,
+            None if source.shares_raft_log() => self.max_compact_revision,
+            None => return None,
+        };
+        (compact_revision <= source.last_shared_revision()).then_some(compact_revision)
+    }
+
+    fn add_record(&mut self, position: usize, record: RecordVariant<'a>) {
+        let slot = &mut self.slots[position];
         if !slot.is_record() {
-            (slot.body, slot.tombstone) = (Body::Stored(copy.message), copy.tombstone);
-        } else if *slot.message() != *copy.message {
-            let others = self.others.entry(number).or_default();
-            match others.iter_mut().find(|known| known.message == copy.message) {
-                Some(known) => {
-                    (known.copies, known.flaw) =
-                        (known.copies | copy.copies, known.flaw.min(copy.flaw))
-                }
-                None => others.push(copy),
-            }
+            slot.content = SlotContent::FromDb(record.encoded);
+            slot.tombstone = record.tombstone;
+        } else if *slot.encoded_record() != *record.encoded {
+            self.add_conflicting_record(position, record);
             return;
         }
-        (slot.copies, *flaw) = (slot.copies | copy.copies, copy.flaw.min(*flaw));
+
+        slot.found_in.insert_all(record.found_in);
+        let mildest_flaw = &mut self.mildest_flaw_by_slot[position];
+        *mildest_flaw = record.flaw.min(*mildest_flaw);
     }
 
-    fn decided(mut self, family: &Family<'a>) -> Vec<Slot<'a>> {
-        let doubt = |it: &Variant<'_>| match it.flaw {
-            _ if family.is_discredited(it.copies) => Some(Doubt::Discredited),
-            Flaw::Zeros | Flaw::Noise if family.votes(it.copies) > 1 => None,
-            Flaw::Zeros | Flaw::Noise | Flaw::Torn => Some(Doubt::Torn),
-            Flaw::None => None,
-        };
-        for (number, (slot, flaw)) in self.slots.iter_mut().zip(self.flaws).enumerate() {
-            let Body::Stored(message) = slot.body else { continue };
-            let own = Variant { message, tombstone: slot.tombstone, flaw, copies: slot.copies };
-            slot.doubt = doubt(&own);
-            let Some(mut all) = self.others.remove(&number) else { continue };
-            all.insert(0, own);
-            all.sort_by_key(|it| {
-                (doubt(it).map(|_| it.flaw), Reverse(family.votes(it.copies)), it.flaw)
-            });
-            let [best, second, ..] = all.as_slice() else { continue };
-            slot.is_contested = doubt(second).is_none();
-            let is_settled = !slot.is_contested
-                || family.votes(best.copies) > family.votes(second.copies).max(1);
-            slot.doubt = if is_settled { doubt(best) } else { Some(Doubt::Disputed) };
-            (slot.body, slot.tombstone, slot.copies) =
-                (Body::Stored(best.message), best.tombstone, best.copies);
+    fn add_conflicting_record(&mut self, position: usize, record: RecordVariant<'a>) {
+        let variants = self.conflicts_by_slot.entry(position).or_default();
+        match variants.iter_mut().find(|variant| variant.encoded == record.encoded) {
+            Some(equal) => {
+                equal.found_in.insert_all(record.found_in);
+                equal.flaw = equal.flaw.min(record.flaw);
+            }
+            None => variants.push(record),
+        }
+    }
+
+    fn resolve_conflicts(mut self, family: &Family<'a>) -> Vec<HistorySlot<'a>> {
+        for (position, slot) in self.slots.iter_mut().enumerate() {
+            let SlotContent::FromDb(encoded) = slot.content else { continue };
+            let first_seen = RecordVariant {
+                encoded,
+                tombstone: slot.tombstone,
+                flaw: self.mildest_flaw_by_slot[position],
+                found_in: slot.found_in,
+            };
+            slot.doubt = first_seen.doubt(family);
+
+            if let Some(mut variants) = self.conflicts_by_slot.remove(&position) {
+                variants.insert(0, first_seen);
+                store_best_variant(slot, variants, family);
+            }
         }
         self.slots
     }
 }
 
-/// Puts the records that prove nothing into the holes that are left, and in place of torn ones. The doubts stay.
-pub(super) fn add_guesses<'a>(slots: &mut Vec<Slot<'a>>, family: &Family<'a>) {
+/// A compaction works in the order of revisions, so a record goes before the one that replaces it.
+fn survived_compaction(range: &Row, range_end: Revision) -> i64 {
+    let started_compaction = range.marks.least;
+    let finished_compaction = range.marks.finished;
+
+    let range_reaches_compaction = last_txn_before(range_end) >= started_compaction;
+    if range_reaches_compaction { started_compaction } else { finished_compaction }
+}
+
+/// A db has nothing between `slot` and `next_revision`: that was compacted, or never existed.
+fn explain_gap_in_readable_range(
+    slot: &mut HistorySlot<'_>,
+    next_revision: Revision,
+    compact_revision: Option<i64>,
+) {
+    let Some(compact_revision) = compact_revision else { return };
+    let may_be_compacted = last_txn_before(next_revision) <= compact_revision;
+    let next_txn_follows = next_revision.sub <= 0 && next_revision.main - 1 == slot.revision.main;
+
+    if may_be_compacted {
+        slot.gap_compacted_by = slot.gap_compacted_by.min(compact_revision);
+    } else if next_txn_follows && !is_start_of_txn(slot.revision) {
+        slot.gap_compacted_by = NO_GAP;
+    }
+}
+
+fn store_best_variant<'a>(
+    slot: &mut HistorySlot<'a>,
+    mut variants: Vec<RecordVariant<'a>>,
+    family: &Family<'_>,
+) {
+    variants.sort_by_key(|variant| {
+        let flaw_if_suspect = variant.doubt(family).is_some().then_some(variant.flaw);
+        (flaw_if_suspect, Reverse(variant.votes(family)), variant.flaw)
+    });
+    let [best, runner_up, ..] = variants.as_slice() else { return };
+
+    let is_runner_up_intact = runner_up.doubt(family).is_none();
+    let is_tie = is_runner_up_intact && best.votes(family) <= runner_up.votes(family).max(1);
+
+    slot.has_conflicting_copy = is_runner_up_intact;
+    slot.doubt = if is_tie { Some(RecordDoubt::IntactCopiesDiffer) } else { best.doubt(family) };
+    slot.content = SlotContent::FromDb(best.encoded);
+    slot.tombstone = best.tombstone;
+    slot.found_in = best.found_in;
+}
+
+/// Puts the records that prove nothing into the gaps that are left, and in place of damaged ones.
+/// The doubts stay.
+pub(super) fn add_unproven_records<'a>(slots: &mut Vec<HistorySlot<'a>>, family: &Family<'a>) {
     let mut guesses = Vec::new();
-    for (at, one) in family.0.iter().enumerate().filter(|(_, one)| !one.is_forked) {
-        let unproven = one.copy.db.records.iter().filter(|it| it.at().main > one.limit());
-        for record in unproven.clone().filter(|it| it.flaw == Flaw::None) {
-            let Ok(at) = slots.binary_search_by_key(&record.at(), |slot| slot.at) else { continue };
-            let slot = &mut slots[at];
-            if slot.doubt == Some(Doubt::Torn) && slot.message().len() == record.message.len() {
-                slot.body = Body::Stored(record.message);
+
+    for (position, source) in family.copies.iter().enumerate() {
+        if source.has_diverged() {
+            continue;
+        }
+        let db = &source.copy.db;
+        let unproven =
+            db.records.iter().filter(|record| record.at().main > source.last_shared_revision());
+
+        for record in unproven.clone().filter(|record| record.flaw == Flaw::None) {
+            replace_if_damaged(slots, record);
+        }
+
+        for record in unproven.chain(&db.fragments) {
+            let revision = record.at();
+            let fills_gap = revision.main >= FIRST_WRITE_REVISION
+                && compaction_of_gap_at(slots, revision) == NEVER_COMPACTED;
+            if fills_gap {
+                guesses.push(HistorySlot {
+                    tombstone: record.tombstone,
+                    content: SlotContent::FromDb(record.message),
+                    found_in: CopySet::only(position),
+                    doubt: Some(RecordDoubt::Guessed),
+                    ..HistorySlot::boundary(revision, NEVER_COMPACTED)
+                });
             }
         }
-        let found = unproven.chain(&one.copy.db.fragments);
-        let missing = found.filter(|it| it.at().main >= 2 && missing_at(slots, it.at()) == NEVER);
-        guesses.extend(missing.map(|record| Slot {
-            tombstone: record.tombstone,
-            body: Body::Stored(record.message),
-            copies: 1 << at,
-            doubt: Some(Doubt::Guessed),
-            ..Slot::mark(record.at(), NEVER)
-        }));
     }
+
     if !guesses.is_empty() {
         slots.reserve_exact(guesses.len());
         slots.append(&mut guesses);
-        slots.sort_by_key(|slot| slot.at);
-        slots.dedup_by_key(|slot| slot.at);
+        sort_and_dedup(slots);
+    }
+}
+
+fn replace_if_damaged<'a>(slots: &mut [HistorySlot<'a>], replacement: &Held<'a>) {
+    let Some(position) = position_of(slots, replacement.at()) else { return };
+    let slot = &mut slots[position];
+
+    let is_damaged = slot.doubt == Some(RecordDoubt::AllCopiesDamaged);
+    if is_damaged && slot.encoded_record().len() == replacement.message.len() {
+        slot.content = SlotContent::FromDb(replacement.message);
     }
 }

@@ -1,20 +1,24 @@
-//! Builds one state from damaged copies of one history. It does not judge whether that state is the newest; the ledger does.
+//! Builds one db from damaged copies of one history. It does not judge whether the result is the
+//! newest data; the ledger does.
 //!
-//! A record never changes, and only a compaction removes it. An entry is the same in every log that has its index and term.
+//! A record never changes, and only a compaction removes it. An entry is the same in every WAL that
+//! has its index and term.
 //!
 //! | file | question |
 //! | --- | --- |
 //! | `copy` | what can be read of one input? |
-//! | `family` | which inputs have one history, and number their entries alike? |
+//! | `relation`, `family` | which inputs have one history, and the same raft indexes? |
 //! | `chain` | which entries does raft's log matching allow? |
-//! | `history` | which records exist, and what may be missing between them? |
-//! | `outlook`, `anchors`, `effects`, `made`, `fill` | which entry made a revision, and with which records? |
-//! | `cut` | which records does the state at a revision have, and which keys are in doubt? |
+//! | `slot`, `history` | which records exist, and what may be missing between them? |
+//! | `requests`, `prediction`, `anchors` | which entry created a revision? |
+//! | `partial_keys`, `effects`, `transaction`, `fill` | which records did that entry write? |
+//! | `cut` | which records does the db at a revision have, and which keys are unverified? |
 //! | `tables` | which copy has the leases, the users and the members? |
-//! | `plan` | from which revision does the log lead furthest? |
-//! | `build` | the db: the intact leaves of one file stay in place |
+//! | `plan` | from which revision does the WAL lead furthest? |
+//! | `build` | which leaves of one file can stay in place in the new db? |
+//! | `report` | what came from which input, and what is missing? |
 //!
-//! Start at [`Family::join`] in `joined`.
+//! Start at the method `join` in `joined`.
 
 mod anchors;
 mod build;
@@ -26,15 +30,20 @@ mod family;
 mod fill;
 mod history;
 mod joined;
-mod made;
-mod outlook;
+mod partial_keys;
 mod plan;
+mod prediction;
+mod relation;
+mod report;
+mod requests;
 mod slot;
 mod tables;
 #[cfg(test)]
 mod tests;
+mod transaction;
 
 pub(crate) use copy::{Copy, Digest, Files};
 pub(crate) use family::Family;
-pub use joined::Taken;
-pub(crate) use joined::{Joined, Mending};
+pub(crate) use joined::Joined;
+pub(crate) use report::Mending;
+pub use report::Taken;

@@ -1,200 +1,336 @@
-//! Decides where the joined records end and the replay of the joined log begins.
+//! Decides where the joined records end and the replay of the joined WAL begins.
 
-use std::cmp::Reverse;
+use std::{cmp::Reverse, ops::RangeInclusive};
 
 use super::{
-    anchors::{Point, runs},
-    chain::Chain,
-    cut::{Cut, gaps},
-    effects::request,
+    anchors::{RevisionAtIndex, split_and_anchor_wal},
+    chain::JoinedWal,
+    copy::{intact_bucket, started_compaction},
+    cut::{RecordSelection, gaps_up_to},
     family::Family,
-    fill::filled,
-    history::{add_guesses, joined},
-    slot::Slot,
-    tables::{Chosen, Commits, Group},
+    fill::fill_history_from_wal,
+    history::{add_unproven_records, merge_db_records},
+    requests::decode_request,
+    slot::{EMPTY_STORE_REVISION, HistorySlot, last_txn_up_to},
+    tables::{BucketGroup, DbCommits, EMPTY_STORE_INDEX, JoinedBuckets},
 };
 use crate::{
     base::collections::{SharedSort, set_of},
     base::progress::{Interrupted, Progress},
     forensics::salvage::Commit,
-    formats::pb::requestpb::AlarmAction,
+    formats::pb::{requestpb::AlarmAction, wire::EntryRef},
     keyspace::schema::{auth, bucket},
 };
 
 /// Each start that is tried takes a pass over all records.
-const STARTS: usize = 8;
+const MAX_TRIED_STARTS: usize = 8;
 
-/// All that a family has.
-pub(super) struct Stock<'f, 'a> {
-    pub family: &'f Family<'a>,
-    pub chain: Chain<'a>,
-    pub commits: Commits<'f, 'a>,
-    pub slots: Vec<Slot<'a>>,
-    /// Ascending.
-    points: Vec<Point>,
-    /// The highest index and the highest revision in any db.
-    pub top: Point,
-    rough: Vec<i64>,
+/// A db at `replay_start`, to which the entries up to `last_index` are applied.
+pub(super) struct JoinPlan<'a> {
+    pub replay_start: RevisionAtIndex,
+    pub last_index: u64,
+    pub records: RecordSelection<'a>,
+    /// In the order of [`BucketGroup::ALL`].
+    pub bucket_groups: [JoinedBuckets; 3],
+    /// The entries that it needs, and no WAL has.
+    pub missing_indexes: Vec<RangeInclusive<u64>>,
 }
 
-/// A db at `start`, to which the entries up to `end` are applied.
-pub(super) struct Plan<'a> {
-    pub start: Point,
-    pub end: u64,
-    pub cut: Cut<'a>,
-    pub tables: [Chosen; 3],
-    /// The entries that it needs, and no log has.
-    pub lost_entries: Vec<(u64, u64)>,
-}
-
-impl Plan<'_> {
+impl JoinPlan<'_> {
     /// Whether the cluster had these keys and values.
-    pub fn is_whole(&self) -> bool {
-        !self.start.is_guess
-            && self.lost_entries.is_empty()
-            && self.cut.is_whole()
-            && self.tables.iter().all(|it| it.is_whole)
+    pub fn is_complete(&self) -> bool {
+        !self.replay_start.is_guess
+            && self.missing_indexes.is_empty()
+            && self.records.has_all_live_keys()
+            && self.bucket_groups.iter().all(|buckets| buckets.is_complete)
     }
 
-    pub fn is_settled(&self) -> bool {
-        self.is_whole()
-            && self.cut.doubts.is_empty()
-            && !self.tables.iter().any(|it| it.is_disputed)
+    pub fn is_verified(&self) -> bool {
+        self.is_complete()
+            && self.records.keys_by_doubt.is_empty()
+            && !self.bucket_groups.iter().any(|buckets| buckets.copies_differ)
+    }
+
+    pub fn is_verified_with_history(&self) -> bool {
+        self.is_verified() && self.records.has_full_history
     }
 }
 
-impl<'f, 'a> Stock<'f, 'a> {
-    pub fn of(family: &'f Family<'a>, progress: &dyn Progress) -> Result<Self, Interrupted> {
-        let chain = Chain::of(family);
-        let commits = Commits::of(family, &chain);
-        let index = commits.all.iter().map(|(_, it)| it.index).max().unwrap_or_default();
-        let mut points = Vec::from_iter(commits.began_empty.then_some(Point {
-            index: 0,
-            revision: 1,
-            is_guess: false,
-        }));
-        for (_, commit) in &commits.all {
-            points.extend(commit.revision.map(|revision| Point {
-                index: commit.index,
-                revision,
-                is_guess: false,
-            }));
-        }
-        // One of two that contradict each other is damaged, or has lost a write.
-        let fitting = |one: &Point| points.iter().filter(|other| one.fits(**other)).count();
-        let is_best =
-            |one: &&Point| points.iter().all(|it| one.fits(*it) || fitting(it) < fitting(one));
-        let mut points = Vec::from_iter(points.iter().filter(is_best).copied());
-        points.sort_unstable();
-        points.dedup();
-        let marked = commits.all.iter().map(|(_, it)| it.marks.least).fold(0, i64::max);
-        let logged = chain.between(index, u64::MAX).iter().filter_map(request);
-        let compacted =
-            logged.filter_map(|it| Some(it.compaction?.revision)).fold(marked, i64::max);
-        let slots = joined(family, compacted, progress)?;
-        let revision = slots.last().map_or(1, |last| last.at.main + last.at.sub.min(0)).max(marked);
-        let top = Point { index, revision, is_guess: true };
-        Ok(Self { family, chain, commits, slots, points, top, rough: Vec::new() })
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct ReplayRange {
+    last_index: u64,
+    start: RevisionAtIndex,
+}
+
+/// All that the copies of a family have together.
+pub(super) struct MergedCopies<'f, 'a> {
+    pub family: &'f Family<'a>,
+    pub wal: JoinedWal<'a>,
+    pub db_commits: DbCommits<'f, 'a>,
+    slots: Vec<HistorySlot<'a>>,
+    /// Ascending.
+    known_positions: Vec<RevisionAtIndex>,
+    /// The index and the revision can come from different dbs.
+    highest_in_dbs: RevisionAtIndex,
+    revisions_with_inexact_deletions: Vec<i64>,
+}
+
+impl<'f, 'a> MergedCopies<'f, 'a> {
+    pub fn new(family: &'f Family<'a>, progress: &dyn Progress) -> Result<Self, Interrupted> {
+        let wal = JoinedWal::new(family);
+        let db_commits = DbCommits::collect(family, &wal);
+        let known_positions = drop_contradicted_positions(&db_positions(&db_commits));
+        let applied_index = db_commits.iter().map(|commit| commit.index).max().unwrap_or_default();
+
+        let db_compact_revision = db_commits.iter().map(started_compaction).fold(0, i64::max);
+        let max_compact_revision = wal
+            .entries_between(applied_index, u64::MAX)
+            .iter()
+            .filter_map(|entry| Some(decode_request(entry)?.compaction?.revision))
+            .fold(db_compact_revision, i64::max);
+        let slots = merge_db_records(family, max_compact_revision, progress)?;
+
+        let last_revision =
+            slots.last().map_or(EMPTY_STORE_REVISION, |last| last_txn_up_to(last.revision));
+        let highest_in_dbs = RevisionAtIndex {
+            index: applied_index,
+            revision: last_revision.max(db_compact_revision),
+            is_guess: true,
+        };
+
+        Ok(Self {
+            family,
+            wal,
+            db_commits,
+            slots,
+            known_positions,
+            highest_in_dbs,
+            revisions_with_inexact_deletions: Vec::new(),
+        })
     }
 
-    /// Whether two members have each record of `plan`, and none differs, so that the log has nothing to add.
-    pub fn is_confirmed(&self, plan: &Plan<'_>) -> bool {
-        let is_sure = |slot: &Slot<'_>| !slot.is_contested && self.family.votes(slot.copies) > 1;
-        plan.is_settled()
-            && plan.cut.has_history
-            && plan.cut.kept.iter().all(|at| is_sure(&self.slots[*at]))
+    pub fn selected_slots(&self, plan: &JoinPlan<'_>) -> impl Iterator<Item = &HistorySlot<'a>> {
+        plan.records.slot_positions.iter().map(|position| &self.slots[*position])
     }
 
-    /// Adds what the log proves, and then what is only likely.
-    pub fn fill(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
-        let runs = runs(&self.chain, &self.slots, &self.points, self.refusing());
-        let found = filled(self.family, &self.slots, &runs, (&self.points, self.top), progress)?;
-        (self.slots, self.rough) = (found.slots, found.rough);
-        self.points.extend(found.points);
-        self.points.sort_unstable();
-        self.points.dedup();
-        add_guesses(&mut self.slots, self.family);
+    /// If so, the WAL has nothing to add to the records of `plan`.
+    pub fn is_confirmed_by_two_members(&self, plan: &JoinPlan<'_>) -> bool {
+        let is_confirmed = |slot: &HistorySlot<'_>| {
+            !slot.has_conflicting_copy && self.family.count_distinct_members(slot.found_in) > 1
+        };
+        plan.is_verified_with_history() && self.selected_slots(plan).all(is_confirmed)
+    }
+
+    /// Adds what the WAL proves, and then what is only likely.
+    pub fn fill_gaps(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
+        let wal_parts = split_and_anchor_wal(
+            &self.wal,
+            &self.slots,
+            &self.known_positions,
+            self.first_refusable_index(),
+        );
+        let filled = fill_history_from_wal(
+            self.family,
+            &self.slots,
+            &wal_parts,
+            &self.known_positions,
+            self.highest_in_dbs,
+            progress,
+        )?;
+
+        self.slots = filled.slots;
+        self.revisions_with_inexact_deletions = filled.revisions_with_inexact_deletions;
+        self.known_positions.extend(filled.reached_positions);
+        self.known_positions.sort_unstable();
+        self.known_positions.dedup();
+
+        add_unproven_records(&mut self.slots, self.family);
         Ok(())
     }
 
     /// The first entry that servers may have refused, because of authentication or an alarm.
-    fn refusing(&self) -> u64 {
-        let refuses = |commit: &Commit| {
-            let [settings, alarms] = [bucket::AUTH, bucket::ALARM]
-                .map(|it| commit.table(it).filter(|it| it.gaps.is_empty()));
-            let is_on =
-                settings?.records.get(auth::ENABLED.as_bytes()).is_some_and(|it| *it == [1]);
-            Some(is_on || !alarms?.records.is_empty())
+    fn first_refusable_index(&self) -> u64 {
+        let mut restricted_indexes = Vec::new();
+        let mut unrestricted_indexes = Vec::new();
+        for commit in self.db_commits.iter() {
+            match has_auth_or_alarm(commit) {
+                Some(true) => restricted_indexes.push(commit.index),
+                Some(false) => unrestricted_indexes.push(commit.index),
+                None => {}
+            }
+        }
+        if self.db_commits.cluster_began_empty {
+            unrestricted_indexes.push(EMPTY_STORE_INDEX);
+        }
+        if let Some(entry) = self.wal.entries.iter().find(|entry| switches_auth_or_alarm(entry)) {
+            restricted_indexes.push(entry.index);
+        }
+
+        let Some(first_restricted) = restricted_indexes.into_iter().min() else {
+            let is_nothing_known = unrestricted_indexes.is_empty();
+            return if is_nothing_known { 0 } else { u64::MAX };
         };
-        let states = self.commits.all.iter().filter_map(|(_, it)| Some((it.index, refuses(it)?)));
-        let states = Vec::from_iter(states.chain(self.commits.began_empty.then_some((0, false))));
-        let switch = self.chain.entries.iter().find(|entry| {
-            request(entry).is_some_and(|it| {
-                it.auth_enable.is_some()
-                    || it.auth_disable.is_some()
-                    || it.alarm.is_some_and(|it| it.action != AlarmAction::Get as i32)
-            })
-        });
-        let signs = states.iter().filter(|(_, refuses)| *refuses).map(|(index, _)| *index);
-        let Some(first) = signs.chain(switch.map(|entry| entry.index)).min() else {
-            return if states.is_empty() { 0 } else { u64::MAX };
-        };
-        let calm = states.iter().map(|(index, _)| *index).filter(|index| *index < first).max();
-        calm.map_or(0, |calm| self.chain.reach(calm).min(first))
+
+        let last_unrestricted =
+            unrestricted_indexes.into_iter().filter(|index| *index < first_restricted).max();
+        match last_unrestricted {
+            Some(index) => self.wal.last_index_reachable_from(index).min(first_restricted),
+            None => 0,
+        }
     }
 
     /// The plan that has the most, whatever it lacks.
-    pub fn newest(&self) -> Plan<'a> {
-        let top = self.top;
-        let reaching =
-            self.points.iter().filter(|it| it.revision >= top.revision && it.index >= top.index);
-        let start = reaching.min_by_key(|it| it.is_guess).copied().unwrap_or_else(|| {
-            // Each later revision took an entry.
-            let last = self.points.last().copied().unwrap_or(top);
-            let revision = top.revision.max(last.revision);
-            let index = last.index.saturating_add(revision.abs_diff(last.revision)).max(top.index);
-            Point { index, revision, is_guess: true }
+    pub fn newest_plan(&self) -> JoinPlan<'a> {
+        let after_all_dbs =
+            self.known_positions.iter().filter(|known| known.has_reached(self.highest_in_dbs));
+        let preferably_proven = after_all_dbs.min_by_key(|known| known.is_guess).copied();
+        let start = preferably_proven.unwrap_or_else(|| self.guess_position_after_all_dbs());
+
+        let last_wal_index = self.wal.entries.last().map_or(0, |last| last.index);
+        self.plan_replay(ReplayRange { start, last_index: last_wal_index.max(start.index) })
+    }
+
+    fn guess_position_after_all_dbs(&self) -> RevisionAtIndex {
+        let last_known = self.known_positions.last().copied().unwrap_or(self.highest_in_dbs);
+        let revision = self.highest_in_dbs.revision.max(last_known.revision);
+
+        // Each later revision took an entry.
+        let min_later_entries = revision.abs_diff(last_known.revision);
+        let index =
+            last_known.index.saturating_add(min_later_entries).max(self.highest_in_dbs.index);
+        RevisionAtIndex { index, revision, is_guess: true }
+    }
+
+    /// Those that reach furthest come first.
+    pub fn complete_plans(&self) -> Vec<JoinPlan<'a>> {
+        let mut ranges = Vec::new();
+        for &start in self.known_positions.iter().filter(|known| !known.is_guess) {
+            if self.are_all_gaps_compacted_at(start.revision) {
+                let last_index = self.wal.last_index_reachable_from(start.index);
+                ranges.push(ReplayRange { last_index, start });
+            }
+        }
+        ranges.shared_sort_by_key(|range| Reverse(*range));
+
+        let mut plans = Vec::new();
+        for (rank, range) in ranges.into_iter().enumerate() {
+            if rank < MAX_TRIED_STARTS || range.start.index == EMPTY_STORE_INDEX {
+                let plan = self.plan_replay(range);
+                if plan.is_complete() {
+                    plans.push(plan);
+                }
+            }
+        }
+        plans
+    }
+
+    fn are_all_gaps_compacted_at(&self, revision: i64) -> bool {
+        gaps_up_to(&self.slots, revision).all(|gap| gap.compacted_by <= revision)
+    }
+
+    pub fn select_records_at(
+        &self,
+        position: RevisionAtIndex,
+        min_compact_revision: i64,
+        bucket_groups: &[JoinedBuckets; 3],
+    ) -> RecordSelection<'a> {
+        let [leases, ..] = bucket_groups;
+        let are_leases_known = leases.is_complete
+            && !leases.copies_differ
+            && self.wal.last_index_reachable_from(leases.applied_index) >= position.index;
+        let stored_leases = leases.buckets.get(bucket::LEASE.as_bytes());
+
+        let later_entries = self.wal.entries_between(leases.applied_index, position.index).iter();
+        let granted_later =
+            set_of(later_entries.filter_map(|entry| Some(decode_request(entry)?.lease_grant?.id)));
+
+        let is_lease_revoked = |id: i64| {
+            are_leases_known
+                && !granted_later.contains(&id)
+                && stored_leases
+                    .is_some_and(|stored| !stored.contains_key(id.to_be_bytes().as_slice()))
+        };
+        RecordSelection::at_revision(
+            &self.slots,
+            position.revision,
+            min_compact_revision,
+            &is_lease_revoked,
+        )
+    }
+
+    fn plan_replay(&self, range: ReplayRange) -> JoinPlan<'a> {
+        let ReplayRange { start, last_index } = range;
+        let bucket_groups = BucketGroup::ALL
+            .map(|group| self.db_commits.choose_buckets(group, start.index, &self.wal));
+
+        let min_compact_revision = self
+            .db_commits
+            .up_to_index(start.index)
+            .map(|commit| started_compaction(commit).min(start.revision))
+            .fold(0, i64::max);
+        let mut records = self.select_records_at(start, min_compact_revision, &bucket_groups);
+        let is_in_history =
+            |&revision: &i64| revision > records.compact_revision && revision <= start.revision;
+        if self.revisions_with_inexact_deletions.iter().any(is_in_history) {
+            records.has_full_history = false;
+        }
+
+        let oldest_applied_index = bucket_groups
+            .iter()
+            .filter(|buckets| buckets.is_complete)
+            .map(|buckets| buckets.applied_index)
+            .fold(start.index, u64::min);
+        let missing_indexes = self.wal.missing_indexes(oldest_applied_index, last_index).collect();
+
+        JoinPlan { replay_start: start, last_index, records, bucket_groups, missing_indexes }
+    }
+}
+
+fn db_positions(db_commits: &DbCommits<'_, '_>) -> Vec<RevisionAtIndex> {
+    let mut positions = Vec::new();
+    if db_commits.cluster_began_empty {
+        positions.push(RevisionAtIndex {
+            index: EMPTY_STORE_INDEX,
+            revision: EMPTY_STORE_REVISION,
+            is_guess: false,
         });
-        self.plan(start, self.chain.entries.last().map_or(0, |last| last.index).max(start.index))
     }
 
-    /// The whole plans, those that reach furthest first.
-    pub fn whole(&self) -> impl Iterator<Item = Plan<'a>> {
-        let sure = self.points.iter().filter(|it| !it.is_guess);
-        let mut starts = Vec::from_iter(sure.map(|it| (self.chain.reach(it.index), *it)));
-        starts.shared_sort_by_key(|start| Reverse(*start));
-        let has_no_hole = |(_, it): &(u64, Point)| {
-            gaps(&self.slots, it.revision).all(|(_, by)| by <= it.revision)
-        };
-        let starts = starts.into_iter().filter(has_no_hole).enumerate();
-        let tried = starts.filter(|(number, (_, start))| *number < STARTS || start.index == 0);
-        tried.map(|(_, (end, start))| self.plan(start, end)).filter(Plan::is_whole)
+    for commit in db_commits.iter() {
+        if let Some(revision) = commit.revision {
+            positions.push(RevisionAtIndex { index: commit.index, revision, is_guess: false });
+        }
     }
+    positions
+}
 
-    /// The keys at `start`, compacted at least to `mark`.
-    pub fn cut(&self, start: Point, mark: i64, [leases, ..]: &[Chosen; 3]) -> Cut<'a> {
-        let is_known =
-            leases.is_whole && !leases.is_disputed && self.chain.reach(leases.index) >= start.index;
-        let stored = leases.buckets.get(bucket::LEASE.as_bytes()).filter(|_| is_known);
-        let since = self.chain.between(leases.index, start.index).iter().filter_map(request);
-        let granted = set_of(since.filter_map(|it| Some(it.lease_grant?.id)));
-        let is_revoked = |id: i64| {
-            !granted.contains(&id)
-                && stored.is_some_and(|it| !it.contains_key(id.to_be_bytes().as_slice()))
-        };
-        Cut::at(&self.slots, start.revision, mark, &is_revoked)
-    }
+/// One of two dbs that contradict each other is damaged, or has lost a write.
+fn drop_contradicted_positions(positions: &[RevisionAtIndex]) -> Vec<RevisionAtIndex> {
+    let count_supporters = |position: &RevisionAtIndex| {
+        positions.iter().filter(|other| position.is_consistent_with(**other)).count()
+    };
+    let wins_every_conflict = |position: &RevisionAtIndex| {
+        let mut conflicting =
+            positions.iter().filter(|other| !position.is_consistent_with(**other));
+        conflicting.all(|other| count_supporters(other) < count_supporters(position))
+    };
 
-    fn plan(&self, start: Point, end: u64) -> Plan<'a> {
-        let earlier = self.commits.all.iter().filter(|(_, it)| it.index <= start.index);
-        let mark = earlier.map(|(_, it)| it.marks.least.min(start.revision)).fold(0, i64::max);
-        let tables = Group::ALL.map(|group| self.commits.choose(group, start.index, &self.chain));
-        let mut cut = self.cut(start, mark, &tables);
-        cut.has_history &=
-            self.rough.iter().all(|main| *main <= cut.compacted || *main > start.revision);
+    let mut kept = Vec::from_iter(positions.iter().copied().filter(wins_every_conflict));
+    kept.sort_unstable();
+    kept.dedup();
+    kept
+}
 
-        let first =
-            tables.iter().filter(|it| it.is_whole).map(|it| it.index).fold(start.index, u64::min);
-        Plan { start, end, cut, tables, lost_entries: self.chain.holes(first, end).collect() }
-    }
+/// Returns `None` if damage hides the answer.
+fn has_auth_or_alarm(commit: &Commit) -> Option<bool> {
+    let enabled_flag = intact_bucket(commit, bucket::AUTH)?.get(auth::ENABLED.as_bytes());
+    let is_auth_enabled = enabled_flag.is_some_and(|flag| *flag == [1]);
+    Some(is_auth_enabled || !intact_bucket(commit, bucket::ALARM)?.is_empty())
+}
+
+fn switches_auth_or_alarm(entry: &EntryRef<'_>) -> bool {
+    let Some(request) = decode_request(entry) else { return false };
+    request.auth_enable.is_some()
+        || request.auth_disable.is_some()
+        || request.alarm.is_some_and(|alarm| alarm.action != AlarmAction::Get as i32)
 }

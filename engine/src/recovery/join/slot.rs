@@ -1,122 +1,169 @@
-//! A record of the joined history, and what may be missing after it.
+//! A record of the joined history, and the gap of missing records that may follow it.
 
 use std::borrow::Cow;
 
+use super::family::CopySet;
+pub(super) use crate::forensics::salvage::before as start_of_txn;
 use crate::{formats::pb::wire::KeyValueRef, keyspace::schema::Revision};
 
-/// As [`Slot::after`]: nothing is missing.
-pub(super) const DENSE: i64 = 0;
-/// No compaction is known to have removed it.
-pub(super) const NEVER: i64 = i64::MAX;
+pub(super) const EMPTY_STORE_REVISION: i64 = 1;
+pub(super) const FIRST_WRITE_REVISION: i64 = 2;
+
+/// As [`HistorySlot::gap_compacted_by`]: nothing is missing.
+pub(super) const NO_GAP: i64 = 0;
+/// No compaction is known to have removed the record, or the records of the gap.
+pub(super) const NEVER_COMPACTED: i64 = i64::MAX;
 
 #[derive(Clone, Debug)]
-pub(super) enum Body<'a> {
-    /// No record: it only divides what may be missing.
-    Mark,
-    Stored(&'a [u8]),
-    Logged(Box<KeyValueRef<'a>>),
+pub(super) enum SlotContent<'a> {
+    /// No record: the slot only divides two gaps.
+    Boundary,
+    FromDb(&'a [u8]),
+    FromWal(Box<KeyValueRef<'a>>),
 }
 
-/// Why a record, or the key that has it last, may be wrong.
+/// Why a record, or the key that has it last, may be wrong. A later variant is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Doubt {
-    /// The log proves its value, but the key's earlier records are gone.
-    Version,
-    /// Intact copies differ.
-    Disputed,
-    /// Every copy shows damage.
-    Torn,
+pub(super) enum RecordDoubt {
+    /// The WAL proves its value, but the key's earlier records are gone.
+    UnprovenVersion,
+    IntactCopiesDiffer,
+    AllCopiesDamaged,
     /// Only a file whose checksum fails has it.
-    Discredited,
-    /// The log cannot have written it.
-    Contradicted,
+    ChecksumFailed,
+    ContradictsWal,
     /// It is the likeliest, but not proven.
     Guessed,
     /// A later record of its key may be missing.
-    Outdated,
+    MaybeOutdated,
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Slot<'a> {
-    pub at: Revision,
+pub(super) struct HistorySlot<'a> {
+    pub revision: Revision,
     pub tombstone: bool,
-    pub body: Body<'a>,
+    pub content: SlotContent<'a>,
     /// A compaction to this revision removes every record that is missing before the next slot.
-    pub after: i64,
+    pub gap_compacted_by: i64,
     /// Up to this revision, no later record of its key is missing.
-    pub alive_at: i64,
-    /// A compaction to this revision removes it.
-    pub dead_by: i64,
-    /// The copies that have it.
-    pub copies: u64,
-    pub doubt: Option<Doubt>,
-    /// Whether another intact copy differs.
-    pub is_contested: bool,
+    pub key_complete_until: i64,
+    /// A compaction to this revision removes the record.
+    pub compacted_by: i64,
+    pub found_in: CopySet,
+    pub doubt: Option<RecordDoubt>,
+    /// Whether another intact copy differs, even if that was outvoted.
+    pub has_conflicting_copy: bool,
 }
 
-impl<'a> Slot<'a> {
-    pub fn mark(at: Revision, after: i64) -> Self {
+impl<'a> HistorySlot<'a> {
+    pub fn boundary(revision: Revision, gap_compacted_by: i64) -> Self {
         Self {
-            at,
+            revision,
             tombstone: false,
-            body: Body::Mark,
-            after,
-            alive_at: at.main,
-            dead_by: NEVER,
-            copies: 0,
+            content: SlotContent::Boundary,
+            gap_compacted_by,
+            key_complete_until: revision.main,
+            compacted_by: NEVER_COMPACTED,
+            found_in: CopySet::EMPTY,
             doubt: None,
-            is_contested: false,
+            has_conflicting_copy: false,
         }
     }
 
     pub fn is_record(&self) -> bool {
-        !matches!(self.body, Body::Mark)
+        !matches!(self.content, SlotContent::Boundary)
     }
 
-    /// Returns `None` for a mark.
-    pub fn kv(&self) -> Option<KeyValueRef<'a>> {
-        match &self.body {
-            Body::Mark => None,
-            Body::Stored(message) => KeyValueRef::decode(message).ok(),
-            Body::Logged(kv) => Some(**kv),
+    pub fn is_in_any_db(&self) -> bool {
+        self.found_in != CopySet::EMPTY
+    }
+
+    pub fn is_followed_by_gap(&self) -> bool {
+        self.gap_compacted_by != NO_GAP
+    }
+
+    pub fn clone_without_gap(&self) -> Self {
+        Self { gap_compacted_by: NO_GAP, ..self.clone() }
+    }
+
+    pub fn key_value(&self) -> Option<KeyValueRef<'a>> {
+        match &self.content {
+            SlotContent::Boundary => None,
+            SlotContent::FromDb(encoded) => KeyValueRef::decode(encoded).ok(),
+            SlotContent::FromWal(kv) => Some(**kv),
         }
     }
 
-    pub fn message(&self) -> Cow<'a, [u8]> {
-        match &self.body {
-            Body::Mark => Cow::default(),
-            Body::Stored(message) => Cow::Borrowed(message),
-            Body::Logged(kv) => Cow::Owned(kv.encode()),
+    pub fn encoded_record(&self) -> Cow<'a, [u8]> {
+        match &self.content {
+            SlotContent::Boundary => Cow::default(),
+            SlotContent::FromDb(encoded) => Cow::Borrowed(encoded),
+            SlotContent::FromWal(kv) => Cow::Owned(kv.encode()),
         }
     }
 
-    /// Whether the log may overrule it.
-    pub fn is_shaky(&self) -> bool {
-        self.doubt.is_some() || self.is_contested
+    /// The WAL may overrule such a record.
+    pub fn is_suspect(&self) -> bool {
+        self.doubt.is_some() || self.has_conflicting_copy
+    }
+
+    /// Whether its key was written at its revision, even if the value or version may be wrong.
+    pub fn is_write_certain(&self) -> bool {
+        self.doubt <= Some(RecordDoubt::AllCopiesDamaged)
     }
 }
 
-/// The highest transaction that can have a record before `at`.
-pub(super) fn last_before(at: Revision) -> i64 {
-    at.main - i64::from(at.sub <= 0)
+pub(super) fn is_start_of_txn(revision: Revision) -> bool {
+    revision.sub < 0
 }
 
-/// Whether the numbers leave no room between the two.
-pub(super) fn are_adjacent(one: Revision, next: Revision) -> bool {
-    (one.main, one.sub + 1) == (next.main, next.sub)
+/// The highest transaction that can have a record before `revision`.
+pub(super) fn last_txn_before(revision: Revision) -> i64 {
+    if revision.sub <= 0 { revision.main - 1 } else { revision.main }
 }
 
-/// The slots of the transactions after `after`, up to `to`.
-pub(super) fn within<'s, 'a>(slots: &'s [Slot<'a>], after: i64, to: i64) -> &'s [Slot<'a>] {
-    let count = |main: i64| slots.partition_point(|slot| slot.at.main <= main);
-    slots.get(count(after)..count(to)).unwrap_or_default()
+/// The highest transaction that can have a record at or before `revision`.
+pub(super) fn last_txn_up_to(revision: Revision) -> i64 {
+    if is_start_of_txn(revision) { revision.main - 1 } else { revision.main }
 }
 
-/// [`Slot::after`] for a slot at `at`.
-pub(super) fn missing_at(slots: &[Slot<'_>], at: Revision) -> i64 {
-    let (earlier, later) = slots.split_at(slots.partition_point(|slot| slot.at <= at));
-    match later.first() {
-        Some(next) if at.sub < 0 && are_adjacent(at, next.at) => DENSE,
-        _ => earlier.last().map_or(NEVER, |slot| slot.after),
+pub(super) fn are_adjacent(revision: Revision, next: Revision) -> bool {
+    revision.main == next.main && revision.sub + 1 == next.sub
+}
+
+pub(super) fn slots_between<'s, 'a>(
+    slots: &'s [HistorySlot<'a>],
+    after_revision: i64,
+    last_revision: i64,
+) -> &'s [HistorySlot<'a>] {
+    let count_up_to = |main: i64| slots.partition_point(|slot| slot.revision.main <= main);
+    slots.get(count_up_to(after_revision)..count_up_to(last_revision)).unwrap_or_default()
+}
+
+pub(super) fn slots_of_txn<'s, 'a>(
+    slots: &'s [HistorySlot<'a>],
+    revision: i64,
+) -> &'s [HistorySlot<'a>] {
+    slots_between(slots, revision - 1, revision)
+}
+
+pub(super) fn position_of(slots: &[HistorySlot<'_>], revision: Revision) -> Option<usize> {
+    slots.binary_search_by_key(&revision, |slot| slot.revision).ok()
+}
+
+/// Keeps the first slot of each revision.
+pub(super) fn sort_and_dedup(slots: &mut Vec<HistorySlot<'_>>) {
+    slots.sort_by_key(|slot| slot.revision);
+    slots.dedup_by_key(|slot| slot.revision);
+}
+
+/// What [`HistorySlot::gap_compacted_by`] would be for a slot at `revision`.
+pub(super) fn compaction_of_gap_at(slots: &[HistorySlot<'_>], revision: Revision) -> i64 {
+    let (earlier, later) = slots.split_at(slots.partition_point(|slot| slot.revision <= revision));
+
+    let is_next_adjacent = later.first().is_some_and(|next| are_adjacent(revision, next.revision));
+    if is_start_of_txn(revision) && is_next_adjacent {
+        return NO_GAP;
     }
+    earlier.last().map_or(NEVER_COMPACTED, |slot| slot.gap_compacted_by)
 }

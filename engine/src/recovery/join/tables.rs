@@ -1,10 +1,15 @@
-//! Chooses the copies of the buckets other than `key`. Each group of them can come from another raft index.
+//! Chooses the copies of the buckets other than `key`. Each group of them can come from another
+//! raft index.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use prost::Message as _;
 
-use super::{chain::Chain, family::Family};
+use super::{
+    chain::JoinedWal,
+    family::{CopySet, Family},
+    relation::count_differing_bytes,
+};
 use crate::{
     base::collections::{SharedSort, set_of},
     forensics::salvage::{Commit, Table},
@@ -13,15 +18,18 @@ use crate::{
     keyspace::schema::{auth, bucket},
 };
 
+pub(super) const EMPTY_STORE_INDEX: u64 = 0;
+const INITIAL_AUTH_REVISION: u64 = 1;
+
 /// Buckets that change together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Group {
+pub(super) enum BucketGroup {
     Leases,
     Users,
     Members,
 }
 
-impl Group {
+impl BucketGroup {
     pub const ALL: [Self; 3] = [Self::Leases, Self::Users, Self::Members];
 
     pub fn name(self) -> &'static str {
@@ -32,7 +40,7 @@ impl Group {
         }
     }
 
-    fn buckets(self) -> &'static [&'static str] {
+    fn bucket_names(self) -> &'static [&'static str] {
         match self {
             // An alarm refuses a grant.
             Self::Leases => &[bucket::ALARM, bucket::LEASE],
@@ -43,173 +51,302 @@ impl Group {
         }
     }
 
-    /// The group that `entry` can change, or `None` if it is only about keys.
-    pub fn of(entry: &Decoded) -> Option<Self> {
-        let Decoded::Request(it) = entry else { return Some(Self::Members) };
-        let on_keys =
-            it.put.is_some() || it.delete_range.is_some() || it.txn.is_some() || it.range.is_some();
-        let on_leases =
-            it.lease_grant.is_some() || it.lease_revoke.is_some() || it.lease_checkpoint.is_some();
-        let on_cluster = it.cluster_version_set.is_some()
-            || it.cluster_member_attr_set.is_some()
-            || it.downgrade_info_set.is_some();
-        match () {
-            () if on_keys => None,
-            () if on_leases || it.alarm.is_some() => Some(Self::Leases),
-            () if on_cluster || it.compaction.is_some() => Some(Self::Members),
-            () => Some(Self::Users),
+    /// Returns `None` if `entry` is only about keys.
+    pub fn changed_by(entry: &Decoded) -> Option<Self> {
+        let Decoded::Request(request) = entry else { return Some(Self::Members) };
+        let is_about_keys = request.put.is_some()
+            || request.delete_range.is_some()
+            || request.txn.is_some()
+            || request.range.is_some();
+        let is_about_leases = request.lease_grant.is_some()
+            || request.lease_revoke.is_some()
+            || request.lease_checkpoint.is_some();
+        let is_about_cluster = request.cluster_version_set.is_some()
+            || request.cluster_member_attr_set.is_some()
+            || request.downgrade_info_set.is_some();
+
+        if is_about_keys {
+            None
+        } else if is_about_leases || request.alarm.is_some() {
+            Some(Self::Leases)
+        } else if is_about_cluster || request.compaction.is_some() {
+            Some(Self::Members)
+        } else {
+            Some(Self::Users)
         }
     }
 }
 
-/// The buckets of a group after the entry `index`.
-pub(super) struct Chosen {
-    pub group: Group,
-    pub index: u64,
-    pub buckets: BTreeMap<Vec<u8>, Records>,
-    /// The copies that gave them.
-    pub copies: u64,
-    pub is_whole: bool,
-    pub is_disputed: bool,
+struct SourcedCommit<'a> {
+    source_copy: usize,
+    commit: &'a Commit,
 }
 
-/// The commits of a family, each with the bit of its copy.
-pub(super) struct Commits<'f, 'a> {
+/// The bbolt commits in all dbs that share the raft log of a family.
+pub(super) struct DbCommits<'f, 'a> {
     family: &'f Family<'a>,
-    pub all: Vec<(u64, &'a Commit)>,
-    pub began_empty: bool,
+    commits: Vec<SourcedCommit<'a>>,
+    pub cluster_began_empty: bool,
 }
 
-impl<'f, 'a> Commits<'f, 'a> {
-    pub fn of(family: &'f Family<'a>, chain: &Chain<'a>) -> Self {
-        let is_logged = |commit: &Commit| {
-            let near = chain.between(commit.index - 1, commit.index.saturating_add(1));
-            near.first().is_some_and(|entry| commit.term.is_none_or(|term| term == entry.term))
-        };
-        let all =
-            family.tied().flat_map(|(bit, copy)| copy.db.commits.iter().map(move |it| (bit, it)));
-        // Without a restore, every root belongs to this history.
-        let began_empty = family.tied().any(|(_, copy)| copy.began_empty);
-        let all =
-            all.filter(|(_, commit)| !commit.is_free || began_empty || is_logged(commit)).collect();
-        Self { family, all, began_empty }
-    }
+impl<'f, 'a> DbCommits<'f, 'a> {
+    pub fn collect(family: &'f Family<'a>, wal: &JoinedWal<'a>) -> Self {
+        let cluster_began_empty =
+            family.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
 
-    /// The newest intact copy of `group` up to the entry `to`, or else what is left of the newest.
-    pub fn choose(&self, group: Group, to: u64, chain: &Chain<'_>) -> Chosen {
-        let indexes = set_of(self.all.iter().map(|(_, it)| it.index).filter(|it| *it <= to));
-        let newest = indexes.last().copied().unwrap_or_default();
-        let mut found = Vec::new();
-        for index in indexes.into_iter().rev().chain([0]) {
-            let chosen = self.at(group, index);
-            if chosen.is_whole && !chosen.is_disputed && chain.reach(index) >= newest {
-                return chosen;
-            }
-            found.push(chosen);
-        }
-        let best =
-            found.into_iter().find(|it| it.is_whole && (it.index > 0 || chain.reach(0) >= newest));
-        best.unwrap_or_else(|| self.at(group, newest))
-    }
-
-    fn at(&self, group: Group, index: u64) -> Chosen {
-        let mut chosen = Chosen {
-            group,
-            index,
-            buckets: BTreeMap::new(),
-            copies: 0,
-            is_whole: true,
-            is_disputed: false,
-        };
-        let commits = Vec::from_iter(self.all.iter().filter(|(_, it)| it.index == index));
-        // etcd 3.4 changes its leases without a new index.
-        let may_lag = group == Group::Leases && commits.iter().all(|(_, it)| it.term.is_none());
-        for name in group.buckets() {
-            let tables =
-                commits.iter().filter_map(|(bit, commit)| Some((*bit, commit.table(name)?)));
-            let records = self.decide(name, &Vec::from_iter(tables), may_lag, &mut chosen);
-            chosen.buckets.insert(name.as_bytes().to_vec(), records);
-        }
-        if group == Group::Members {
-            // The buckets of a later release or another program.
-            let tables = commits.iter().take(1).flat_map(|(_, commit)| &commit.tables);
-            for (name, table) in
-                tables.filter(|(name, _)| bucket::ALL.iter().all(|it| it.as_bytes() != *name))
-            {
-                chosen.is_whole &= table.gaps.is_empty();
-                chosen.buckets.insert(name.clone(), table.records.clone());
+        let mut commits = Vec::new();
+        for (source_copy, copy) in family.copies_sharing_raft_log().enumerate() {
+            for commit in &copy.db.commits {
+                let may_predate_restore = commit.is_free && !cluster_began_empty;
+                if !may_predate_restore || has_matching_wal_entry(commit, wal) {
+                    commits.push(SourcedCommit { source_copy, commit });
+                }
             }
         }
-        if index == 0 {
-            chosen.is_whole = self.began_empty;
-            let first = (auth::REVISION.into(), 1_u64.to_be_bytes().into());
-            chosen.buckets.entry(bucket::AUTH.into()).and_modify(|records| records.extend([first]));
-        }
-        chosen
+        Self { family, commits, cluster_began_empty }
     }
 
-    fn decide(
+    pub fn iter(&self) -> impl Iterator<Item = &'a Commit> {
+        self.commits.iter().map(|sourced| sourced.commit)
+    }
+
+    pub fn up_to_index(&self, max_index: u64) -> impl Iterator<Item = &'a Commit> {
+        self.iter().filter(move |commit| commit.index <= max_index)
+    }
+
+    /// The newest intact copy of `group`, or else what is left of the newest.
+    pub fn choose_buckets(
         &self,
-        name: &str,
-        tables: &[(u64, &Table)],
-        may_lag: bool,
-        chosen: &mut Chosen,
-    ) -> Records {
-        let mut variants: Vec<(u64, &Records)> = Vec::new();
-        for (bit, table) in tables.iter().filter(|(_, table)| table.gaps.is_empty()) {
-            // The older commit of a file has no vote of its own.
-            let is_new = variants.iter().all(|(copies, _)| copies & bit == 0);
-            match variants.iter_mut().find(|(_, known)| agree(name, known, &table.records, may_lag))
-            {
-                Some((copies, _)) => *copies |= bit,
-                None => variants.extend(is_new.then_some((*bit, &table.records))),
+        group: BucketGroup,
+        max_index: u64,
+        wal: &JoinedWal<'_>,
+    ) -> JoinedBuckets {
+        let indexes = set_of(self.up_to_index(max_index).map(|commit| commit.index));
+        let newest_index = indexes.last().copied().unwrap_or_default();
+        let can_catch_up_from = |index| wal.last_index_reachable_from(index) >= newest_index;
+
+        let mut fallback = None;
+        for index in indexes.into_iter().rev().chain([EMPTY_STORE_INDEX]) {
+            let buckets = self.join_buckets_at(group, index);
+            if !buckets.is_complete {
+                continue;
+            }
+            if !buckets.copies_differ && can_catch_up_from(index) {
+                return buckets;
+            }
+            if fallback.is_none() && (index != EMPTY_STORE_INDEX || can_catch_up_from(index)) {
+                fallback = Some(buckets);
             }
         }
-        variants.retain(|(copies, _)| !self.family.is_discredited(*copies));
-        variants.shared_sort_by_key(|(copies, _)| Reverse(self.family.votes(*copies)));
-        if let [(copies, records), others @ ..] = variants.as_slice() {
-            let is_rival = |(other, _): &(u64, _)| {
-                self.family.votes(*other).max(1) >= self.family.votes(*copies)
+
+        fallback.unwrap_or_else(|| self.join_buckets_at(group, newest_index))
+    }
+
+    fn join_buckets_at(&self, group: BucketGroup, applied_index: u64) -> JoinedBuckets {
+        let commits = Vec::from_iter(
+            self.commits.iter().filter(|sourced| sourced.commit.index == applied_index),
+        );
+        let is_etcd_3_4 = commits.iter().all(|sourced| sourced.commit.term.is_none());
+        // etcd 3.4 changes its leases without a new index.
+        let allow_different_keys = group == BucketGroup::Leases && is_etcd_3_4;
+
+        let mut joined = JoinedBuckets::empty(group, applied_index);
+        for name in group.bucket_names() {
+            let copies = Vec::from_iter(commits.iter().filter_map(|sourced| {
+                Some(BucketCopy {
+                    source_copy: sourced.source_copy,
+                    table: sourced.commit.table(name)?,
+                })
+            }));
+            let versions = distinct_intact_versions(name, &copies, allow_different_keys);
+            let records = match joined.choose_by_vote(versions, self.family) {
+                Some(records) => records,
+                None => joined.merge_damaged_copies(name, &copies, self.family),
             };
-            // Releases store members differently, and a new cluster gets its own.
-            chosen.is_disputed |= chosen.group != Group::Members && others.iter().any(is_rival);
-            chosen.copies |= 1 << copies.trailing_zeros();
-            return (*records).clone();
+            joined.buckets.insert(name.as_bytes().to_vec(), records);
         }
-        // If ranges overlap, the start of one lies in all of them.
-        let credible =
-            Vec::from_iter(tables.iter().filter(|(bit, _)| !self.family.is_discredited(*bit)));
-        let lacks = |table: &Table, key: &Vec<u8>| {
-            table.gaps.iter().any(|(from, to)| from <= key && to.as_ref().is_none_or(|to| key < to))
-        };
-        let mut starts = credible.iter().flat_map(|(_, table)| &table.gaps).map(|(from, _)| from);
-        chosen.is_whole &= !credible.is_empty()
-            && !starts.any(|key| credible.iter().all(|(_, it)| lacks(it, key)));
-        let mut joined = Records::new();
-        for (bit, table) in if chosen.is_whole { credible } else { tables.iter().collect() } {
-            chosen.copies |= bit;
-            for (key, value) in
-                table.records.iter().filter(|(key, _)| !(chosen.is_whole && lacks(table, key)))
-            {
-                let known = joined.entry(key.clone()).or_insert_with(|| value.clone());
-                chosen.is_disputed |= !is_same(name, known, value);
+
+        if group == BucketGroup::Members
+            && let Some(first) = commits.first()
+        {
+            joined.add_unknown_buckets(first.commit);
+        }
+
+        if applied_index == EMPTY_STORE_INDEX {
+            joined.is_complete = self.cluster_began_empty;
+            if let Some(records) = joined.buckets.get_mut(bucket::AUTH.as_bytes()) {
+                records.insert(auth::REVISION.into(), INITIAL_AUTH_REVISION.to_be_bytes().into());
             }
         }
         joined
     }
 }
 
-fn agree(name: &str, one: &Records, other: &Records, may_lag: bool) -> bool {
-    (may_lag || one.keys().eq(other.keys()))
-        && one.iter().all(|(key, own)| other.get(key).is_none_or(|their| is_same(name, own, their)))
+fn has_matching_wal_entry(commit: &Commit, wal: &JoinedWal<'_>) -> bool {
+    let applied_or_next = wal.entries_between(commit.index - 1, commit.index.saturating_add(1));
+    applied_or_next.first().is_some_and(|entry| commit.term.is_none_or(|term| term == entry.term))
 }
 
-/// A flag of its server decides whether a member stores the remaining time of a lease, and each member of 3.4 salts a password itself.
-fn is_same(name: &str, one: &[u8], other: &[u8]) -> bool {
-    let lease = |bytes: &[u8]| Lease::decode(bytes).map(|it| it.ttl);
-    let user = |bytes: &[u8]| User::decode(bytes).map(|it| User { password: Vec::new(), ..it });
-    let is_salt = || one.iter().zip(other).filter(|(one, other)| one != other).count() > 1;
-    one == other
-        || (name == bucket::LEASE && lease(one) == lease(other))
-        || (name == bucket::AUTH_USERS && user(one) == user(other) && is_salt())
+pub(super) struct JoinedBuckets {
+    pub group: BucketGroup,
+    pub applied_index: u64,
+    pub buckets: BTreeMap<Vec<u8>, Records>,
+    pub source_copies: CopySet,
+    pub is_complete: bool,
+    pub copies_differ: bool,
+}
+
+impl JoinedBuckets {
+    fn empty(group: BucketGroup, applied_index: u64) -> Self {
+        Self {
+            group,
+            applied_index,
+            buckets: BTreeMap::new(),
+            source_copies: CopySet::EMPTY,
+            is_complete: true,
+            copies_differ: false,
+        }
+    }
+
+    fn choose_by_vote(
+        &mut self,
+        mut versions: Vec<BucketVersion<'_>>,
+        family: &Family<'_>,
+    ) -> Option<Records> {
+        let votes = |version: &BucketVersion<'_>| family.count_distinct_members(version.found_in);
+        versions.retain(|version| !family.is_single_file_with_bad_checksum(version.found_in));
+        versions.shared_sort_by_key(|version| Reverse(votes(version)));
+        let (winner, losers) = versions.split_first()?;
+
+        // Releases store members differently, and a new cluster gets its own.
+        if self.group != BucketGroup::Members {
+            let is_tie = losers.iter().any(|loser| votes(loser).max(1) >= votes(winner));
+            self.copies_differ |= is_tie;
+        }
+
+        self.source_copies.insert(winner.found_in.first()?);
+        Some(winner.records.clone())
+    }
+
+    fn merge_damaged_copies(
+        &mut self,
+        bucket_name: &str,
+        copies: &[BucketCopy<'_>],
+        family: &Family<'_>,
+    ) -> Records {
+        let mut trusted = copies.to_vec();
+        trusted.retain(|copy| {
+            !family.is_single_file_with_bad_checksum(CopySet::only(copy.source_copy))
+        });
+        self.is_complete &= !trusted.is_empty() && !have_common_gap(&trusted);
+        let sources = if self.is_complete { trusted.as_slice() } else { copies };
+
+        let mut merged = Records::new();
+        for copy in sources {
+            self.source_copies.insert(copy.source_copy);
+            for (key, value) in &copy.table.records {
+                let has_better_source = self.is_complete && copy.has_gap_at(key);
+                if has_better_source {
+                    continue;
+                }
+                let merged_value = merged.entry(key.clone()).or_insert_with(|| value.clone());
+                self.copies_differ |= !are_values_equivalent(bucket_name, merged_value, value);
+            }
+        }
+        merged
+    }
+
+    /// They come from a later release or another program.
+    fn add_unknown_buckets(&mut self, commit: &Commit) {
+        for (name, table) in &commit.tables {
+            let is_known = bucket::ALL.iter().any(|known| known.as_bytes() == name);
+            if !is_known {
+                self.is_complete &= table.gaps.is_empty();
+                self.buckets.insert(name.clone(), table.records.clone());
+            }
+        }
+    }
+}
+
+/// One bucket in one commit.
+#[derive(Clone, Copy)]
+struct BucketCopy<'a> {
+    source_copy: usize,
+    table: &'a Table,
+}
+
+impl BucketCopy<'_> {
+    fn has_gap_at(&self, key: &[u8]) -> bool {
+        let mut gaps = self.table.gaps.iter();
+        gaps.any(|(start, end)| {
+            start.as_slice() <= key && end.as_deref().is_none_or(|end| key < end)
+        })
+    }
+}
+
+/// If ranges overlap, the start of one lies in all of them.
+fn have_common_gap(copies: &[BucketCopy<'_>]) -> bool {
+    let mut gap_starts = copies.iter().flat_map(|copy| &copy.table.gaps).map(|(start, _)| start);
+    gap_starts.any(|key| copies.iter().all(|copy| copy.has_gap_at(key)))
+}
+
+/// The content on which some copies of a bucket agree.
+struct BucketVersion<'a> {
+    records: &'a Records,
+    found_in: CopySet,
+}
+
+fn distinct_intact_versions<'a>(
+    bucket_name: &str,
+    copies: &[BucketCopy<'a>],
+    allow_different_keys: bool,
+) -> Vec<BucketVersion<'a>> {
+    let mut versions: Vec<BucketVersion<'a>> = Vec::new();
+
+    for copy in copies.iter().filter(|copy| copy.table.gaps.is_empty()) {
+        let records = &copy.table.records;
+        // The older commit of a file has no vote of its own.
+        let has_file_voted =
+            versions.iter().any(|version| version.found_in.contains(copy.source_copy));
+        let matching = versions.iter_mut().find(|version| {
+            (allow_different_keys || version.records.keys().eq(records.keys()))
+                && agree_on_common_keys(bucket_name, version.records, records)
+        });
+
+        if let Some(version) = matching {
+            version.found_in.insert(copy.source_copy);
+        } else if !has_file_voted {
+            versions.push(BucketVersion { records, found_in: CopySet::only(copy.source_copy) });
+        }
+    }
+    versions
+}
+
+fn agree_on_common_keys(bucket_name: &str, left: &Records, right: &Records) -> bool {
+    left.iter().all(|(key, value)| {
+        right.get(key).is_none_or(|other| are_values_equivalent(bucket_name, value, other))
+    })
+}
+
+fn are_values_equivalent(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
+    if left == right {
+        return true;
+    }
+
+    match bucket_name {
+        // A flag of its server decides whether a member stores the remaining time of a lease.
+        bucket::LEASE => {
+            let granted_ttl = |value: &[u8]| Lease::decode(value).map(|lease| lease.ttl);
+            granted_ttl(left) == granted_ttl(right)
+        }
+        // Each member of etcd 3.4 salts a password itself.
+        bucket::AUTH_USERS => {
+            let without_password = |value: &[u8]| {
+                User::decode(value).map(|user| User { password: Vec::new(), ..user })
+            };
+            let may_be_other_salt = count_differing_bytes(left, right) > 1;
+            may_be_other_salt && without_password(left) == without_password(right)
+        }
+        _ => false,
+    }
 }

@@ -1,48 +1,65 @@
-//! The danger: a join takes a record or an entry that the cluster never had. `mvcc::sketch` explains the words in the tables.
+//! The danger: a join takes a record or an entry that the cluster never had. `mvcc::sketch`
+//! explains the notation for dbs and WALs.
 
 use std::path::Path;
 
 use super::{
-    chain::Chain,
-    copy::{Copy, Digest, Files, Logged},
-    cut::Cut,
-    effects::{Known, is_certain, may_fail},
-    family::{Family, Relative},
-    history::joined,
-    slot::{Doubt, Slot},
+    chain::JoinedWal,
+    copy::{Copy, Digest, Files, WalEntry},
+    cut::RecordSelection,
+    effects::possible_effects,
+    family::{Family, RelatedCopy, SharedHistory},
+    history::merge_db_records,
+    partial_keys::PartialKeySpace,
+    requests::{always_creates_revision, request_may_fail},
+    slot::{HistorySlot, RecordDoubt},
 };
 use crate::{
     base::{progress::Silent, source::Source},
     formats::pb::etcdserverpb::Metadata,
-    keyspace::mvcc::sketch::{entries, file, request, words},
+    keyspace::mvcc::sketch,
 };
 
-/// The files of `member`, or a backup if that is 0. The log begins with entry 5.
-fn copy(member: u64, db: &str, log: &str) -> Copy<'static> {
-    let db = Source::from_bytes(file(db));
+const FIRST_WAL_INDEX: u64 = 5;
+const FIRST_WAL_TERM: u64 = 2;
+const NOT_COMPACTED: i64 = 0;
+/// In place of a member id.
+const BACKUP: u64 = 0;
+const NO_DB: &str = "";
+const NO_WAL: &str = "";
+
+fn copy_of_member(member_id: u64, db_sketch: &str, wal_sketch: &str) -> Copy<'static> {
+    let db = Source::from_bytes(sketch::file(db_sketch));
     let files =
         Files { path: Path::new(""), db, digest: Digest::Absent, wal: None, archived: None };
     let mut copy = Copy::read(Box::leak(Box::new(files)), &Silent).unwrap();
-    copy.owner = (member > 0).then(|| Metadata { node_id: Some(member), ..Metadata::default() });
-    let logged = entries(5, log).into_iter().zip(5..);
-    copy.log = logged
-        .map(|(entry, unbroken)| Logged {
+    if member_id != BACKUP {
+        copy.wal_owner = Some(Metadata { node_id: Some(member_id), ..Metadata::default() });
+    }
+
+    let entries = sketch::entries(FIRST_WAL_INDEX, wal_sketch);
+    for (entry, index_without_gaps) in entries.into_iter().zip(FIRST_WAL_INDEX..) {
+        let damaged_ranges_before = (entry.index - index_without_gaps) as u32;
+        copy.wal_entries.push(WalEntry {
             entry,
-            piece: (entry.index - unbroken) as u32,
-            is_checked: true,
-        })
-        .collect();
+            damaged_ranges_before,
+            is_checksum_verified: true,
+        });
+    }
     copy
 }
 
-fn tied<'a>(copies: &'a [Copy<'a>]) -> Family<'a> {
-    let relative = |(number, copy)| Relative { number, copy, shared_to: None, is_forked: false };
-    Family(copies.iter().enumerate().map(relative).collect())
+fn family_of<'a>(copies: &'a [Copy<'a>]) -> Family<'a> {
+    let mut related = Vec::new();
+    for (position_among_all, copy) in copies.iter().enumerate() {
+        related.push(RelatedCopy { position_among_all, copy, shared: SharedHistory::RaftLog });
+    }
+    Family { copies: related }
 }
 
-fn shown<'s>(slots: impl IntoIterator<Item = &'s Slot<'s>>) -> String {
-    words(slots.into_iter().filter_map(|slot| {
-        let kv = slot.kv()?;
+fn format_records<'s>(slots: impl IntoIterator<Item = &'s HistorySlot<'s>>) -> String {
+    sketch::words(slots.into_iter().filter_map(|slot| {
+        let kv = slot.key_value()?;
         Some(if slot.tombstone {
             [b"-", kv.key].concat()
         } else {
@@ -53,24 +70,26 @@ fn shown<'s>(slots: impl IntoIterator<Item = &'s Slot<'s>>) -> String {
 
 #[test]
 fn copies_are_one_family_only_if_they_number_their_entries_alike() {
-    for (db, log, families) in [
-        ("a=1 b=1 index:6", "", 1),
-        ("a=1 b=1 c=1 index:7", "", 1),
-        ("", "gap gap c=1", 1),
-        ("a=1 b=1 index:2", "", 2),
-        ("a=1 other=1 index:6", "", 2),
-        ("", "a=1 b=2", 2),
-        ("", "gap gap gap .", 2),
+    for (other_db, other_wal, expected_families) in [
+        ("a=1 b=1 index:6", NO_WAL, 1),
+        ("a=1 b=1 c=1 index:7", NO_WAL, 1),
+        (NO_DB, "gap gap c=1", 1),
+        ("a=1 b=1 index:2", NO_WAL, 2),
+        ("a=1 other=1 index:6", NO_WAL, 2),
+        (NO_DB, "a=1 b=2", 2),
+        (NO_DB, "gap gap gap .", 2),
         ("a=1 b=1 index:6", "gap gap gap gap force", 2),
     ] {
-        let copies = [copy(2, "a=1 b=1 index:6", "a=1 b=1 c=1 ."), copy(1, db, log)];
-        assert_eq!(Family::all(&copies).len(), families, "{db} | {log}");
+        let reference = copy_of_member(2, "a=1 b=1 index:6", "a=1 b=1 c=1 .");
+        let copies = [reference, copy_of_member(1, other_db, other_wal)];
+
+        assert_eq!(Family::all(&copies).len(), expected_families, "{other_db} | {other_wal}");
     }
 }
 
 #[test]
 fn a_chain_takes_no_entry_that_a_later_leader_may_have_overruled() {
-    for (one, other, committed, expected, reach) in [
+    for (first_wal, second_wal, commit_index, expected_wal, last_index_before_gap) in [
         ("a=1 gap c=1", "gap b=1", 0, "a=1 b=1 c=1", 7),
         ("a=1 gap c=1", "a=1", 0, "a=1 gap c=1", 5),
         ("a=1 b=1 c=1", "a=1 term", 0, "a=1 term", 6),
@@ -78,86 +97,129 @@ fn a_chain_takes_no_entry_that_a_later_leader_may_have_overruled() {
         ("a=1 b=1", "gap gap term", 5, "a=1 gap term", 5),
         ("a=1 b=1", "gap gap term", 6, "a=1 b=1 term", 7),
     ] {
-        let mut copies = [copy(1, "", one), copy(2, "", other)];
-        copies[0].committed.insert(2, committed);
-        let chain = Chain::of(&tied(&copies));
+        let mut copies =
+            [copy_of_member(1, NO_DB, first_wal), copy_of_member(2, NO_DB, second_wal)];
+        copies[0].commit_index_by_term.insert(FIRST_WAL_TERM, commit_index);
+
+        let joined = JoinedWal::new(&family_of(&copies));
+
+        let case = format!("{first_wal} | {second_wal} | {commit_index}");
+        assert_eq!(joined.entries, sketch::entries(FIRST_WAL_INDEX, expected_wal), "{case}");
         assert_eq!(
-            (chain.reach(4), chain.entries),
-            (reach, entries(5, expected)),
-            "{one} | {other} | {committed}"
+            joined.last_index_reachable_from(FIRST_WAL_INDEX - 1),
+            last_index_before_gap,
+            "{case}"
         );
     }
 }
 
 #[test]
 fn only_distinct_members_outvote_a_value() {
-    for (members, expected) in [
+    for (member_ids, expected_winner) in [
         ([1, 2, 3], Some("a=2")),
-        ([0, 2, 3], Some("a=2")),
+        ([BACKUP, 2, 3], Some("a=2")),
         ([1, 2, 2], None),
-        ([1, 2, 0], None),
-        ([0, 0, 0], None),
+        ([1, 2, BACKUP], None),
+        ([BACKUP, BACKUP, BACKUP], None),
     ] {
-        let dbs = members.into_iter().zip(["a=1 index:5", "a=2 index:5", "a=2 index:5"]);
-        let copies = Vec::from_iter(dbs.map(|(member, db)| copy(member, db, "")));
-        let slots = joined(&tied(&copies), 0, &Silent).unwrap();
-        let is_settled = slots.iter().all(|slot| slot.doubt != Some(Doubt::Disputed));
-        assert_eq!(is_settled.then(|| shown(&slots)).as_deref(), expected, "{members:?}");
+        let copies = [
+            copy_of_member(member_ids[0], "a=1 index:5", NO_WAL),
+            copy_of_member(member_ids[1], "a=2 index:5", NO_WAL),
+            copy_of_member(member_ids[2], "a=2 index:5", NO_WAL),
+        ];
+
+        let slots = merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap();
+
+        let is_tie = slots.iter().any(|slot| slot.doubt == Some(RecordDoubt::IntactCopiesDiffer));
+        let winner = if is_tie { None } else { Some(format_records(&slots)) };
+        assert_eq!(winner.as_deref(), expected_winner, "{member_ids:?}");
     }
 }
 
 #[test]
 fn an_older_copy_fills_a_hole_but_brings_no_deleted_key_back() {
-    for (newer, compacted, expected, is_whole) in [
-        ("a=1 b=1 c=1 d=1", 0, "a=1 b=1 c=1 d=1", true),
-        ("a=1 (b=1) c=1 d=1", 0, "a=1 b=1 c=1 d=1", true),
-        ("a=1 b=1 (c=1) d=1", 0, "a=1 b=1 d=1", false),
+    let last_revision = 5;
+    let is_lease_revoked = |_| false;
+
+    for (newer_db, compact_revision, expected_records, has_all_live_keys) in [
+        ("a=1 b=1 c=1 d=1", NOT_COMPACTED, "a=1 b=1 c=1 d=1", true),
+        ("a=1 (b=1) c=1 d=1", NOT_COMPACTED, "a=1 b=1 c=1 d=1", true),
+        ("a=1 b=1 (c=1) d=1", NOT_COMPACTED, "a=1 b=1 d=1", false),
         ("(a=1) b=1 (-a) d=1 compact:5", 5, "b=1 d=1", true),
         ("(a=1) b=1 a=2 d=1 compact:4", 4, "b=1 a=2 d=1", true),
     ] {
-        let copies = [copy(1, &format!("{newer} index:8"), ""), copy(2, "a=1 b=1 index:6", "")];
-        let slots = joined(&tied(&copies), compacted, &Silent).unwrap();
-        let cut = Cut::at(&slots, 5, compacted, &|_| false);
-        assert_eq!(
-            (&*shown(cut.kept.iter().map(|at| &slots[*at])), cut.is_whole()),
-            (expected, is_whole),
-            "{newer}"
+        let newer = copy_of_member(1, &format!("{newer_db} index:8"), NO_WAL);
+        let older = copy_of_member(2, "a=1 b=1 index:6", NO_WAL);
+        let copies = [newer, older];
+
+        let slots = merge_db_records(&family_of(&copies), compact_revision, &Silent).unwrap();
+        let selection = RecordSelection::at_revision(
+            &slots,
+            last_revision,
+            compact_revision,
+            &is_lease_revoked,
         );
+
+        let selected = selection.slot_positions.iter().map(|position| &slots[*position]);
+        assert_eq!(format_records(selected), expected_records, "{newer_db}");
+        assert_eq!(selection.has_all_live_keys(), has_all_live_keys, "{newer_db}");
     }
 }
 
 #[test]
 fn a_transaction_has_two_outcomes_if_a_record_before_it_is_lost() {
-    let (whole, holed) = ("a=1 b=1~7 c=1", "a=1 (b=1) c=1");
-    for (db, word, expected) in [
-        (whole, "a=2?2", &["a=2"][..]),
-        (whole, "a=2?3", &[""]),
-        (whole, "-a..c", &["-a -b"]),
-        (whole, "-lease:7", &["-b"]),
-        (whole, "-x", &[""]),
-        (holed, "a=2?2", &["a=2", ""]),
-        (holed, "x=1?0", &["x=1", ""]),
-        (holed, "c=2?4", &["c=2"]),
-        (holed, "a=2?9", &[""]),
+    let intact_db = "a=1 b=1~7 c=1";
+    let db_with_lost_record = "a=1 (b=1) c=1";
+    let put_if_mod_revision = |put: &str, revision: i64| format!("{put}?{revision}");
+    let no_change = "";
+    let next_index = 8;
+    let next_revision = 5;
+
+    for (db, request, expected_outcomes) in [
+        (intact_db, put_if_mod_revision("a=2", 2), &["a=2"][..]),
+        (intact_db, put_if_mod_revision("a=2", 3), &[no_change]),
+        (intact_db, "-a..c".to_owned(), &["-a -b"]),
+        (intact_db, "-lease:7".to_owned(), &["-b"]),
+        (intact_db, "-x".to_owned(), &[no_change]),
+        (db_with_lost_record, put_if_mod_revision("a=2", 2), &["a=2", no_change]),
+        (db_with_lost_record, put_if_mod_revision("x=1", 0), &["x=1", no_change]),
+        (db_with_lost_record, put_if_mod_revision("c=2", 4), &["c=2"]),
+        (db_with_lost_record, put_if_mod_revision("a=2", 9), &[no_change]),
     ] {
-        let (copies, mut known) = ([copy(1, &format!("{db} index:7"), "")], Known::default());
-        joined(&tied(&copies), 0, &Silent).unwrap().into_iter().for_each(|slot| known.push(slot));
-        let effects = known.effects(&request(word), entries(8, word)[0].data, 5).unwrap();
-        let found = effects.iter().map(|it| shown(it.records.iter().map(|(slot, _)| slot)));
-        assert_eq!(Vec::from_iter(found), expected, "{db} | {word}");
+        let copies = [copy_of_member(1, &format!("{db} index:7"), NO_WAL)];
+        let mut keys = PartialKeySpace::default();
+        for slot in merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap() {
+            keys.push(slot);
+        }
+        let entry = sketch::entries(next_index, &request)[0];
+
+        let effects =
+            possible_effects(&keys, &sketch::request(&request), entry.data, next_revision).unwrap();
+
+        let outcomes = effects
+            .iter()
+            .map(|effect| format_records(effect.records.iter().map(|record| &record.slot)));
+        assert_eq!(Vec::from_iter(outcomes), expected_outcomes, "{db} | {request}");
     }
 }
 
 #[test]
 fn only_a_plain_put_always_makes_a_revision() {
-    for (word, expected) in [
-        ("a=1", (true, false)),
-        ("a=1?0", (false, false)),
-        ("a=1~7", (false, false)),
-        ("a=1~8", (false, true)),
-        ("-a", (false, false)),
-    ] {
-        let request = request(word);
-        assert_eq!((is_certain(&request), may_fail(&request, |id| id == 7)), expected, "{word}");
+    let lease_exists = |id| id == 7;
+    let plain_put = "a=1";
+    let conditional_put = "a=1?0";
+    let put_with_lease = "a=1~7";
+    let put_with_unknown_lease = "a=1~8";
+    let deletion = "-a";
+
+    for case in [plain_put, conditional_put, put_with_lease, put_with_unknown_lease, deletion] {
+        let request = sketch::request(case);
+
+        assert_eq!(always_creates_revision(&request), case == plain_put, "{case}");
+        assert_eq!(
+            request_may_fail(&request, lease_exists),
+            case == put_with_unknown_lease,
+            "{case}"
+        );
     }
 }

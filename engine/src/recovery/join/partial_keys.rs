@@ -1,0 +1,148 @@
+//! Looks up keys and evaluates comparisons in a key space whose history has gaps.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::slot::{FIRST_WRITE_REVISION, HistorySlot, RecordDoubt, last_txn_before, slots_of_txn};
+use crate::{
+    formats::pb::{
+        kvpb::{Compare, CompareTarget},
+        writes::demanded as expected_mod_revision,
+    },
+    input::replay::kv::{Condition, Interval},
+};
+
+pub(super) struct KeyLookup<'k, 'a> {
+    pub live_record: Option<&'k HistorySlot<'a>>,
+    pub is_certain: bool,
+}
+
+pub(super) struct CompareOutcome {
+    pub likely_holds: bool,
+    pub is_certain: bool,
+}
+
+/// The history up to some revision.
+#[derive(Default)]
+pub(super) struct PartialKeySpace<'a> {
+    pub slots: Vec<HistorySlot<'a>>,
+    /// For each slot, the position of the one that its key had before.
+    previous_positions: Vec<Option<usize>>,
+    latest_position_by_key: BTreeMap<&'a [u8], usize>,
+    all_keys_by_lease: BTreeMap<i64, BTreeSet<&'a [u8]>>,
+    last_gap_revision: i64,
+    /// From this revision on, no missing record is live.
+    all_gaps_compacted_by: i64,
+}
+
+impl<'a> PartialKeySpace<'a> {
+    pub fn push(&mut self, slot: HistorySlot<'a>) {
+        if let Some(last) = self.slots.last()
+            && last.is_followed_by_gap()
+        {
+            self.last_gap_revision = last_txn_before(slot.revision);
+            self.all_gaps_compacted_by = self.all_gaps_compacted_by.max(last.gap_compacted_by);
+        }
+
+        let mut previous_position = None;
+        if let Some(kv) = slot.key_value() {
+            previous_position = self.latest_position_by_key.insert(kv.key, self.slots.len());
+            if kv.lease != 0 {
+                self.all_keys_by_lease.entry(kv.lease).or_default().insert(kv.key);
+            }
+        }
+
+        self.previous_positions.push(previous_position);
+        self.slots.push(slot);
+    }
+
+    /// Nothing may be missing before or between the slots that are removed.
+    pub fn roll_back_to(&mut self, slot_count: usize) {
+        let removed =
+            self.slots.drain(slot_count..).zip(self.previous_positions.drain(slot_count..));
+
+        for (slot, previous_position) in removed.rev() {
+            let Some(kv) = slot.key_value() else { continue };
+            match previous_position {
+                Some(position) => self.latest_position_by_key.insert(kv.key, position),
+                None => self.latest_position_by_key.remove(kv.key),
+            };
+        }
+    }
+
+    pub fn latest_record(&self, key: &[u8]) -> Option<&HistorySlot<'a>> {
+        self.slots.get(*self.latest_position_by_key.get(key)?)
+    }
+
+    /// Includes deleted keys.
+    pub fn keys_from(&self, first_key: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+        self.latest_position_by_key.range(first_key..).map(|(key, _)| *key)
+    }
+
+    pub fn keys_ever_attached_to(&self, lease: i64) -> impl Iterator<Item = &'a [u8]> {
+        self.all_keys_by_lease.get(&lease).into_iter().flatten().copied()
+    }
+
+    pub fn may_have_unknown_keys_before(&self, revision: i64) -> bool {
+        self.all_gaps_compacted_by >= revision
+    }
+
+    pub fn look_up_before(&self, key: &[u8], revision: i64) -> KeyLookup<'_, 'a> {
+        let are_all_keys_known = !self.may_have_unknown_keys_before(revision);
+        let Some(latest) = self.latest_record(key) else {
+            return KeyLookup { live_record: None, is_certain: are_all_keys_known };
+        };
+
+        let is_compacted = latest.compacted_by < revision;
+        let is_live = !latest.tombstone && !is_compacted;
+        let is_certain = if latest.is_write_certain() {
+            let is_up_to_date = latest.key_complete_until >= self.last_gap_revision;
+            is_up_to_date || (!is_live && are_all_keys_known)
+        } else {
+            let is_doubt_irrelevant =
+                is_compacted && latest.doubt == Some(RecordDoubt::MaybeOutdated);
+            is_doubt_irrelevant && are_all_keys_known
+        };
+
+        KeyLookup { live_record: is_live.then_some(latest), is_certain }
+    }
+
+    pub fn evaluate_compare(&self, compare: &Compare, txn_revision: i64) -> CompareOutcome {
+        let Some(key) = Interval::new(&compare.key, &compare.range_end).single() else {
+            return CompareOutcome { likely_holds: true, is_certain: false };
+        };
+
+        let condition = Condition::new(compare);
+        let lookup = self.look_up_before(key, txn_revision);
+        let likely_holds = match lookup.live_record.and_then(HistorySlot::key_value) {
+            Some(kv) => condition.holds_for(&kv),
+            None => condition.holds_for_nothing(),
+        };
+
+        if lookup.is_certain {
+            let compares_mod_revision = compare.target == CompareTarget::Mod as i32;
+            let is_content_certain = lookup.live_record.is_none_or(|slot| slot.doubt.is_none());
+            return CompareOutcome {
+                likely_holds,
+                is_certain: compares_mod_revision || is_content_certain,
+            };
+        }
+
+        let Some(expected_revision @ 1..) = expected_mod_revision(compare) else {
+            return CompareOutcome { likely_holds, is_certain: false };
+        };
+        let can_revision_exist = (FIRST_WRITE_REVISION..txn_revision).contains(&expected_revision);
+        if !can_revision_exist {
+            return CompareOutcome { likely_holds, is_certain: true };
+        }
+
+        // The client may have read a missing record, but none before the key's last known one.
+        if let Some(latest) = self.latest_record(key)
+            && latest.revision.main > expected_revision
+        {
+            return CompareOutcome { likely_holds, is_certain: latest.is_write_certain() };
+        }
+        let is_expected_record_lost =
+            !slots_of_txn(&self.slots, expected_revision).iter().any(HistorySlot::is_record);
+        CompareOutcome { likely_holds: likely_holds || is_expected_record_lost, is_certain: false }
+    }
+}

@@ -1,0 +1,240 @@
+//! Compares two inputs for signs that they share a raft log, and for signs that they diverged.
+
+use super::{
+    copy::Copy,
+    requests::{always_creates_revision, can_have_written, decode_entry, decode_request},
+};
+use crate::{
+    base::collections::SharedSort,
+    base::ids::MemberId,
+    forensics::salvage::{Commit, Flaw, Held},
+    formats::pb::{
+        entry::Decoded,
+        raftpb::{ConfChangeType, EntryType},
+        wire::{EntryRef, KeyValueRef},
+    },
+    keyspace::schema::bucket,
+};
+
+/// So many of the last revisions of a db are looked for in so many entries of a WAL.
+const MAX_COMPARED_REVISIONS: i64 = 8;
+const MAX_SEARCHED_ENTRIES: usize = 256;
+
+pub(super) struct ComparableCopy<'a> {
+    /// Among the copies of all families.
+    pub position: usize,
+    pub copy: &'a Copy<'a>,
+    /// Ascending by revision.
+    intact_records: Vec<&'a Held<'a>>,
+}
+
+impl<'a> ComparableCopy<'a> {
+    pub fn new(position: usize, copy: &'a Copy<'a>) -> Self {
+        let mut intact_records =
+            Vec::from_iter(copy.db.records.iter().filter(|record| record.flaw == Flaw::None));
+        intact_records.shared_sort_by_key(|record| record.at());
+        intact_records.dedup_by_key(|record| record.at());
+        Self { position, copy, intact_records }
+    }
+
+    fn first_record_of_txn(&self, revision: i64) -> Option<&'a Held<'a>> {
+        let position = self.intact_records.partition_point(|record| record.at().main < revision);
+        self.intact_records.get(position).copied().filter(|record| record.at().main == revision)
+    }
+
+    fn has_applied_wal_of(&self, other: &Copy<'_>) -> bool {
+        self.copy.db_commits().any(|commit| self.last_puts_match_wal(commit, other))
+    }
+
+    /// Whether `other` has logged the last writes of `commit` in their order, with at least one
+    /// put.
+    fn last_puts_match_wal(&self, commit: &Commit, other: &Copy<'_>) -> bool {
+        let Some(last_revision) = commit.revision else { return false };
+        let Some(last_applied) = other.entry_at(commit.index) else { return false };
+        if commit.term.is_some_and(|term| term != last_applied.entry.term) {
+            return false;
+        }
+
+        let mut requests_newest_first = other
+            .entries_up_to(commit.index)
+            .iter()
+            .rev()
+            .take_while(|logged| logged.damaged_ranges_before == last_applied.damaged_ranges_before)
+            .take(MAX_SEARCHED_ENTRIES)
+            .filter_map(|logged| decode_request(&logged.entry));
+
+        let mut has_matching_put = false;
+        for revision in (last_revision - MAX_COMPARED_REVISIONS + 1..=last_revision).rev() {
+            let Some(record) = self.first_record_of_txn(revision) else { break };
+            let Ok(kv) = KeyValueRef::decode(record.message) else { return false };
+
+            for request in requests_newest_first.by_ref() {
+                if can_have_written(&request, record.tombstone, &kv) {
+                    has_matching_put |= !record.tombstone;
+                    break;
+                }
+                if always_creates_revision(&request) {
+                    return false;
+                }
+            }
+        }
+        has_matching_put
+    }
+}
+
+/// What the comparisons of one copy with those of a family have shown.
+#[derive(Default)]
+pub(super) struct CopyRelation {
+    has_matching_raft_index: bool,
+    has_same_members: bool,
+    pub has_diverged: bool,
+    pub last_shared_revision: i64,
+}
+
+impl CopyRelation {
+    pub fn shares_raft_log(&self) -> bool {
+        self.has_matching_raft_index && !self.has_diverged
+    }
+
+    pub fn may_share_records(&self) -> bool {
+        self.last_shared_revision > 0 || (self.has_same_members && !self.has_diverged)
+    }
+
+    pub fn add_comparison(&mut self, left: &ComparableCopy<'_>, right: &ComparableCopy<'_>) {
+        let records = compare_records(left, right);
+        self.last_shared_revision = self.last_shared_revision.max(records.last_equal_put);
+        self.has_diverged |= records.has_diverged
+            || cluster_ids_differ(left.copy, right.copy)
+            || has_removed_owner_of(left.copy, right.copy)
+            || has_removed_owner_of(right.copy, left.copy);
+        self.has_matching_raft_index |=
+            left.has_applied_wal_of(right.copy) || right.has_applied_wal_of(left.copy);
+
+        let has_equal_put = records.last_equal_put > 0;
+        for left_commit in left.copy.db_commits() {
+            for right_commit in right.copy.db_commits() {
+                self.has_same_members |= have_same_member_ids(left_commit, right_commit);
+                self.has_matching_raft_index |=
+                    has_equal_put && are_at_same_entry(left_commit, right_commit);
+            }
+        }
+
+        self.compare_wals(left.copy, right.copy);
+    }
+
+    fn compare_wals(&mut self, left_copy: &Copy<'_>, right_copy: &Copy<'_>) {
+        let commit_index = |copy: &Copy<'_>| copy.commit_index_by_term.values().copied().max();
+        let committed_in_both = commit_index(left_copy).min(commit_index(right_copy));
+
+        for left in &left_copy.wal_entries {
+            let Some(right) = right_copy.entry_at(left.entry.index) else { continue };
+            let is_same_term = left.entry.term == right.entry.term;
+            if is_same_term && left.entry.data == right.entry.data {
+                // Only a request has an id that no other history repeats.
+                let is_request = is_normal_entry(&left.entry) && !left.entry.data.is_empty();
+                self.has_matching_raft_index |= is_request;
+                continue;
+            }
+
+            // Each member writes the entries of term 1 itself.
+            let is_after_bootstrap = left.entry.term.max(right.entry.term) > 1;
+            if is_after_bootstrap && left.is_checksum_verified && right.is_checksum_verified {
+                let are_both_final = Some(left.entry.index) <= committed_in_both
+                    && left_copy.is_after_all_damage(left)
+                    && right_copy.is_after_all_damage(right);
+                self.has_diverged |= is_same_term || are_both_final;
+            }
+        }
+    }
+}
+
+struct RecordComparison {
+    /// Its revision, or 0 if there is none.
+    last_equal_put: i64,
+    has_diverged: bool,
+}
+
+fn compare_records(
+    left_copy: &ComparableCopy<'_>,
+    right_copy: &ComparableCopy<'_>,
+) -> RecordComparison {
+    let mut right_records = right_copy.intact_records.iter().peekable();
+    let mut last_equal_put = 0;
+
+    for left in &left_copy.intact_records {
+        let revision = left.at();
+        while right_records.next_if(|right| right.at() < revision).is_some() {}
+        let Some(right) = right_records.next_if(|right| right.at() == revision) else { continue };
+
+        let is_equal = left.message == right.message;
+        if !is_equal && !can_damage_explain_difference(left.message, right.message) {
+            return RecordComparison { last_equal_put, has_diverged: true };
+        }
+        if is_equal && !left.tombstone {
+            last_equal_put = revision.main;
+        }
+    }
+    RecordComparison { last_equal_put, has_diverged: false }
+}
+
+/// Damage changes one byte, or a part of the value, and never the length.
+fn can_damage_explain_difference(left: &[u8], right: &[u8]) -> bool {
+    let without_value =
+        |record| KeyValueRef::decode(record).ok().map(|kv| KeyValueRef { value: &[], ..kv });
+
+    left.len() == right.len()
+        && (without_value(left) == without_value(right) || count_differing_bytes(left, right) == 1)
+}
+
+pub(super) fn count_differing_bytes(left: &[u8], right: &[u8]) -> usize {
+    left.iter().zip(right).filter(|(left, right)| left != right).count()
+}
+
+fn cluster_ids_differ(left: &Copy<'_>, right: &Copy<'_>) -> bool {
+    match (left.wal_owner, right.wal_owner) {
+        (Some(left), Some(right)) => left.cluster_id() != right.cluster_id(),
+        _ => false,
+    }
+}
+
+fn have_same_member_ids(left: &Commit, right: &Commit) -> bool {
+    match (left.table(bucket::MEMBERS), right.table(bucket::MEMBERS)) {
+        (Some(left), Some(right)) => left.records.keys().eq(right.records.keys()),
+        _ => false,
+    }
+}
+
+fn are_at_same_entry(left: &Commit, right: &Commit) -> bool {
+    let are_revisions_known = left.revision.is_some() && right.revision.is_some();
+    let revisions_differ = are_revisions_known && left.revision != right.revision;
+    left.index == right.index && left.term == right.term && !revisions_differ
+}
+
+/// Whether a forced start or a removal lies between `copy` and the last entries of `other`.
+fn has_removed_owner_of(copy: &Copy<'_>, other: &Copy<'_>) -> bool {
+    let Some(owner) = other.wal_owner else { return false };
+    let member = MemberId(owner.node_id());
+
+    let is_removed_in_db = copy
+        .db_commits()
+        .filter_map(|commit| commit.table(bucket::MEMBERS_REMOVED))
+        .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
+    is_removed_in_db
+        || copy.wal_entries.iter().any(|logged| is_forced_removal(&logged.entry, member))
+}
+
+fn is_forced_removal(entry: &EntryRef<'_>, member: MemberId) -> bool {
+    if is_normal_entry(entry) {
+        return false;
+    }
+    let Decoded::ConfChange(change) = decode_entry(entry) else { return false };
+
+    let is_forced = change.id() == 0;
+    is_forced
+        && change.r#type() == ConfChangeType::RemoveNode
+        && MemberId(change.node_id()) == member
+}
+
+fn is_normal_entry(entry: &EntryRef<'_>) -> bool {
+    entry.r#type.unwrap_or_default() == EntryType::Normal as i32
+}

@@ -1,0 +1,208 @@
+//! Says what a joined db took from which input, and what it lacks.
+
+use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive};
+
+use serde::Serialize;
+
+use super::{
+    plan::{JoinPlan, MergedCopies},
+    slot::RecordDoubt,
+};
+use crate::{
+    base::collections::set_of,
+    base::finding::{Code, Finding, Place, counted, first_of, listed},
+    keyspace::mvcc::KeyName,
+    keyspace::schema::Revision,
+};
+
+/// For the keys or ranges in one sentence.
+const MAX_LISTED: usize = 20;
+
+/// What a joined state took from one input.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Taken {
+    /// The input, as it was given.
+    pub path: String,
+    /// Number of records from its db.
+    pub records: u64,
+    /// Number of entries from its log that were applied.
+    pub entries: u64,
+    /// Which of `leases`, `users` and `members` come from its db.
+    pub others: Vec<&'static str>,
+}
+
+/// How a state was joined.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Mending {
+    pub taken: Vec<Taken>,
+    /// Number of records that only the WALs had.
+    pub from_logs: u64,
+    /// The later revisions come from a replay.
+    pub replayed_after: i64,
+    pub revision_committed: i64,
+    /// What no input has. With any of these, the cluster may never have had this state.
+    pub holes: Vec<Finding>,
+    pub unsettled: Vec<Finding>,
+    /// The keys that any of the findings name, in order.
+    pub doubtful_keys: Vec<KeyName>,
+    /// The records from the WALs whose version is not proven.
+    pub guessed_records: BTreeSet<Revision>,
+}
+
+impl Mending {
+    pub(super) fn for_plan(merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) -> Self {
+        let mut report = Self { replayed_after: plan.replay_start.revision, ..Self::default() };
+        report.count_contributions(merged, plan);
+        report.report_missing_writes(plan);
+        report.report_damaged_buckets(plan);
+
+        for (doubt, keys) in &plan.records.keys_by_doubt {
+            report.report_unverified_keys(*doubt, keys);
+        }
+        let keys = set_of(plan.records.keys_by_doubt.values().flatten());
+        report.doubtful_keys = keys.into_iter().map(|key| KeyName::from(*key)).collect();
+        report
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.holes.is_empty()
+    }
+
+    pub(super) fn add_missing_data(&mut self, message: String) {
+        self.holes.push(Finding::damage(Code::NoIntactCopy, Place::File, message));
+    }
+
+    fn add_unverified_data(&mut self, message: String) {
+        self.unsettled.push(Finding::damage(Code::NotSettled, Place::File, message));
+    }
+
+    fn count_contributions(&mut self, merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) {
+        for (position, source) in merged.family.copies.iter().enumerate() {
+            let bucket_groups = plan
+                .bucket_groups
+                .iter()
+                .filter(|buckets| buckets.source_copies.contains(position));
+            self.taken.push(Taken {
+                path: source.copy.files.path.display().to_string(),
+                others: bucket_groups.map(|buckets| buckets.group.name()).collect(),
+                ..Taken::default()
+            });
+        }
+
+        for slot in merged.selected_slots(plan) {
+            if let Some(source_copy) = slot.found_in.first() {
+                self.taken[source_copy].records += 1;
+                continue;
+            }
+            self.from_logs += 1;
+            if slot.doubt.is_some() {
+                self.guessed_records.insert(slot.revision);
+            }
+        }
+
+        for source_copy in
+            merged.wal.source_copies_between(plan.replay_start.index, plan.last_index)
+        {
+            self.taken[usize::from(*source_copy)].entries += 1;
+        }
+
+        self.taken.retain(|input| input.records + input.entries > 0 || !input.others.is_empty());
+    }
+
+    fn report_missing_writes(&mut self, plan: &JoinPlan<'_>) {
+        if !plan.records.incomplete_revisions.is_empty() {
+            let revisions =
+                describe_ranges("revision", "revisions", &plan.records.incomplete_revisions);
+            self.add_missing_data(format!(
+                "no input contains all records for {revisions}, so some keys may be missing"
+            ));
+        }
+
+        if !plan.missing_indexes.is_empty() {
+            let entries = describe_ranges("entry", "entries", &plan.missing_indexes);
+            self.add_missing_data(format!(
+                "no WAL contains {entries}: the corresponding writes may be missing, and later \
+                 transactions may take the wrong branch"
+            ));
+        }
+
+        if plan.replay_start.is_guess {
+            self.add_missing_data(format!(
+                "cannot determine which WAL entry follows revision {}, so later writes may be \
+                 missing or applied twice",
+                plan.replay_start.revision
+            ));
+        }
+    }
+
+    fn report_damaged_buckets(&mut self, plan: &JoinPlan<'_>) {
+        for buckets in &plan.bucket_groups {
+            let name = buckets.group.name();
+            if !buckets.is_complete {
+                self.add_missing_data(format!("no input contains an intact copy of the {name}"));
+            }
+            if buckets.copies_differ {
+                self.add_unverified_data(format!("the copies of the {name} differ"));
+            }
+        }
+    }
+
+    fn report_unverified_keys(&mut self, doubt: RecordDoubt, keys: &BTreeSet<&[u8]>) {
+        let reason = describe_doubt(doubt);
+        let count = keys.len() as u64;
+        let first_keys =
+            Vec::from_iter(keys.iter().take(MAX_LISTED).map(|key| key.escape_ascii().to_string()));
+        let message = format!(
+            "{reason}: {} ({})",
+            counted(count, "key", "keys"),
+            first_of(count, &first_keys)
+        );
+
+        match doubt {
+            RecordDoubt::UnprovenVersion | RecordDoubt::IntactCopiesDiffer => {
+                self.add_unverified_data(message)
+            }
+            _ => self.add_missing_data(message),
+        }
+    }
+}
+
+fn describe_doubt(doubt: RecordDoubt) -> &'static str {
+    match doubt {
+        RecordDoubt::UnprovenVersion => {
+            "the WAL confirms the value, but not the version or the create revision"
+        }
+        RecordDoubt::IntactCopiesDiffer => {
+            "intact copies differ, and neither a WAL nor a quorum of members shows which is correct"
+        }
+        RecordDoubt::AllCopiesDamaged => "every copy of the value appears to be damaged",
+        RecordDoubt::ChecksumFailed => {
+            "the record exists only in a file whose checksum does not match"
+        }
+        RecordDoubt::ContradictsWal => {
+            "the record stored for the key is inconsistent with the writes in the WAL"
+        }
+        RecordDoubt::Guessed => {
+            "etcdsnap inferred the last change to the key but could not confirm it"
+        }
+        RecordDoubt::MaybeOutdated => "a later change or deletion may be lost",
+    }
+}
+
+fn describe_ranges<T: PartialEq + Display>(
+    singular: &str,
+    plural: &str,
+    ranges: &[RangeInclusive<T>],
+) -> String {
+    let is_single_number = matches!(ranges, [range] if range.start() == range.end());
+    let noun = if is_single_number { singular } else { plural };
+
+    let descriptions = ranges.iter().map(|range| {
+        let first = range.start();
+        let last = range.end();
+        if first == last { first.to_string() } else { format!("{first} to {last}") }
+    });
+    format!("{noun} {}", listed(descriptions, MAX_LISTED))
+}
