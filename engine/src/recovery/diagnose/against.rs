@@ -1,23 +1,27 @@
-//! Compares a db with its log.
+//! Compares a db with its WAL.
 
-use std::{borrow::Cow, cmp::Ordering};
+use std::borrow::Cow;
 
 use super::{
-    Way, compare,
-    compare::is_same_but_value,
-    damaged_log, records,
+    Way,
+    damaged_log::{find_changed_records, is_same_on_all_servers},
+    key_differences::{
+        KeySpaceDifference, MAX_LISTED_RECORDS, describe_record, find_key_space_difference,
+    },
+    records,
     replayed::{Mismatch, Newer, if_applied},
+    unusable_db::has_intact_db,
 };
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted, first_of},
     base::limits::Limits,
     base::progress::Progress,
-    formats::bolt::{self, Bucket, Item},
-    formats::pb::wire::{EntryRef, KeyValueRef},
-    input::member::{self, DbState, Opened, WalComparison},
+    formats::bolt,
+    formats::pb::wire::EntryRef,
+    input::member::{self, Opened, WalComparison},
     input::replay::{Base, Divergent, Line, Report, Rerun, empty_db, matching::differences},
-    keyspace::mvcc::{self, KeySpace, Record, View},
-    keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
+    keyspace::mvcc,
+    keyspace::schema::{MetaRecords, Store, bucket, meta},
     keyspace::snapshot::Image,
 };
 
@@ -36,7 +40,8 @@ pub enum AgainstError {
 /// What the comparison of a db with its log shows.
 #[derive(Debug)]
 pub struct Against {
-    /// Whether everything was compared. If the log lacks its beginning, only the newest records are.
+    /// Whether everything was compared. If the log lacks its beginning, only the newest records
+    /// are.
     pub is_whole: bool,
     /// The differences.
     pub findings: Vec<Finding>,
@@ -44,12 +49,24 @@ pub struct Against {
     pub ways: Option<Vec<Way>>,
 }
 
-/// Compares the state in `opened` with its log. Returns `None` if the log cannot be applied to the db, or the db is damaged.
-/// A damaged log only gives a result if its intact beginning shows a changed value.
+impl Against {
+    pub(super) fn partial_comparison(findings: Vec<Finding>) -> Self {
+        Self { is_whole: false, findings, ways: None }
+    }
+
+    fn is_unclear_which_is_right(&self) -> bool {
+        self.ways.as_ref().is_some_and(|ways_to_read| ways_to_read.len() > 1)
+    }
+}
+
+/// Compares the state in `opened` with its log. Returns `None` if the log cannot be applied to the
+/// db, or the db is damaged. A damaged log only gives a result if its intact beginning shows a
+/// changed value.
 ///
-/// A check of the pages does not detect a changed value, but the log shows what was written. If the db has other revisions
-/// than a log with all entries since the first gives it, the files do not show which is right. It is a note if a
-/// replay shows that a request explains it which servers apply differently.
+/// A check of the pages does not detect a changed value, but the log shows what was written. If the
+/// db has other revisions than a log with all entries since the first gives it, the files do not
+/// show which is right. It is a note if a replay shows that a request explains it which servers
+/// apply differently.
 ///
 /// # Errors
 /// If the log cannot be opened again, or a page is damaged.
@@ -58,452 +75,357 @@ pub fn against_log(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let own = |report: &&Report| report.base == Base::Db && report.consistent_index > 0;
-    let report = opened.report().filter(own);
-    let is_sound = opened.db_state() == Some(DbState::Sound);
-    let (Some(report), Some(wal), true) = (report, opened.wal(), is_sound) else { return Ok(None) };
+    let Some(replay) = opened.report() else { return Ok(None) };
+    let Some(wal) = opened.wal() else { return Ok(None) };
+    let db_has_applied_entries = replay.base == Base::Db && replay.consistent_index > 0;
+    if !db_has_applied_entries || !has_intact_db(opened) {
+        return Ok(None);
+    }
     // Nothing shows which of its entries the server skipped.
     if wal.began_beside_db {
         return Ok(None);
     }
-    if report.broken.is_some() {
-        return before_damage(opened, options, progress);
+
+    if replay.broken.is_some() {
+        return compare_with_wal_before_damage(opened, options, progress);
     }
-    let against = if wal.is_complete() {
-        whole(opened, report, options, progress)?
+    let comparison = if wal.is_complete() {
+        compare_with_complete_wal(opened, replay, options, progress)?
     } else {
-        rest(opened, report)?
+        compare_newest_records(opened, replay)?
     };
-    if let Some(against) = &against {
-        let comparison =
-            if against.is_whole { WalComparison::Whole } else { WalComparison::Newest };
-        opened.wal_comparison.get_or_init(|| comparison);
+
+    if let Some(comparison) = &comparison {
+        let extent = if comparison.is_whole { WalComparison::Whole } else { WalComparison::Newest };
+        opened.wal_comparison.get_or_init(|| extent);
     }
-    Ok(against)
+    Ok(comparison)
 }
 
-fn before_damage(
+fn compare_with_wal_before_damage(
     opened: &Opened,
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let changed = damaged_log::changed_records(opened, options, progress)?;
+    let changed = find_changed_records(opened, options, progress)?;
+    if changed.is_empty() {
+        return Ok(None);
+    }
+
     let count = changed.len() as u64;
-    let first =
-        Vec::from_iter(changed.iter().take(NAMED).map(|it| name(&it.key, it.at.revision.main)));
+    let first_records: Vec<String> = changed
+        .iter()
+        .take(MAX_LISTED_RECORDS)
+        .map(|record| describe_record(&record.key, record.record_key.revision.main))
+        .collect();
     let message = format!(
         "{} from the intact beginning of the WAL: {}",
         counted(count, "record in the db differs", "records in the db differ"),
-        first_of(count, &first)
+        first_of(count, &first_records)
     );
     let findings = vec![Finding::damage(Code::WriteNotInDb, Place::File, message)];
-    Ok((count > 0).then_some(Against { is_whole: false, findings, ways: None }))
+    Ok(Some(Against::partial_comparison(findings)))
 }
 
-/// Compares the newest records with the entries since the beginning of the log, or since a forced start.
-fn rest(opened: &Opened, report: &Report) -> Result<Option<Against>, AgainstError> {
-    let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(None) };
-    let mut log = Cow::Borrowed(files.as_log());
-    if let Some(forced) = log.overridden_by_force(report.target.alone) {
-        let skipped = log.last_overridden(report.target.alone);
-        log.to_mut().entries.drain(..forced);
-        log.to_mut().entries.retain(|logged| Some(logged.entry.index) > skipped);
+/// Uses the entries since the beginning of the WAL, or since a forced start.
+fn compare_newest_records(
+    opened: &Opened,
+    replay: &Report,
+) -> Result<Option<Against>, AgainstError> {
+    let Some(raft_files) = opened.raft_files() else { return Ok(None) };
+    let Ok(db) = opened.database() else { return Ok(None) };
+
+    let mut wal = Cow::Borrowed(raft_files.as_log());
+    let is_only_member = replay.target.alone;
+    if let Some(forced_start) = wal.overridden_by_force(is_only_member) {
+        let last_skipped_index = wal.last_overridden(is_only_member);
+        wal.to_mut().entries.drain(..forced_start);
+        wal.to_mut().entries.retain(|logged| Some(logged.entry.index) > last_skipped_index);
     }
+
     let findings = differences::against_rest(
         &Store::new(db),
-        &log,
-        (report.applied_to(), knows_leases(report)),
+        &wal,
+        (replay.applied_to(), are_leases_comparable(replay)),
     )?;
-    Ok(Some(Against { is_whole: false, findings, ways: None }))
+    Ok(Some(Against::partial_comparison(findings)))
 }
 
-/// Compares the state in `opened` with the one that its log produces alone.
-fn whole(
+fn compare_with_complete_wal(
     opened: &Opened,
-    report: &Report,
+    replay: &Report,
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let made = opened.log_alone(report.applied_to(), options, progress)?;
-    let compared = both(opened, &made, progress);
-    made.check()?;
-    let mut compared = compared?;
-    if let Some(against) = compared.as_mut().filter(|it| !it.findings.is_empty()) {
-        if has_overridden_entries(opened, report, progress)? {
-            return rest(opened, report);
+    let rebuilt = opened.log_alone(replay.applied_to(), options, progress)?;
+    let comparison = compare_with_rebuilt_db(opened, &rebuilt, progress);
+    rebuilt.check()?;
+    let mut comparison = comparison?;
+
+    if let Some(comparison) = &mut comparison
+        && !comparison.findings.is_empty()
+    {
+        if do_overridden_entries_explain_db(opened, replay, progress)? {
+            return compare_newest_records(opened, replay);
         }
-        confirm_notes(against, opened, report, progress)?;
+        turn_unconfirmed_notes_into_damage(comparison, opened, replay, progress)?;
     }
-    let has_more = revision(opened) > revision(&made)
-        || compared.as_ref().and_then(|it| it.ways.as_ref()).is_some_and(|ways| ways.len() > 1);
-    let is_forced = || {
-        opened
-            .raft_files()
-            .and_then(|it| it.as_log().overridden_by_force(report.target.alone))
-            .is_some()
-    };
-    if has_more && is_forced() { rest(opened, report) } else { Ok(compared) }
+
+    let db_may_have_extra_writes = current_revision(opened) > current_revision(&rebuilt)
+        || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
+    if db_may_have_extra_writes && forced_start_position(opened, replay).is_some() {
+        return compare_newest_records(opened, replay);
+    }
+    Ok(comparison)
 }
 
-/// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that are left out.
-fn knows_leases(report: &Report) -> bool {
-    report.line > Line::V3_4 || report.is_at_end()
+/// The position among the WAL's entries at which a forced start overrode earlier ones.
+fn forced_start_position(opened: &Opened, replay: &Report) -> Option<usize> {
+    let is_only_member = replay.target.alone;
+    opened.raft_files()?.as_log().overridden_by_force(is_only_member)
 }
 
-/// Whether some server gets the state in `opened` from `entries` alone.
-fn is_result_of(
+/// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
+/// are left out.
+fn are_leases_comparable(replay: &Report) -> bool {
+    replay.line > Line::V3_4 || replay.is_at_end()
+}
+
+/// Whether some server gets the data in `opened` from `entries` alone.
+fn can_entries_reproduce_db(
     entries: &[EntryRef<'_>],
     opened: &Opened,
-    report: &Report,
+    replay: &Report,
     progress: &dyn Progress,
 ) -> Result<bool, AgainstError> {
-    let (Some(files), Ok(db)) = (opened.raft_files(), opened.database()) else { return Ok(false) };
-    let empty = empty_db().map_err(member::Error::from)?;
-    let base =
-        &Store::new(Image::of_member(&empty).db(Limits::default()).map_err(mvcc::Error::from)?);
-    let rerun = Rerun {
-        base,
+    let Some(raft_files) = opened.raft_files() else { return Ok(false) };
+    let Ok(db) = opened.database() else { return Ok(false) };
+
+    let empty_file = empty_db().map_err(member::Error::from)?;
+    let empty_db =
+        Image::of_member(&empty_file).db(Limits::default()).map_err(mvcc::Error::from)?;
+    let replay_from_scratch = Rerun {
+        base: &Store::new(empty_db),
         restored_at: None,
         entries,
-        log: files.as_log(),
-        line: report.line,
+        log: raft_files.as_log(),
+        line: replay.line,
         with_values: true,
     };
-    let newer = Newer {
+    let checked_db = Newer {
         store: &Store::new(db),
-        stored_to: report.revision_before,
-        stored_index: report.consistent_index,
-        knows_leases: knows_leases(report),
+        stored_to: replay.revision_before,
+        stored_index: replay.consistent_index,
+        knows_leases: are_leases_comparable(replay),
     };
-    Ok(matches!(if_applied(Mismatch::of(rerun, &newer, progress))?, Some(None)))
+
+    let outcome = if_applied(Mismatch::of(replay_from_scratch, &checked_db, progress))?;
+    Ok(outcome.is_some_and(|mismatch| mismatch.is_none()))
 }
 
-fn applied_entries<'o>(opened: &'o Opened, report: &Report) -> Vec<EntryRef<'o>> {
-    let entries = opened.raft_files().map(|files| files.as_log().unbroken_to(report.applied_to()));
+fn applied_entries<'o>(opened: &'o Opened, replay: &Report) -> Vec<EntryRef<'o>> {
+    let entries = opened.raft_files().map(|files| files.as_log().unbroken_to(replay.applied_to()));
     entries.into_iter().flatten().map(|logged| logged.entry).collect()
 }
 
-/// Whether the db differs from its log only because it had applied entries before a forced start overrode them.
-fn has_overridden_entries(
+/// Whether the db differs from its WAL only because it had applied entries before a forced start
+/// overrode them.
+fn do_overridden_entries_explain_db(
     opened: &Opened,
-    report: &Report,
+    replay: &Report,
     progress: &dyn Progress,
 ) -> Result<bool, AgainstError> {
     /// Each number of applied entries takes a replay.
-    const TRIED: usize = 8;
-    let Some(log) = opened.raft_files().map(|files| files.as_log()) else { return Ok(false) };
-    let forced = log
-        .overridden_by_force(report.target.alone)
-        .and_then(|at| log.entries.split_at_checked(at));
-    let Some((written, [first, ..])) = forced else { return Ok(false) };
-    let from = first.entry.index;
-    let kept = written.iter().rposition(|it| it.entry.index <= from).unwrap_or_default();
-    let overridden = Vec::from_iter(written.iter().skip(kept).map(|it| it.entry));
-    let entries = applied_entries(opened, report);
-    for last in overridden.iter().rev().take(TRIED).map(|entry| entry.index) {
-        let before = entries.iter().take_while(|it| it.index < from);
-        let applied = before.chain(overridden.iter().take_while(|it| it.index <= last));
-        let all = Vec::from_iter(
-            applied.chain(entries.iter().skip_while(|it| it.index <= last)).copied(),
-        );
-        if is_result_of(&all, opened, report, progress)? {
+    const MAX_REPLAYS: usize = 8;
+
+    let Some(raft_files) = opened.raft_files() else { return Ok(false) };
+    let Some(forced_start) = forced_start_position(opened, replay) else { return Ok(false) };
+    let wal_entries = &raft_files.as_log().entries;
+    let Some(first_forced) = wal_entries.get(forced_start) else { return Ok(false) };
+    let first_forced_index = first_forced.entry.index;
+
+    let before_forced_start = &wal_entries[..forced_start];
+    let first_overridden = before_forced_start
+        .iter()
+        .rposition(|logged| logged.entry.index <= first_forced_index)
+        .unwrap_or_default();
+    let overridden = Vec::from_iter(
+        before_forced_start.iter().skip(first_overridden).map(|logged| logged.entry),
+    );
+    let current = applied_entries(opened, replay);
+
+    for last_applied in overridden.iter().rev().take(MAX_REPLAYS) {
+        let mut entries: Vec<EntryRef<'_>> = Vec::new();
+        entries.extend(current.iter().take_while(|entry| entry.index < first_forced_index));
+        entries.extend(overridden.iter().take_while(|entry| entry.index <= last_applied.index));
+        entries.extend(current.iter().skip_while(|entry| entry.index <= last_applied.index));
+
+        if can_entries_reproduce_db(&entries, opened, replay, progress)? {
             return Ok(true);
         }
     }
     Ok(false)
 }
 
-/// A difference that the rules of another server might explain only stays a note if a replay shows that they do.
-fn confirm_notes(
-    against: &mut Against,
+/// A difference that the rules of another server might explain only stays a note if a replay shows
+/// that they do.
+fn turn_unconfirmed_notes_into_damage(
+    comparison: &mut Against,
     opened: &Opened,
-    report: &Report,
+    replay: &Report,
     progress: &dyn Progress,
 ) -> Result<(), AgainstError> {
-    let is_note = |it: &Finding| it.severity == Severity::Note;
-    if against.findings.iter().any(is_note)
-        && !is_result_of(&applied_entries(opened, report), opened, report, progress)?
-    {
-        let message = "the db differs from the data rebuilt from its WAL. Some WAL entries can have more than one valid result, but replaying the WAL does not confirm that those entries explain the difference";
-        against.findings.retain(|it| !is_note(it));
-        against.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
-        against.ways = Some(vec![Way::Plain, Way::FromWal]);
+    let is_note = |finding: &Finding| finding.severity == Severity::Note;
+    if !comparison.findings.iter().any(is_note) {
+        return Ok(());
     }
+    if can_entries_reproduce_db(&applied_entries(opened, replay), opened, replay, progress)? {
+        return Ok(());
+    }
+
+    let message = "the db differs from the data rebuilt from its WAL. Some WAL entries can have \
+        more than one valid result, but replaying the WAL does not confirm that those entries \
+        explain the difference";
+    comparison.findings.retain(|finding| !is_note(finding));
+    comparison.findings.push(Finding::damage(Code::LogDiffers, Place::File, message));
+    comparison.ways = Some(vec![Way::Plain, Way::FromWal]);
     Ok(())
 }
 
-fn revision(opened: &Opened) -> Option<i64> {
+fn current_revision(opened: &Opened) -> Option<i64> {
     opened.known_revisions().map(|(revision, _)| revision)
 }
 
-fn both(
+fn compare_with_rebuilt_db(
     opened: &Opened,
-    made: &Opened,
+    rebuilt: &Opened,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let (Some(replayed), Ok(ours), Ok(theirs)) =
-        (made.report(), opened.database(), made.database())
-    else {
-        return Ok(None);
-    };
-    let (ours, theirs) = (Store::new(ours), Store::new(theirs));
-    let found = keys(&ours, &theirs, progress)?;
-    // One request more or less shifts the revisions. It cannot change a value alone.
-    let is_shift =
-        |it: &Finding| it.code != Code::ValueChanged || revision(opened) != revision(made);
-    let by_restart = |finding: Finding, from| {
-        undecided(replayed, from).filter(|_| is_shift(&finding)).unwrap_or(finding)
-    };
-    let found = found.map(|found| {
-        found
-            .explained(&replayed.divergent)
-            .unwrap_or_else(|| by_restart(found.finding, found.from))
-    });
-    let mut findings: Vec<Finding> = found.into_iter().collect();
-    let is_end = opened.report().is_some_and(Report::is_at_end);
-    if is_end
-        && findings.is_empty()
-        && replayed.divergent.is_empty()
-        && replayed.undecided.is_none()
-    {
-        findings.extend(raised_mark(&ours, &theirs).map_err(mvcc::Error::from)?);
+    let Some(rebuild) = rebuilt.report() else { return Ok(None) };
+    let Ok(from_db) = opened.database().map(Store::new) else { return Ok(None) };
+    let Ok(from_wal) = rebuilt.database().map(Store::new) else { return Ok(None) };
+    let explainer = DifferenceExplainer { opened, rebuilt, rebuild };
+
+    let mut findings = Vec::new();
+    if let Some(difference) = find_key_space_difference(&from_db, &from_wal, progress)? {
+        findings.push(explainer.explain_key_difference(difference));
+    } else if opened.report().is_some_and(Report::is_at_end) && is_same_on_all_servers(rebuild) {
+        findings
+            .extend(find_unrequested_compaction(&from_db, &from_wal).map_err(mvcc::Error::from)?);
     }
-    let records = records::against_log(&ours, &theirs, &replayed.resalted);
-    for finding in records.map_err(mvcc::Error::from)? {
-        // Who may revoke a lease depends on its keys.
-        let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
-        let follows_keys = is_lease && finding.code == Code::LogDiffers;
-        let found = Found { from: None, finding };
-        let explained = found.explained(&replayed.divergent).filter(|_| follows_keys);
-        findings.push(explained.unwrap_or_else(|| by_restart(found.finding, None)));
+
+    let bucket_findings =
+        records::compare_with_rebuilt_buckets(&from_db, &from_wal, &rebuild.resalted)
+            .map_err(mvcc::Error::from)?;
+    for finding in bucket_findings {
+        findings.push(explainer.explain_bucket_difference(finding));
     }
     findings.dedup();
-    let damage = findings.iter().filter(|finding| finding.severity == Severity::Damage);
-    let codes: Vec<Code> = damage.map(|finding| finding.code).collect();
-    let ways = match codes.as_slice() {
-        [] => None,
-        // The files do not show which of the two is right.
-        codes if codes.iter().all(|code| *code == Code::LogDiffers) => {
-            Some(vec![Way::Plain, Way::FromWal])
-        }
-        _ => Some(vec![Way::FromWal]),
-    };
+
+    let ways = ways_to_read_despite(&findings);
     Ok(Some(Against { is_whole: true, findings, ways }))
 }
 
-/// Finds a pending compaction that no entry of the whole log asked for. A server would delete that history when it starts. A
-/// finished one may come from a program that compacted the db.
-fn raised_mark(ours: &Store<'_>, theirs: &Store<'_>) -> Result<Option<Finding>, bolt::Error> {
-    let ((ours, _), (theirs, _)) = (MetaRecords::read(ours)?, MetaRecords::read(theirs)?);
-    let mark = ours.compact_revision();
-    Ok((ours.compaction_pending() && mark > theirs.compact_revision()).then(|| {
-        let message = format!(
-            "the db is marked as compacted to revision {mark}, but no entry of its WAL requested that compaction"
-        );
-        let place = Place::Record { bucket: bucket::META, key: meta::SCHEDULED_COMPACT.into() };
-        Finding::damage(Code::ValueChanged, place, message)
-    }))
+fn ways_to_read_despite(findings: &[Finding]) -> Option<Vec<Way>> {
+    let damage =
+        Vec::from_iter(findings.iter().filter(|finding| finding.severity == Severity::Damage));
+    if damage.is_empty() {
+        return None;
+    }
+
+    let may_db_be_right = damage.iter().all(|finding| finding.code == Code::LogDiffers);
+    Some(if may_db_be_right { vec![Way::Plain, Way::FromWal] } else { vec![Way::FromWal] })
 }
 
-/// A difference between the key spaces.
-struct Found {
-    /// The first revision that differs, or `None` if that is compacted.
-    from: Option<i64>,
-    finding: Finding,
+/// Finds a pending compaction that no entry of the whole log asked for. A server would delete that
+/// history when it starts. A finished one may come from a program that compacted the db.
+fn find_unrequested_compaction(
+    from_db: &Store<'_>,
+    from_wal: &Store<'_>,
+) -> Result<Option<Finding>, bolt::Error> {
+    let (db_meta, _) = MetaRecords::read(from_db)?;
+    let (wal_meta, _) = MetaRecords::read(from_wal)?;
+    let compact_revision = db_meta.compact_revision();
+    if !db_meta.compaction_pending() || compact_revision <= wal_meta.compact_revision() {
+        return Ok(None);
+    }
+
+    let message = format!(
+        "the db is marked as compacted to revision {compact_revision}, but no entry of its WAL \
+         requested that compaction"
+    );
+    let place = Place::Record { bucket: bucket::META, key: meta::SCHEDULED_COMPACT.into() };
+    Ok(Some(Finding::damage(Code::ValueChanged, place, message)))
 }
 
-impl Found {
-    /// The finding to use instead if one of these transactions explains the difference.
-    fn explained(&self, divergent: &[Divergent]) -> Option<Finding> {
-        let before = |one: &&Divergent| self.from.is_none_or(|from| one.revision < from);
-        let first = divergent.iter().find(before)?;
+/// Replaces a finding by a note if an entry that servers apply differently can have caused it.
+struct DifferenceExplainer<'e> {
+    opened: &'e Opened,
+    rebuilt: &'e Opened,
+    rebuild: &'e Report,
+}
+
+impl DifferenceExplainer<'_> {
+    fn explain_key_difference(&self, difference: KeySpaceDifference) -> Finding {
+        let KeySpaceDifference { first_revision, finding } = difference;
+        self.ambiguous_txn_note(first_revision)
+            .or_else(|| self.restart_note(&finding, first_revision))
+            .unwrap_or(finding)
+    }
+
+    fn explain_bucket_difference(&self, finding: Finding) -> Finding {
+        // Who may revoke a lease depends on its keys.
+        let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
+        let depends_on_keys = is_lease && finding.code == Code::LogDiffers;
+        if depends_on_keys && let Some(note) = self.ambiguous_txn_note(None) {
+            return note;
+        }
+
+        self.restart_note(&finding, None).unwrap_or(finding)
+    }
+
+    fn ambiguous_txn_note(&self, first_differing_revision: Option<i64>) -> Option<Finding> {
+        let ambiguous_txns = &self.rebuild.divergent;
+        let precedes_difference = |txn: &&Divergent| {
+            first_differing_revision.is_none_or(|revision| txn.revision < revision)
+        };
+        let cause = ambiguous_txns.iter().find(precedes_difference)?;
+
         let message = format!(
-            "the db differs from the data rebuilt from its WAL because entry {} is a transaction whose result can vary between members in etcd 3.6 or earlier. etcd serves the data in the db",
-            first.index
+            "the db differs from the data rebuilt from its WAL because entry {} is a transaction \
+             whose result can vary between members in etcd 3.6 or earlier. etcd serves the data \
+             in the db",
+            cause.index
         );
         Some(Finding::note(Code::LogDiffers, Place::File, message))
     }
-}
 
-/// The finding for a difference `from` a revision on, if a restart or an upgrade of the member can have caused it.
-fn undecided(replayed: &Report, from: Option<i64>) -> Option<Finding> {
-    let first = replayed.undecided.filter(|it| from.is_none_or(|from| it.revision < from))?;
-    let message = format!(
-        "the db differs from the data rebuilt from its WAL, because etcd applies entry {} differently before and after a restart of this member. etcd serves the data in the db",
-        first.index
-    );
-    Some(Finding::note(Code::LogDiffers, Place::File, message))
-}
+    /// An upgrade of the member has the same effect as a restart.
+    fn restart_note(
+        &self,
+        finding: &Finding,
+        first_differing_revision: Option<i64>,
+    ) -> Option<Finding> {
+        let restart_dependent_entry = self.rebuild.undecided?;
+        if first_differing_revision
+            .is_some_and(|revision| revision <= restart_dependent_entry.revision)
+        {
+            return None;
+        }
 
-/// Compares the key space in `ours` with the key space that the log produces.
-fn keys(
-    ours: &Store<'_>,
-    theirs: &Store<'_>,
-    progress: &dyn Progress,
-) -> Result<Option<Found>, mvcc::Error> {
-    let (ours, theirs) = (KeySpace::open(ours)?, KeySpace::open(theirs)?);
-    let (newest_ours, newest_theirs) = (ours.current_revision(), theirs.current_revision());
-    let marks = [ours.compact_revision().max(0), theirs.compact_revision().max(0)];
-    let mark = marks[0].max(marks[1]);
-    // Nothing that both had at the same revision is left.
-    let is_apart = mark > newest_ours.min(newest_theirs);
-    let difference = if is_apart { None } else { compare(&ours, &theirs, progress)? };
-    let Some(difference) = difference else {
-        let moved = moved_record(&ours, &theirs, marks[0].min(marks[1]))?;
-        let moved = moved.map(|finding| Found { from: None, finding });
-        return Ok(newest(newest_ours, newest_theirs).or(moved));
-    };
-    let from = difference.first_revision;
-    let found = |finding: Finding| Ok(Some(Found { from, finding }));
-    let to = difference.compared_to;
-    // After the same compaction, both also have the same records from before it, unless one was interrupted.
-    let all = if marks[0] == marks[1] { changed(&ours, &theirs, 0, to)? } else { None };
-    if let Some(changed) = all.filter(|changed| changed.count > 0) {
-        return found(changed.finding());
-    }
-    let since = changed(&ours, &theirs, mark.saturating_add(1), to)?;
-    let at = Some(difference.keys_at);
-    let (ours, theirs) = (View::at(&ours, at, progress)?, View::at(&theirs, at, progress)?);
-    let (mut values_only, mut named) = (since.is_some(), Vec::new());
-    for key in &difference.keys {
-        let (one, other) = (ours.get(key)?, theirs.get(key)?);
-        let found = [&one, &other].into_iter().flatten();
-        // The comparison of the records since the compaction covers this key.
-        let is_covered = found.clone().any(|record| record.kv.mod_revision > mark);
-        let revision = found.map(|record| record.kv.mod_revision).max().unwrap_or_default();
-        named.push(name(key, revision));
-        values_only &= is_covered
-            || one.zip(other).is_some_and(|(one, other)| is_same_but_value(&one.kv, &other.kv));
-    }
-    found(match since.filter(|_| values_only) {
-        Some(since) if since.count >= difference.count => since.finding(),
-        Some(_) => Changed { count: difference.count, first: named }.finding(),
-        None => {
-            let message = format!(
-                "the db differs from the data rebuilt from its WAL. The differences start at revision {} and affect {}: {}",
-                difference.first_revision.unwrap_or(to),
-                counted(difference.count, "key", "keys"),
-                first_of(difference.count, &named)
-            );
-            Finding::damage(Code::LogDiffers, Place::File, message)
+        // One request more or less shifts the revisions. It cannot change a value alone.
+        let only_values_differ = finding.code == Code::ValueChanged
+            && current_revision(self.opened) == current_revision(self.rebuilt);
+        if only_values_differ {
+            return None;
         }
-    })
-}
 
-/// Finds a record up to the compacted revision `mark` that is stored under another revision than the log gave it. No key differs
-/// then, but HashKV can.
-fn moved_record(
-    ours: &KeySpace<'_>,
-    theirs: &KeySpace<'_>,
-    mark: i64,
-) -> Result<Option<Finding>, mvcc::Error> {
-    let (Some(ours), Some(theirs)) = (ours.bucket(), theirs.bucket()) else { return Ok(None) };
-    let (mut ours, mut theirs) = (ours.items(), theirs.items());
-    let (mut stored, mut logged) = (ours.next().transpose()?, theirs.next().transpose()?);
-    while let (Some(one), Some(other)) = (&stored, &logged) {
-        let Record { key, kv } = Record::decode(other)?;
-        if key.revision.main > mark {
-            break;
-        }
-        // The value of a put has its revision. All deletions of a key have the same value.
-        let order = one.key.cmp(other.key);
-        if order.is_ne() && one.value == other.value && kv.version > 0 {
-            let changed = Changed { count: 1, first: vec![name(kv.key, key.revision.main)] };
-            let place = Place::Record { bucket: bucket::KEY, key: one.key.to_vec() };
-            return Ok(Some(Finding { place, ..changed.finding() }));
-        }
-        // A compaction need not have removed the same records from both.
-        if order.is_le() {
-            stored = ours.next().transpose()?;
-        }
-        if order.is_ge() {
-            logged = theirs.next().transpose()?;
-        }
-    }
-    Ok(None)
-}
-
-/// Compares the newest revision in the db with the newest one that the log wrote.
-fn newest(db: i64, log: i64) -> Option<Found> {
-    let (first, last) = (db.min(log).saturating_add(1), db.max(log));
-    let revisions = counted(db.abs_diff(log), "revision", "revisions");
-    let finding = match db.cmp(&log) {
-        Ordering::Equal => return None,
-        Ordering::Less => {
-            let message = format!(
-                "the db is missing the last {revisions} recorded in its WAL ({first} to {last}). The WAL is complete back to entry 1"
-            );
-            Finding::damage(Code::RevisionsLost, Place::File, message)
-        }
-        Ordering::Greater => {
-            let message =
-                format!("the db contains {revisions} not recorded in its WAL ({first} to {last})");
-            Finding::damage(Code::LogDiffers, Place::File, message)
-        }
-    };
-    Some(Found { from: Some(first), finding })
-}
-
-/// Maximum number of records to list.
-const NAMED: usize = 20;
-
-/// Records that have the revision that the log gave them, but not the contents.
-#[derive(Default)]
-struct Changed {
-    count: u64,
-    /// The first ones.
-    first: Vec<String>,
-}
-
-impl Changed {
-    fn finding(self) -> Finding {
         let message = format!(
-            "{} from the WAL: {}. The WAL is complete back to entry 1",
-            counted(self.count, "record in the db differs", "records in the db differ"),
-            first_of(self.count, &self.first)
+            "the db differs from the data rebuilt from its WAL, because etcd applies entry {} \
+             differently before and after a restart of this member. etcd serves the data in the \
+             db",
+            restart_dependent_entry.index
         );
-        Finding::damage(Code::ValueChanged, Place::File, message)
-    }
-}
-
-fn name(key: &[u8], revision: i64) -> String {
-    format!("{} at revision {revision}", key.escape_ascii())
-}
-
-/// The records with revisions `from` to `to` that differ. Returns `None` if these are not the same revisions in both. Then
-/// the server did not do what the replay did.
-fn changed(
-    ours: &KeySpace<'_>,
-    theirs: &KeySpace<'_>,
-    from: i64,
-    to: i64,
-) -> Result<Option<Changed>, mvcc::Error> {
-    let start = Revision { main: from, sub: 0 }.encode();
-    let is_in = |item: &Item<'_>| {
-        item.key >= start.as_slice()
-            && RecordKey::parse(item.key).is_ok_and(|key| key.revision.main <= to)
-    };
-    let within = |space| {
-        let items = KeySpace::bucket(space).map(Bucket::items).into_iter().flatten();
-        items.filter(move |item| item.as_ref().map_or(true, is_in))
-    };
-    let (mut ours, mut theirs) = (within(ours), within(theirs));
-    let mut changed = Changed::default();
-    loop {
-        let (one, other) = match (ours.next().transpose()?, theirs.next().transpose()?) {
-            (None, None) => return Ok(Some(changed)),
-            (Some(one), Some(other)) if one.key == other.key => (one, other),
-            _ => return Ok(None),
-        };
-        if one.value == other.value {
-            continue;
-        }
-        changed.count += 1;
-        if changed.first.len() < NAMED {
-            let revision = RecordKey::parse(other.key).map_or(0, |key| key.revision.main);
-            // Name the key that the log wrote.
-            let key = KeyValueRef::decode(other.value).map_or(&[][..], |record| record.key);
-            changed.first.push(name(key, revision));
-        }
+        Some(Finding::note(Code::LogDiffers, Place::File, message))
     }
 }

@@ -2,24 +2,24 @@
 
 use crate::{
     base::progress::Progress,
-    formats::bolt::{Bucket, Item},
+    formats::bolt::{self, Bucket, Item},
     formats::pb::wire::KeyValueRef,
     keyspace::mvcc::{Error, KeySpace, Record, ValueForm, View},
     keyspace::schema::Revision,
 };
 
-/// Maximum number of keys to list.
-const NAMED: usize = 20;
+const MAX_LISTED_KEYS: usize = 20;
 
 /// The differences between two members, up to the last revision that both have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// The first revision with different records, or `None` if the histories are equal as far as both have them.
+    /// The first revision with different records, or `None` if the histories are equal as far as
+    /// both have them.
     pub first_revision: Option<i64>,
     /// The revision up to which they were compared.
     pub compared_to: i64,
-    /// The revision at which `keys` differ: `compared_to`, or that of the last compaction if only records from before it
-    /// differ that later ones supersede.
+    /// The revision at which `keys` differ: `compared_to`, or that of the last compaction if only
+    /// records from before it differ that later ones supersede.
     pub keys_at: i64,
     /// The first keys whose record differs, in order.
     pub keys: Vec<Vec<u8>>,
@@ -36,182 +36,232 @@ impl Difference {
     }
 }
 
-/// Compares two members at the newest revision that both have. If a compaction has removed it from one of them, compares
-/// the keys that did not change since.
+/// Compares two members at the newest revision that both have. If a compaction has removed it from
+/// one of them, compares the keys that did not change since.
 ///
 /// # Errors
 /// If a page or record is damaged.
 pub fn compare(
-    a: &KeySpace<'_>,
-    b: &KeySpace<'_>,
+    left: &KeySpace<'_>,
+    right: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<Option<Difference>, Error> {
-    let to = a.current_revision().min(b.current_revision());
-    let from = a.compact_revision().max(b.compact_revision());
-    if have_same_records(a, b, to)? {
+    let common_revision = left.current_revision().min(right.current_revision());
+    let compact_revision = left.compact_revision().max(right.compact_revision());
+    if have_same_records(left, right, common_revision)? {
         return Ok(None);
     }
-    let first_revision = if from < to { first_difference(a, b, from, to)? } else { None };
-    let mut keys_at = to;
-    let mut keys = if from > to {
-        unchanged_keys(a, b, progress)?
+
+    let first_revision = if compact_revision < common_revision {
+        first_differing_revision(left, right, compact_revision, common_revision)?
     } else {
-        differing_keys(a, b, to, progress)?
+        None
     };
-    // A compaction keeps the newest record of each key, and HashKV covers it. Later records may hide it from `to`.
-    if keys.count == 0 && (1..to).contains(&from) {
-        keys_at = from;
-        keys = differing_keys(a, b, from, progress)?;
+
+    let mut keys_revision = common_revision;
+    let mut differing = if compact_revision > common_revision {
+        compare_keys_unchanged_since_older(left, right, progress)?
+    } else {
+        compare_keys_at(left, right, common_revision, progress)?
+    };
+    // A compaction keeps the newest record of each key, and HashKV covers it. Later records may
+    // hide it from `to`.
+    if differing.count == 0 && (1..common_revision).contains(&compact_revision) {
+        keys_revision = compact_revision;
+        differing = compare_keys_at(left, right, compact_revision, progress)?;
     }
-    Ok((first_revision.is_some() || keys.count > 0).then_some(Difference {
+
+    if first_revision.is_none() && differing.count == 0 {
+        return Ok(None);
+    }
+    Ok(Some(Difference {
         first_revision,
-        compared_to: to,
-        keys_at,
-        keys: keys.first,
-        count: keys.count,
-        other_revisions: keys.other_revisions,
+        compared_to: common_revision,
+        keys_at: keys_revision,
+        keys: differing.first_keys,
+        count: differing.count,
+        other_revisions: differing.differ_beyond_values,
     }))
 }
 
-/// Whether both have the same bytes up to revision `to`, as the members of a sound cluster usually do. This needs no index.
-fn have_same_records(a: &KeySpace<'_>, b: &KeySpace<'_>, to: i64) -> Result<bool, Error> {
-    let end = Revision { main: to.saturating_add(1), sub: 0 }.encode();
-    let (mut left, mut right) = (records(a.bucket(), &[]), records(b.bucket(), &[]));
+/// The members of a healthy cluster usually have the same bytes. Checking that needs no index.
+fn have_same_records(
+    left: &KeySpace<'_>,
+    right: &KeySpace<'_>,
+    last_revision: i64,
+) -> Result<bool, Error> {
+    let end_key = Revision { main: last_revision.saturating_add(1), sub: 0 }.encode();
+    let is_in_range = |item: &Item<'_>| item.key < end_key.as_slice();
+    let mut left_items = items_from(left.bucket(), &[]);
+    let mut right_items = items_from(right.bucket(), &[]);
+
     loop {
-        let pair = [left.next().transpose()?, right.next().transpose()?];
-        match pair.map(|item| item.filter(|item| item.key < end.as_slice())) {
-            [None, None] => return Ok(true),
-            [Some(one), Some(other)]
-                if one.key == other.key && a.form().is_same(one.value, (b.form(), other.value)) => {
-            }
+        let left_item = left_items.next().transpose()?.filter(is_in_range);
+        let right_item = right_items.next().transpose()?.filter(is_in_range);
+        match (left_item, right_item) {
+            (None, None) => return Ok(true),
+            (Some(left_item), Some(right_item))
+                if is_same_record(left, &left_item, right, &right_item) => {}
             _ => return Ok(false),
         }
     }
 }
 
-/// Keys whose records differ.
-#[derive(Default)]
-struct Keys {
-    first: Vec<Vec<u8>>,
-    count: u64,
-    other_revisions: bool,
+fn is_same_record(
+    left: &KeySpace<'_>,
+    left_item: &Item<'_>,
+    right: &KeySpace<'_>,
+    right_item: &Item<'_>,
+) -> bool {
+    left_item.key == right_item.key
+        && left.form().is_same(left_item.value, (right.form(), right_item.value))
 }
 
-impl Keys {
-    /// Compares the records of `key`.
-    fn compare(
+struct DifferingKeys {
+    left_value_form: ValueForm,
+    right_value_form: ValueForm,
+    first_keys: Vec<Vec<u8>>,
+    count: u64,
+    differ_beyond_values: bool,
+}
+
+impl DifferingKeys {
+    fn new(left: &KeySpace<'_>, right: &KeySpace<'_>) -> Self {
+        Self {
+            left_value_form: left.form(),
+            right_value_form: right.form(),
+            first_keys: Vec::new(),
+            count: 0,
+            differ_beyond_values: false,
+        }
+    }
+
+    fn add_if_different(
         &mut self,
         key: &[u8],
-        (form, one): (ValueForm, Option<Record<'_>>),
-        (other_form, other): (ValueForm, Option<Record<'_>>),
+        left: Option<Record<'_>>,
+        right: Option<Record<'_>>,
     ) {
-        let (one, other) = (one.map(|record| record.kv), other.map(|record| record.kv));
-        if one.map(|kv| form.comparable(kv)) == other.map(|kv| other_form.comparable(kv)) {
+        let left_content = left.map(|record| self.left_value_form.comparable(record.kv));
+        let right_content = right.map(|record| self.right_value_form.comparable(record.kv));
+        if left_content == right_content {
             return;
         }
+
         self.count += 1;
-        self.other_revisions |=
-            one.zip(other).is_none_or(|(one, other)| !is_same_but_value(&one, &other));
-        if self.first.len() < NAMED {
-            self.first.push(key.to_vec());
+        self.differ_beyond_values |= match (left, right) {
+            (Some(left), Some(right)) => !are_equal_except_value(&left.kv, &right.kv),
+            _ => true,
+        };
+        if self.first_keys.len() < MAX_LISTED_KEYS {
+            self.first_keys.push(key.to_vec());
         }
     }
 }
 
-/// Whether two records of a key differ at most in their value.
-pub(super) fn is_same_but_value(one: &KeyValueRef<'_>, other: &KeyValueRef<'_>) -> bool {
-    (one.key, one.create_revision, one.mod_revision, one.version, one.lease)
-        == (other.key, other.create_revision, other.mod_revision, other.version, other.lease)
+pub(super) fn are_equal_except_value(left: &KeyValueRef<'_>, right: &KeyValueRef<'_>) -> bool {
+    left.key == right.key
+        && left.create_revision == right.create_revision
+        && left.mod_revision == right.mod_revision
+        && left.version == right.version
+        && left.lease == right.lease
 }
 
-/// The first revision after `from` and up to `to` with different records.
-fn first_difference(
-    a: &KeySpace<'_>,
-    b: &KeySpace<'_>,
-    from: i64,
-    to: i64,
+fn first_differing_revision(
+    left: &KeySpace<'_>,
+    right: &KeySpace<'_>,
+    after_revision: i64,
+    last_revision: i64,
 ) -> Result<Option<i64>, Error> {
-    let start = Revision { main: from.max(0).saturating_add(1), sub: 0 }.encode();
-    let mut left = records(a.bucket(), &start);
-    let mut right = records(b.bucket(), &start);
+    let first_key = Revision { main: after_revision.max(0).saturating_add(1), sub: 0 }.encode();
+    let mut left_items = items_from(left.bucket(), &first_key);
+    let mut right_items = items_from(right.bucket(), &first_key);
+
     loop {
-        let next = |records: &mut dyn Iterator<
-            Item = Result<Item<'_>, crate::formats::bolt::Error>,
-        >| {
-            let item = records.next().transpose()?;
-            let main = item.map(|item| Record::key_of(&item)).transpose()?;
-            let within = item.zip(main).filter(|(_, key)| key.revision.main <= to);
-            Ok::<_, Error>(
-                within
-                    .map(|(item, key)| (key.revision.main, item.key.to_vec(), item.value.to_vec())),
-            )
-        };
-        match (next(&mut left)?, next(&mut right)?) {
+        let left_next = next_item_up_to(&mut left_items, last_revision)?;
+        let right_next = next_item_up_to(&mut right_items, last_revision)?;
+        match (left_next, right_next) {
             (None, None) => return Ok(None),
-            (Some((_, key, one)), Some((_, other_key, other)))
-                if key == other_key && a.form().is_same(&one, (b.form(), &other)) => {}
-            (one, other) => {
-                let mains = [one, other].into_iter().flatten().map(|(main, ..)| main);
-                return Ok(mains.min());
+            (Some(unmatched), None) | (None, Some(unmatched)) => {
+                return Ok(Some(unmatched.revision));
+            }
+            (Some(left_next), Some(right_next)) => {
+                if !is_same_record(left, &left_next.item, right, &right_next.item) {
+                    return Ok(Some(left_next.revision.min(right_next.revision)));
+                }
             }
         }
     }
 }
 
-/// The records of a bucket, starting at `start`.
-fn records<'a>(
-    bucket: Option<&Bucket<'a>>,
-    start: &[u8],
-) -> impl Iterator<Item = Result<Item<'a>, crate::formats::bolt::Error>> {
-    let start = start.to_vec();
-    bucket
-        .map(Bucket::items)
-        .into_iter()
-        .flatten()
-        .skip_while(move |item| item.as_ref().is_ok_and(|item| item.key < start.as_slice()))
+struct ItemAtRevision<'a> {
+    revision: i64,
+    item: Item<'a>,
 }
 
-/// Compares the keys that the newer member has not changed since the newest revision of the older one. These are in every
-/// file, whatever was compacted since.
-fn unchanged_keys(
-    a: &KeySpace<'_>,
-    b: &KeySpace<'_>,
+fn next_item_up_to<'a>(
+    items: &mut impl Iterator<Item = Result<Item<'a>, bolt::Error>>,
+    last_revision: i64,
+) -> Result<Option<ItemAtRevision<'a>>, Error> {
+    let Some(item) = items.next().transpose()? else { return Ok(None) };
+    let revision = Record::key_of(&item)?.revision.main;
+    Ok((revision <= last_revision).then_some(ItemAtRevision { revision, item }))
+}
+
+fn items_from<'a>(
+    bucket: Option<&Bucket<'a>>,
+    first_key: &[u8],
+) -> impl Iterator<Item = Result<Item<'a>, bolt::Error>> {
+    let items = bucket.map(Bucket::items).into_iter().flatten();
+    items.skip_while(move |item| item.as_ref().is_ok_and(|item| item.key < first_key))
+}
+
+/// Compares the keys that the newer member has not changed since the newest revision of the older
+/// one. These are in every file, whatever was compacted since.
+fn compare_keys_unchanged_since_older(
+    left: &KeySpace<'_>,
+    right: &KeySpace<'_>,
     progress: &dyn Progress,
-) -> Result<Keys, Error> {
-    let (older, newer) = if a.current_revision() <= b.current_revision() { (a, b) } else { (b, a) };
-    let then = View::at(older, None, progress)?;
-    let now = View::at(newer, Some(newer.compact_revision()), progress)?;
-    let mut found = Keys::default();
-    for item in now.prefix(b"") {
+) -> Result<DifferingKeys, Error> {
+    let is_left_older = left.current_revision() <= right.current_revision();
+    let older = if is_left_older { left } else { right };
+    let newer = if is_left_older { right } else { left };
+    let older_view = View::at(older, None, progress)?;
+    let newer_view = View::at(newer, Some(newer.compact_revision()), progress)?;
+
+    let mut differing = DifferingKeys::new(newer, older);
+    for item in newer_view.prefix(b"") {
         let (key, record) = item?;
         if record.kv.mod_revision <= older.current_revision() {
-            found.compare(key, (newer.form(), Some(record)), (older.form(), then.get(key)?));
+            differing.add_if_different(key, Some(record), older_view.get(key)?);
         }
     }
-    Ok(found)
+    Ok(differing)
 }
 
 /// Keys whose value, lease or revision numbers differ at `revision`.
-fn differing_keys(
-    a: &KeySpace<'_>,
-    b: &KeySpace<'_>,
+fn compare_keys_at(
+    left: &KeySpace<'_>,
+    right: &KeySpace<'_>,
     revision: i64,
     progress: &dyn Progress,
-) -> Result<Keys, Error> {
-    let forms = (a.form(), b.form());
-    let a = View::at(a, Some(revision), progress)?;
-    let b = View::at(b, Some(revision), progress)?;
-    let mut found = Keys::default();
-    let (mut left, mut right) = (a.keys(b"").iter().peekable(), b.keys(b"").iter().peekable());
+) -> Result<DifferingKeys, Error> {
+    let left_view = View::at(left, Some(revision), progress)?;
+    let right_view = View::at(right, Some(revision), progress)?;
+    let mut left_keys = left_view.keys(b"").iter().peekable();
+    let mut right_keys = right_view.keys(b"").iter().peekable();
+
+    let mut differing = DifferingKeys::new(left, right);
     loop {
-        let key = match (left.peek(), right.peek()) {
+        let key = match (left_keys.peek(), right_keys.peek()) {
             (None, None) => break,
             (Some(key), None) | (None, Some(key)) => **key,
-            (Some(one), Some(other)) => (**one).min(**other),
+            (Some(left_key), Some(right_key)) => (**left_key).min(**right_key),
         };
-        left.next_if(|next| **next == key);
-        right.next_if(|next| **next == key);
-        found.compare(key, (forms.0, a.get(key)?), (forms.1, b.get(key)?));
+        left_keys.next_if(|next| **next == key);
+        right_keys.next_if(|next| **next == key);
+
+        differing.add_if_different(key, left_view.get(key)?, right_view.get(key)?);
     }
-    Ok(found)
+    Ok(differing)
 }

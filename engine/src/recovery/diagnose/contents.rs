@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{
     Verdict,
-    member::{Evidence, Found},
+    builder::DiagnosisBuilder,
+    membership::{members_bucket, members_proven_by_wal},
     versions,
 };
 use crate::{
@@ -12,98 +13,121 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::ids::MemberId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
-    input::replay::{NotableKind, membership::proven},
+    input::member::Opened,
+    input::replay::{NotableKind, Report},
     keyspace::schema::{MetaRecords, Store, bucket, members, small},
 };
 
-/// Adds findings about members and alarms.
-pub(super) fn contents(
-    evidence: &Evidence<'_>,
+pub(super) fn check_cluster_records(
+    opened: &Opened,
     store: &Store<'_>,
-    found: &mut Found,
+    diagnosis: &mut DiagnosisBuilder,
 ) -> Result<(), bolt::Error> {
     let (meta, _) = MetaRecords::read(store)?;
     if let Some(finding) = versions::downgrade(&meta) {
-        found.add(Verdict::Healthy, finding);
+        diagnosis.add(Verdict::Healthy, finding);
     }
-    // The verification reports alarms without explaining their effect on the cluster, so replace these findings.
-    found.drop(Code::Alarm);
+    check_alarms(store, diagnosis)?;
+
+    let db_members =
+        members::members(store)?.records.into_iter().map(|member| member.id).collect_set();
+    let removed_members = members::removed(store)?.records;
+    check_local_member(opened, &removed_members, diagnosis);
+    check_members_against_raft(opened, &db_members, diagnosis);
+    Ok(())
+}
+
+fn check_alarms(store: &Store<'_>, diagnosis: &mut DiagnosisBuilder) -> Result<(), bolt::Error> {
+    // The verification reports alarms without explaining their effect on the cluster.
+    diagnosis.remove_findings(Code::Alarm);
+
     for alarm in small::alarms(store)?.records {
         let place = Place::Record { bucket: bucket::ALARM, key: Vec::new() };
         let member = MemberId(alarm.member_id);
-        match alarm.alarm() {
-            AlarmType::Nospace => found.add(
-                Verdict::Recoverable,
-                Finding::warning(
-                    Code::Nospace,
-                    place,
-                    format!(
-                        "the NOSPACE alarm is active for member {member}. The cluster rejects writes until you compact the history, \
-                    defragment the members and disarm the alarm"
-                    ),
-                ),
-            ),
-            AlarmType::Corrupt => found.add(
-                Verdict::Recoverable,
-                Finding::warning(
-                    Code::Corrupt,
-                    place,
-                    format!(
-                        "the CORRUPT alarm is active for member {member}, which means that the \
-                    members have different data. Compare all data dirs before you use one"
-                    ),
-                ),
-            ),
-            AlarmType::None => {}
-        }
-    }
-    let listed: BTreeSet<MemberId> =
-        members::members(store)?.records.into_iter().map(|member| member.id).collect_set();
-    let removed: BTreeSet<MemberId> = members::removed(store)?.records.into_iter().collect_set();
-    let own = evidence
-        .opened
-        .wal()
-        .and_then(|wal| wal.metadata)
-        .map(|metadata| MemberId(metadata.node_id()));
-    if let Some(own) = own.filter(|own| removed.contains(own)) {
-        let message = format!(
-            "these files belong to member {own}, which was removed from its cluster. The cluster continued without this member"
-        );
-        found.add(Verdict::Recoverable, Finding::warning(Code::Removed, Place::File, message));
-    }
-    if let Some(report) = evidence.opened.report() {
-        // The db also has the changes that are not known to be committed.
-        let conf = report.applied_conf();
-        let mut raft: BTreeSet<MemberId> =
-            conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)).collect_set();
-        let pending = report.notable.iter().any(|one| matches!(one.what, NotableKind::Membership));
-        let files = evidence.opened.raft_files().filter(|_| pending);
-        let proven =
-            files.and_then(|files| proven(files.as_log(), &files.snapfiles(), report.applied_to()));
-        if let Some(proven) = proven {
-            raft = proven.iter().map(|member| member.id).collect_set();
-        }
-        if own.is_some_and(|own| report.conf().learners.contains(&own.0)) {
-            found.note(Code::Learner, "this member is a learner, so it may be behind the voters");
-        }
-        // The lost entries may have changed the membership.
-        if report.broken.as_ref().is_some_and(|broken| broken.missing > 0) || raft.is_empty() {
-            return Ok(());
-        }
-        let place = || Place::Record { bucket: bucket::MEMBERS, key: Vec::new() };
-        for zombie in listed.difference(&raft) {
-            let message = format!(
-                "the db lists member {zombie}, which is not in the raft configuration. Restores by etcd 3.4 and some 3.5 releases \
-                 leave such members behind"
-            );
-            found.add(Verdict::Healthy, Finding::warning(Code::ZombieMember, place(), message));
-        }
-        for missing in raft.difference(&listed) {
-            let message = format!(
-                "member {missing} is in the raft configuration, but the db does not list it"
-            );
-            found.add(Verdict::Healthy, Finding::warning(Code::MissingMember, place(), message));
-        }
+        let warning = match alarm.alarm() {
+            AlarmType::Nospace => {
+                let message = format!(
+                    "the NOSPACE alarm is active for member {member}. The cluster rejects writes \
+                     until you compact the history, defragment the members and disarm the alarm"
+                );
+                Finding::warning(Code::Nospace, place, message)
+            }
+            AlarmType::Corrupt => {
+                let message = format!(
+                    "the CORRUPT alarm is active for member {member}, which means that the \
+                     members have different data. Compare all data dirs before you use one"
+                );
+                Finding::warning(Code::Corrupt, place, message)
+            }
+            AlarmType::None => continue,
+        };
+        diagnosis.add(Verdict::Recoverable, warning);
     }
     Ok(())
+}
+
+fn check_local_member(
+    opened: &Opened,
+    removed_members: &[MemberId],
+    diagnosis: &mut DiagnosisBuilder,
+) {
+    let Some(wal_metadata) = opened.wal().and_then(|wal| wal.metadata) else { return };
+    let member_id = MemberId(wal_metadata.node_id());
+
+    if removed_members.contains(&member_id) {
+        let message = format!(
+            "these files belong to member {member_id}, which was removed from its cluster. The \
+             cluster continued without this member"
+        );
+        diagnosis.add_warning(Verdict::Recoverable, Code::Removed, message);
+    }
+
+    if opened.report().is_some_and(|replay| replay.conf().learners.contains(&member_id.0)) {
+        diagnosis
+            .add_note(Code::Learner, "this member is a learner, so it may be behind the voters");
+    }
+}
+
+fn check_members_against_raft(
+    opened: &Opened,
+    db_members: &BTreeSet<MemberId>,
+    diagnosis: &mut DiagnosisBuilder,
+) {
+    let Some(replay) = opened.report() else { return };
+    let raft_members = raft_members_after_replay(opened, replay);
+    // The lost entries may have changed the membership.
+    let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| damage.missing > 0);
+    if has_lost_entries || raft_members.is_empty() {
+        return;
+    }
+
+    for member in db_members.difference(&raft_members) {
+        let message = format!(
+            "the db lists member {member}, which is not in the raft configuration. Restores by \
+             etcd 3.4 and some 3.5 releases leave such members behind"
+        );
+        diagnosis
+            .add(Verdict::Healthy, Finding::warning(Code::ZombieMember, members_bucket(), message));
+    }
+
+    for member in raft_members.difference(&db_members) {
+        let message =
+            format!("member {member} is in the raft configuration, but the db does not list it");
+        diagnosis.add(
+            Verdict::Healthy,
+            Finding::warning(Code::MissingMember, members_bucket(), message),
+        );
+    }
+}
+
+/// Like the db, this includes the changes that are possibly uncommitted.
+fn raft_members_after_replay(opened: &Opened, replay: &Report) -> BTreeSet<MemberId> {
+    let has_uncommitted_member_change =
+        replay.notable.iter().any(|change| matches!(change.what, NotableKind::Membership));
+    if has_uncommitted_member_change && let Some(members) = members_proven_by_wal(opened) {
+        return members.iter().map(|member| member.id).collect_set();
+    }
+
+    let conf_state = replay.applied_conf();
+    conf_state.voters.iter().chain(&conf_state.learners).map(|id| MemberId(*id)).collect_set()
 }

@@ -1,6 +1,6 @@
-//! Finds the changed values of a db with the entries before the damage of its log.
+//! Finds the changed values of a db with the entries before the damage of its WAL.
 
-use super::{AgainstError, compare::is_same_but_value};
+use super::{AgainstError, compare::are_equal_except_value};
 use crate::{
     base::progress::Progress,
     input::member::{Opened, Options, WalComparison},
@@ -9,67 +9,94 @@ use crate::{
     keyspace::schema::{RecordKey, Store},
 };
 
-/// A record of the db that the log wrote differently.
-pub(super) struct Changed {
-    pub at: RecordKey,
+/// A record of the db that the WAL wrote differently.
+pub(super) struct ChangedRecord {
+    pub record_key: RecordKey,
     pub key: Vec<u8>,
-    /// The right record, if only the value differs. Repairing a key here and not after the damage would split its history.
-    pub right: Option<Vec<u8>>,
+    /// Set if only the value differs. Repairing a key here and not after the damage would split
+    /// its history.
+    pub correct_record: Option<Vec<u8>>,
 }
 
-/// The records that differ. Empty also if the log cannot show that, as without its beginning.
-pub(super) fn changed_records(
+/// Also returns no records if the WAL cannot show a change, as without its beginning.
+pub(super) fn find_changed_records(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,
-) -> Result<Vec<Changed>, AgainstError> {
+) -> Result<Vec<ChangedRecord>, AgainstError> {
     // The damage may be such that no entry can be applied. The diagnosis has reported it.
-    let made = last_intact(opened).and_then(|to| opened.log_alone(to, options, progress).ok());
+    let rebuilt = last_comparable_index(opened)
+        .and_then(|index| opened.log_alone(index, options, progress).ok());
     progress.go_on().map_err(mvcc::Error::from)?;
-    let is_certain = |it: &Report| it.divergent.is_empty() && it.undecided.is_none();
-    let Some(made) = made.filter(|it| it.report().is_some_and(is_certain)) else {
+    let Some(rebuilt) = rebuilt else { return Ok(Vec::new()) };
+    if !rebuilt.report().is_some_and(is_same_on_all_servers) {
         return Ok(Vec::new());
-    };
-    let changed = differing(opened, &made);
-    made.check()?;
+    }
+
+    let changed = compare_common_records(opened, &rebuilt);
+    rebuilt.check()?;
     opened.wal_comparison.get_or_init(|| WalComparison::Oldest);
     Ok(changed?)
 }
 
-/// The last committed entry of the db up to which the log has all since the first.
-fn last_intact(opened: &Opened) -> Option<u64> {
-    let (log, report) = (opened.raft_files()?.as_log(), opened.report()?);
-    if !opened.wal()?.is_complete() || log.overridden_by_force(report.target.alone).is_some() {
+pub(super) fn is_same_on_all_servers(replay: &Report) -> bool {
+    replay.divergent.is_empty() && replay.undecided.is_none()
+}
+
+/// The last committed entry of the db up to which the WAL has all since the first.
+fn last_comparable_index(opened: &Opened) -> Option<u64> {
+    let wal = opened.raft_files()?.as_log();
+    let replay = opened.report()?;
+    let is_only_member = replay.target.alone;
+    if !opened.wal()?.is_complete() || wal.overridden_by_force(is_only_member).is_some() {
         return None;
     }
-    let entries = log.effective().into_iter().map(|logged| logged.entry.index);
-    let (last, _) = entries.zip(1..).take_while(|(index, next)| index == next).last()?;
-    Some(last.min(report.consistent_index).min(log.hard_state.commit?))
+
+    let indexes = wal.effective().into_iter().map(|logged| logged.entry.index);
+    let (last_before_gap, _) =
+        indexes.zip(1..).take_while(|(index, expected)| index == expected).last()?;
+    Some(last_before_gap.min(replay.consistent_index).min(wal.hard_state.commit?))
 }
 
 /// Compares only the records that both have, because a lost entry may have been a compaction.
-fn differing(opened: &Opened, made: &Opened) -> Result<Vec<Changed>, mvcc::Error> {
-    let ours = KeySpace::open(&Store::new(opened.database()?))?;
-    let theirs = KeySpace::open(&Store::new(made.database()?))?;
-    let (Some(own), Some(logged)) = (ours.bucket(), theirs.bucket()) else { return Ok(Vec::new()) };
-    let (mut changed, mut confirmed, mut unmatched) = (Vec::new(), 0, 0_usize);
-    for item in logged.items() {
-        let item = item?;
-        let Some(stored) = own.item(item.key)? else { continue };
-        let mut is_same_write = ours.form().is_same(stored.value, (theirs.form(), item.value));
+fn compare_common_records(
+    opened: &Opened,
+    rebuilt: &Opened,
+) -> Result<Vec<ChangedRecord>, mvcc::Error> {
+    let db_keys = KeySpace::open(&Store::new(opened.database()?))?;
+    let wal_keys = KeySpace::open(&Store::new(rebuilt.database()?))?;
+    let Some(db_bucket) = db_keys.bucket() else { return Ok(Vec::new()) };
+    let Some(wal_bucket) = wal_keys.bucket() else { return Ok(Vec::new()) };
+
+    let mut changed = Vec::new();
+    let mut confirmed_changes = 0;
+    let mut matches_needed_to_confirm = 0_usize;
+    for from_wal in wal_bucket.items() {
+        let from_wal = from_wal?;
+        let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
+
+        let mut is_same_write =
+            db_keys.form().is_same(from_db.value, (wal_keys.form(), from_wal.value));
         if !is_same_write {
-            let Record { key: at, kv } = Record::decode(&item)?;
-            is_same_write = Record::decode(&stored).is_ok_and(|it| is_same_but_value(&it.kv, &kv));
-            let right = is_same_write.then(|| item.value.to_vec());
-            changed.push(Changed { at, key: kv.key.to_vec(), right });
+            let Record { key: record_key, kv } = Record::decode(&from_wal)?;
+            is_same_write = Record::decode(&from_db)
+                .is_ok_and(|stored| are_equal_except_value(&stored.kv, &kv));
+            let correct_record = is_same_write.then(|| from_wal.value.to_vec());
+            changed.push(ChangedRecord { record_key, key: kv.key.to_vec(), correct_record });
         }
-        // Another write at this revision may mean that the server numbered its writes differently from here on. As many
-        // matching writes after it rule that out.
-        unmatched = if is_same_write { unmatched.saturating_sub(1) } else { unmatched + 1 };
-        if unmatched == 0 {
-            confirmed = changed.len();
+
+        // Another write at this revision may mean that the server numbered its writes differently
+        // from here on. As many matching writes after it rule that out.
+        if is_same_write {
+            matches_needed_to_confirm = matches_needed_to_confirm.saturating_sub(1);
+        } else {
+            matches_needed_to_confirm += 1;
+        }
+        if matches_needed_to_confirm == 0 {
+            confirmed_changes = changed.len();
         }
     }
-    changed.truncate(confirmed);
+
+    changed.truncate(confirmed_changes);
     Ok(changed)
 }

@@ -1,5 +1,5 @@
-//! Recognises the cluster that etcd founds when it starts on a wiped node. Its clients fill that with their defaults at once, so it
-//! is neither empty nor damaged.
+//! Recognises the cluster that etcd bootstraps when it starts on a wiped node. Its clients fill
+//! that with their defaults at once, so it is neither empty nor damaged.
 
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -8,15 +8,16 @@ use crate::{
     input::{
         clock::Clock,
         member::{Opened, WalFacts},
+        replay::RaftFiles,
     },
     keyspace::mvcc::{Error, KeySpace, View},
     keyspace::schema::Store,
 };
 
 /// A cluster that has been in use for longer is no surprise.
-const YOUNG_SECONDS: u64 = 24 * 3600;
+const MAX_NEW_CLUSTER_AGE_SECONDS: u64 = 24 * 3600;
 /// `kubeadm init` writes this key, and no API server does.
-const INITIALISED: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
+const KUBEADM_CONFIG_KEY: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
 
 /// Says when a young cluster was bootstrapped.
 pub(super) fn newly_founded(
@@ -24,51 +25,67 @@ pub(super) fn newly_founded(
     clock: &Clock,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
-    Ok(kubernetes_warning(opened, clock, progress)?.or_else(|| bootstrap_note(opened, clock)))
+    Ok(unexpected_kubernetes_bootstrap_warning(opened, clock, progress)?
+        .or_else(|| bootstrap_note(opened, clock)))
 }
 
 /// Without Kubernetes, nothing tells a wiped cluster from a new one, so this is no warning.
 fn bootstrap_note(opened: &Opened, clock: &Clock) -> Option<Finding> {
-    opened.wal().filter(|wal| wal.is_complete() && wal.segments == 1)?;
+    let wal = opened.wal()?;
+    if !wal.is_complete() || wal.segments != 1 {
+        return None;
+    }
+
     let first_start = clock.starts().first()?.time;
     let last_start = clock.starts().last()?.time;
-    if last_start.since(first_start).as_secs() > YOUNG_SECONDS {
+    if last_start.since(first_start).as_secs() > MAX_NEW_CLUSTER_AGE_SECONDS {
         return None;
     }
 
     let message = format!(
-        "this cluster was bootstrapped at {}. If you expected older data, look for its earlier volume or a backup",
+        "this cluster was bootstrapped at {}. If you expected older data, look for its earlier \
+         volume or a backup",
         first_start.whole()
     );
     Some(Finding::note(Code::NewlyFounded, Place::File, message))
 }
 
-/// Warns if the member belongs to a young Kubernetes cluster, and nothing shows that somebody founded that on purpose.
-fn kubernetes_warning(
+/// Warns if the member belongs to a young Kubernetes cluster, and nothing shows that somebody
+/// bootstrapped that on purpose.
+fn unexpected_kubernetes_bootstrap_warning(
     opened: &Opened,
     clock: &Clock,
     progress: &dyn Progress,
 ) -> Result<Option<Finding>, Error> {
-    let is_original = opened.wal().is_some_and(WalFacts::is_complete);
-    let (true, Some(founded), Some(raft)) =
-        (is_original, clock.first_object(), opened.raft_files())
-    else {
-        return Ok(None);
-    };
-    let space = KeySpace::open(&Store::new(opened.database()?))?;
-    let last = clock.written(space.current_revision()).not_before;
-    let seconds = last.map_or(0, |last| last.time.since(founded).as_secs());
-    // The founders are added in term 1. A later change is the work of an admin.
-    let mut entries = raft.as_log().entries.iter().map(|logged| &logged.entry);
-    if seconds > YOUNG_SECONDS
-        || entries.any(|it| it.term > 1 && it.r#type == Some(EntryType::ConfChange as i32))
-        || !View::at(&space, None, progress)?.keys(INITIALISED).is_empty()
-    {
+    if !opened.wal().is_some_and(WalFacts::is_complete) {
         return Ok(None);
     }
+    let Some(bootstrap_time) = clock.first_object() else { return Ok(None) };
+    let Some(raft_files) = opened.raft_files() else { return Ok(None) };
+
+    let key_space = KeySpace::open(&Store::new(opened.database()?))?;
+    let last_write = clock.written(key_space.current_revision()).not_before;
+    let age_seconds =
+        last_write.map_or(0, |last_write| last_write.time.since(bootstrap_time).as_secs());
+    if age_seconds > MAX_NEW_CLUSTER_AGE_SECONDS || has_admin_changed_members(raft_files) {
+        return Ok(None);
+    }
+
+    let was_set_up_by_kubeadm =
+        !View::at(&key_space, None, progress)?.keys(KUBEADM_CONFIG_KEY).is_empty();
+    if was_set_up_by_kubeadm {
+        return Ok(None);
+    }
+
     let message = format!(
-        "this cluster was bootstrapped at {founded}, only {seconds} s before its last write. If you did not expect that, also pass a \
-         backup or the other members"
+        "this cluster was bootstrapped at {bootstrap_time}, only {age_seconds} s before its last \
+         write. If you did not expect that, also pass a backup or the other members"
     );
     Ok(Some(Finding::warning(Code::NewlyFounded, Place::File, message)))
+}
+
+/// The initial members are added in term 1.
+fn has_admin_changed_members(raft_files: &RaftFiles) -> bool {
+    let mut entries = raft_files.as_log().entries.iter().map(|logged| &logged.entry);
+    entries.any(|entry| entry.term > 1 && entry.r#type == Some(EntryType::ConfChange as i32))
 }

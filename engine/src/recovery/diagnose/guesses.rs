@@ -1,99 +1,144 @@
 //! Chooses the outcomes to try for the requests on which servers disagree.
 //!
-//! No file says which entries a server applied again after a crash, or whose client had stopped waiting. A wrong guess shifts all
-//! later revisions, so it lies before the first record that differs. The search goes on from the replay that came furthest.
+//! No file says which entries a server applied again after a crash, or whose client had stopped
+//! waiting. A wrong guess shifts all later revisions, so it lies before the first record that
+//! differs. The search goes on from the replay that came furthest.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use crate::base::collections::{CollectTree, set_of};
+use crate::base::collections::set_of;
 
 /// Maximum number of guesses before a difference that are changed one by one.
-const DEPTH: usize = 16;
+const MAX_SUSPECTS: usize = 16;
 
-/// How a replay guesses.
+/// When a replay accepts a request.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-enum Rule {
-    /// A request is accepted if a record fits it, or if that is its likely outcome.
+enum AcceptanceRule {
     #[default]
-    FitsOrLikely,
-    Likely,
-    Fits,
+    IfRecordMatchesOrLikely,
+    IfLikely,
+    IfRecordMatches,
     Always,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct AcceptanceHints {
+    /// A later request may still have written that record.
+    pub matches_db_record: bool,
+    pub is_likely_accepted: bool,
 }
 
 /// The outcomes for one replay.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Guesses {
-    rule: Rule,
+pub(super) struct OutcomeGuesses {
+    rule: AcceptanceRule,
     /// The entries that get the opposite outcome.
-    turned: BTreeSet<u64>,
+    flipped_indexes: BTreeSet<u64>,
 }
 
-impl Guesses {
-    /// Whether to accept the entry at `index`. If the db has a record that `fits` it, a later request may still have written that.
-    pub fn accepts(&self, index: u64, fits: bool, is_likely: bool) -> bool {
-        let by_rule = match self.rule {
-            Rule::FitsOrLikely => fits || is_likely,
-            Rule::Likely => is_likely,
-            Rule::Fits => fits,
-            Rule::Always => true,
+impl OutcomeGuesses {
+    pub fn accepts_entry(&self, index: u64, hints: AcceptanceHints) -> bool {
+        let rule_accepts = match self.rule {
+            AcceptanceRule::IfRecordMatchesOrLikely => {
+                hints.matches_db_record || hints.is_likely_accepted
+            }
+            AcceptanceRule::IfLikely => hints.is_likely_accepted,
+            AcceptanceRule::IfRecordMatches => hints.matches_db_record,
+            AcceptanceRule::Always => true,
         };
-        by_rule != self.turned.contains(&index)
+
+        if self.flipped_indexes.contains(&index) { !rule_accepts } else { rule_accepts }
+    }
+
+    fn with_flipped(&self, indexes: &BTreeSet<u64>) -> Self {
+        Self { rule: self.rule, flipped_indexes: &self.flipped_indexes ^ indexes }
     }
 }
 
-/// The state of the search. It begins with the default [`Guesses`].
+pub(super) struct GuessedEntry {
+    pub index: u64,
+    pub revision_before: i64,
+}
+
+/// A replay with a higher score came closer to the db.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ReplayScore {
+    pub first_wrong_revision: i64,
+    pub difference_count: Reverse<usize>,
+}
+
+/// The search begins with the default [`OutcomeGuesses`].
 #[derive(Default)]
-pub(super) struct Search {
-    tried: BTreeSet<Guesses>,
-    /// The next one is the last.
-    pending: Vec<Guesses>,
-    /// The entries whose changes have become pending.
-    suspected: BTreeSet<u64>,
-    best: Option<(i64, Reverse<usize>)>,
+pub(super) struct OutcomeSearch {
+    tried: BTreeSet<OutcomeGuesses>,
+    pending_stack: Vec<OutcomeGuesses>,
+    /// The entries for which flips have become pending.
+    suspected_indexes: BTreeSet<u64>,
+    best_score: Option<ReplayScore>,
 }
 
-impl Search {
-    /// Returns what to try after a replay with `last`, which has `differences` from the revision `wrong_at` on. `open` has the
-    /// index of each entry that it guessed, and the revision before that entry.
-    pub fn after(
+impl OutcomeSearch {
+    pub fn next_guesses_after(
         &mut self,
-        last: Guesses,
-        open: &[(u64, i64)],
-        wrong_at: i64,
-        differences: usize,
-    ) -> Option<Guesses> {
-        let score = Some((wrong_at, Reverse(differences)));
-        let before = open.iter().rev().filter(|(_, revision)| *revision < wrong_at);
-        let suspects = Vec::from_iter(before.map(|(index, _)| *index).take(DEPTH));
-        // If a request is turned, its record may fit the next one.
-        let has_new = suspects.iter().any(|index| !self.suspected.contains(index));
-        if score > self.best || (score == self.best && has_new) {
-            self.best = score;
-            let turned = |change| Guesses { rule: last.rule, turned: &last.turned ^ &change };
-            self.pending.extend(changes(&suspects).into_iter().rev().map(turned));
-            self.suspected.extend(suspects);
+        failed: OutcomeGuesses,
+        guessed_entries: &[GuessedEntry],
+        score: ReplayScore,
+    ) -> Option<OutcomeGuesses> {
+        let suspects: Vec<u64> = guessed_entries
+            .iter()
+            .rev()
+            .filter(|entry| entry.revision_before < score.first_wrong_revision)
+            .map(|entry| entry.index)
+            .take(MAX_SUSPECTS)
+            .collect();
+
+        // If a request is flipped, its record may match the next one.
+        let has_new_suspect = suspects.iter().any(|index| !self.suspected_indexes.contains(index));
+        let is_promising =
+            self.best_score.is_none_or(|best| score > best || (score == best && has_new_suspect));
+        if is_promising {
+            self.best_score = Some(score);
+            for indexes in index_sets_to_flip(&suspects).iter().rev() {
+                self.pending_stack.push(failed.with_flipped(indexes));
+            }
+            self.suspected_indexes.extend(suspects);
         }
-        self.suspected.first()?;
-        self.tried.insert(last);
-        let plain = [Rule::Likely, Rule::Fits, Rule::Always]
-            .map(|rule| Guesses { rule, turned: BTreeSet::new() });
-        let mut all = plain.into_iter().chain(std::iter::from_fn(|| self.pending.pop()));
-        all.find(|next| !self.tried.contains(next))
+
+        if self.suspected_indexes.is_empty() {
+            return None;
+        }
+        self.tried.insert(failed);
+        self.next_untried_guesses()
+    }
+
+    fn next_untried_guesses(&mut self) -> Option<OutcomeGuesses> {
+        let rules =
+            [AcceptanceRule::IfLikely, AcceptanceRule::IfRecordMatches, AcceptanceRule::Always];
+        let without_flips =
+            rules.map(|rule| OutcomeGuesses { rule, flipped_indexes: BTreeSet::new() });
+        let pending = std::iter::from_fn(|| self.pending_stack.pop());
+
+        without_flips.into_iter().chain(pending).find(|guesses| !self.tried.contains(guesses))
     }
 }
 
-/// The sets of `suspects` to turn, the likely ones first. The latest suspect is the first.
+/// The likely sets come first. `suspects` begins with the latest entry.
 ///
-/// A crash turns a row of neighbours. A pair moves an accepted request to another place.
-fn changes(suspects: &[u64]) -> Vec<BTreeSet<u64>> {
-    let row =
-        |from: usize, to: usize| suspects.iter().take(to + 1).skip(from).copied().collect_set();
-    let mut all = Vec::from_iter((0..suspects.len()).flat_map(|to| [row(0, to), row(to, to)]));
-    for (to, earlier) in suspects.iter().enumerate() {
-        for (from, later) in suspects.iter().enumerate().take(to) {
-            all.extend([row(from, to), set_of([*earlier, *later])]);
+/// A crash flips consecutive suspects. A pair moves an accepted request to another place.
+fn index_sets_to_flip(suspects: &[u64]) -> Vec<BTreeSet<u64>> {
+    let consecutive = |first: usize, last: usize| set_of(suspects[first..=last].iter().copied());
+
+    let mut index_sets = Vec::new();
+    for (position, &suspect) in suspects.iter().enumerate() {
+        index_sets.push(consecutive(0, position));
+        index_sets.push(set_of([suspect]));
+    }
+
+    for (last, &last_suspect) in suspects.iter().enumerate() {
+        for (first, &first_suspect) in suspects[..last].iter().enumerate() {
+            index_sets.push(consecutive(first, last));
+            index_sets.push(set_of([first_suspect, last_suspect]));
         }
     }
-    all
+    index_sets
 }

@@ -2,65 +2,78 @@
 
 use std::path::PathBuf;
 
+use super::unusable_db::{has_intact_db, uses_db_from_leader};
 use crate::{
     input::member::{DbState, Opened},
     input::replay::{Base, Line},
 };
 
+/// Not every suffix counts: copies from several nodes have names such as `member-2`.
+const BACKUP_NAME_PARTS: [&str; 6] = ["bak", "back", "bkp", "old", "orig", "save"];
+
 /// The files to move away before a server starts on this dir, or `None` if no server can.
 ///
-/// `from_wal` means that the db must not be used, because the log gives a better state. If there is no db, a server
-/// creates a new one and applies its log from the snapshot on. Up to 3.6 the snapshot is a snapfile, which can be moved
-/// away. 3.7 reads it from the log, so nothing can be done.
-pub fn in_the_way(opened: &Opened, from_wal: bool) -> Option<Vec<PathBuf>> {
+/// `discard_db` means that the WAL gives better data than the db. If there is no db, a server
+/// creates a new one and applies its WAL from the raft snapshot on. Up to 3.6 that snapshot is a
+/// file, which can be moved away. 3.7 reads it from the WAL, so nothing can be done.
+pub fn in_the_way(opened: &Opened, discard_db: bool) -> Option<Vec<PathBuf>> {
     let files = opened.files()?;
-    // Only later releases start on such a log, and it is unknown which one will.
-    if opened.wal().is_some_and(|wal| wal.oversized.is_some()) {
+    let replay = opened.report()?;
+
+    // Only later releases start on such a WAL, and it is unknown which one will.
+    let has_oversized_record = opened.wal().is_some_and(|wal| wal.oversized.is_some());
+    let lacks_raft_snapshot = replay.without_snapfile.is_some();
+    // Tested: etcd 3.5.35, 3.6.16 and 3.7.3 use a db that a leader sent only in place of one that
+    // they can open.
+    let cannot_switch_to_leader_db = uses_db_from_leader(opened) && !has_intact_db(opened);
+    if has_oversized_record || lacks_raft_snapshot || cannot_switch_to_leader_db {
         return None;
     }
-    let report = opened.report().filter(|report| report.without_snapfile.is_none())?;
-    let rebuilt = report.base == Base::Empty || from_wal;
-    // Tested: etcd 3.5.35, 3.6.16 and 3.7.3 use a db that a leader sent only in place of one that they can open.
-    if matches!(report.base, Base::Received(_)) && opened.db_state() != Some(DbState::Sound) {
-        return None;
-    }
-    let mut aside: Vec<PathBuf> = opened.foreign_files().to_vec();
+
+    let mut files_to_move = opened.foreign_files().to_vec();
+    let must_rebuild_db = replay.base == Base::Empty || discard_db;
     // A server refuses a symlink without a target, too.
-    if rebuilt && (opened.db_state() != Some(DbState::Missing) || files.db.is_symlink()) {
-        aside.push(files.db.clone());
+    if must_rebuild_db && (opened.db_state() != Some(DbState::Missing) || files.db.is_symlink()) {
+        files_to_move.push(files.db.clone());
     }
-    let reached = if rebuilt { 0 } else { report.consistent_index };
-    let refused = report.refused_at.is_some();
-    if report.line >= Line::V3_7 {
-        let log = opened.raft_files()?.as_log();
-        let marked = log.valid_snapshots().any(|mark| mark.index() > reached);
-        return if refused || rebuilt && marked { None } else { Some(aside) };
-    }
-    if refused || rebuilt {
-        let ahead = files.snapfiles.iter().filter(|(name, _)| name.index > reached);
-        let ahead: Vec<&PathBuf> = ahead.map(|(_, path)| path).collect();
-        if refused && ahead.is_empty() {
+
+    let db_index = if must_rebuild_db { 0 } else { replay.consistent_index };
+    let is_db_behind_snapshot = replay.refused_at.is_some();
+    if replay.line >= Line::V3_7 {
+        let wal = opened.raft_files()?.as_log();
+        let wal_has_later_snapshot =
+            wal.valid_snapshots().any(|snapshot| snapshot.index() > db_index);
+        if is_db_behind_snapshot || (must_rebuild_db && wal_has_later_snapshot) {
             return None;
         }
-        for path in ahead {
-            if !aside.contains(path) {
-                aside.push(path.clone());
+    } else if is_db_behind_snapshot || must_rebuild_db {
+        let later_snapshots =
+            Vec::from_iter(files.snapfiles.iter().filter(|(name, _)| name.index > db_index));
+        if is_db_behind_snapshot && later_snapshots.is_empty() {
+            return None;
+        }
+        for (_, path) in later_snapshots {
+            if !files_to_move.contains(path) {
+                files_to_move.push(path.clone());
             }
         }
     }
-    Some(aside)
+    Some(files_to_move)
 }
 
-/// Whether the member dir or its log has a name such as `member.bak` or `member/wal.old`. A server on its node would start on other files, or empty.
+/// Whether the member dir or its log has a name such as `member.bak` or `member/wal.old`. A server
+/// on its node would start on other files, or empty.
 pub(super) fn is_renamed(opened: &Opened) -> bool {
-    let wal_dir = opened.files().and_then(|it| it.wal_dir.strip_prefix(&it.member).ok()?.to_str());
-    if wal_dir.is_some_and(|name| name.starts_with("wal") && name != "wal") {
+    let Some(files) = opened.files() else { return false };
+
+    let wal_dir_name =
+        files.wal_dir.strip_prefix(&files.member).ok().and_then(|name| name.to_str());
+    if wal_dir_name.is_some_and(|name| name.starts_with("wal") && name != "wal") {
         return true;
     }
-    let name = opened.files().and_then(|files| files.member.file_name()?.to_str());
-    let suffix = name.and_then(|name| name.strip_prefix("member"));
-    // Copies from several nodes have names such as `member-2`.
-    suffix.is_some_and(|it| {
-        ["bak", "back", "bkp", "old", "orig", "save"].iter().any(|word| it.contains(word))
-    })
+
+    let member_dir_suffix =
+        files.member.file_name().and_then(|name| name.to_str()?.strip_prefix("member"));
+    member_dir_suffix
+        .is_some_and(|suffix| BACKUP_NAME_PARTS.iter().any(|part| suffix.contains(part)))
 }

@@ -2,73 +2,118 @@
 
 use std::path::Path;
 
-use super::{
-    RUNNING, Verdict,
-    member::{Evidence, Found},
-};
+use super::{Evidence, RUNNING, Verdict, builder::DiagnosisBuilder, unusable_db::has_intact_db};
 use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     base::progress::{Interrupted, Progress},
     base::source::Access,
     input::datadir::foreign_lock,
     input::inventory::{Entry, EntryKind},
-    input::member::{self, DbState, Opened, Stray, StrayKind},
+    input::member::{self, Opened, ReceivedDb, Stray, StrayKind},
     input::replay::Base,
 };
 
-/// Adds findings about data that the member lacks, and about a running server.
-pub(super) fn files(evidence: &Evidence<'_>, found: &mut Found) {
+pub(super) fn check_locks_and_extra_files(
+    evidence: &Evidence<'_>,
+    diagnosis: &mut DiagnosisBuilder,
+) {
     if evidence.running == Some(true) {
-        found.add(Verdict::Healthy, Finding::warning(Code::Running, Place::File, RUNNING));
+        diagnosis.add_warning(Verdict::Healthy, Code::Running, RUNNING);
     }
+
     let Some(files) = evidence.opened.files() else { return };
     if let Some(process) = foreign_lock(files) {
         let message = format!(
-            "the db is locked by {process}, and no etcd process has the WAL open. etcd blocks and does not answer requests until \
-             the lock is released"
+            "the db is locked by {process}, and no etcd process has the WAL open. etcd blocks and \
+             does not answer requests until the lock is released"
         );
-        found.warn(Verdict::Recoverable, Code::DbLocked, message);
+        diagnosis.add_warning(Verdict::Recoverable, Code::DbLocked, message);
     }
-    for stray in evidence.strays.iter().filter(|stray| stray.is_needed) {
-        let (verdict, finding) = needed(evidence.opened, stray);
-        found.add(verdict, finding);
+
+    for finding in unused_data_findings(evidence.opened, evidence.strays) {
+        diagnosis.add(verdict_for_unused_data(&finding), finding);
     }
-    for received in evidence.received {
-        let what = match received.contents {
-            Some((revision, keys)) => {
-                format!("revision {revision}, {}", counted(keys, "key", "keys"))
-            }
-            None => "it cannot be read".to_owned(),
-        };
-        let base = evidence.opened.report().map(|report| report.base);
-        let used = base == Some(Base::Received(received.index));
-        let then = if used && evidence.opened.db_state() == Some(DbState::Sound) {
-            "etcd will use this db at startup, and etcdsnap also uses it"
-        } else if used {
-            "etcdsnap reads the received db, but etcd will not start because the member's own db cannot be opened. If you try to start etcd, it may delete the received db"
-        } else if received.is_newer {
-            "This db is newer than the rest of the member's data, but etcd does not read it. Do not remove it until a running member has its data"
-        } else {
-            "etcd does not read it"
-        };
-        let message = format!(
-            "{} is a db received from the leader, with entries up to {} ({what}). {then}",
-            sized(evidence.opened, &received.path),
-            received.index
-        );
-        let severity = if received.is_newer && !used { Severity::Warning } else { Severity::Note };
-        found.add(Verdict::Healthy, Finding::new(severity, Code::ReceivedDb, Place::File, message));
+    for received_db in evidence.received {
+        diagnosis.add(Verdict::Healthy, received_db_finding(evidence.opened, received_db));
     }
 }
 
+fn received_db_finding(opened: &Opened, received: &ReceivedDb) -> Finding {
+    let contents = match received.contents {
+        Some((revision, key_count)) => {
+            format!("revision {revision}, {}", counted(key_count, "key", "keys"))
+        }
+        None => "it cannot be read".to_owned(),
+    };
+
+    let is_used =
+        opened.report().is_some_and(|replay| replay.base == Base::Received(received.index));
+    let consequence = if is_used && has_intact_db(opened) {
+        "etcd will use this db at startup, and etcdsnap also uses it"
+    } else if is_used {
+        "etcdsnap reads the received db, but etcd will not start because the member's own db \
+         cannot be opened. If you try to start etcd, it may delete the received db"
+    } else if received.is_newer {
+        "This db is newer than the rest of the member's data, but etcd does not read it. Do not \
+         remove it until a running member has its data"
+    } else {
+        "etcd does not read it"
+    };
+
+    let message = format!(
+        "{} is a db received from the leader, with entries up to {} ({contents}). {consequence}",
+        path_with_size(opened, &received.path),
+        received.index
+    );
+    let severity = if received.is_newer && !is_used { Severity::Warning } else { Severity::Note };
+    Finding::new(severity, Code::ReceivedDb, Place::File, message)
+}
+
+/// A finding for each of `unused_files` that has data which the member lacks.
+pub(super) fn unused_data_findings(
+    opened: &Opened,
+    unused_files: &[Stray],
+) -> impl Iterator<Item = Finding> {
+    let needed_files = unused_files.iter().filter(|file| file.is_needed);
+    needed_files.map(move |file| unused_data_finding(opened, file))
+}
+
+fn verdict_for_unused_data(finding: &Finding) -> Verdict {
+    if finding.severity == Severity::Damage {
+        Verdict::RecoverableWithLoss
+    } else {
+        Verdict::Healthy
+    }
+}
+
+pub(super) fn needed(opened: &Opened, unused_file: &Stray) -> (Verdict, Finding) {
+    let finding = unused_data_finding(opened, unused_file);
+    (verdict_for_unused_data(&finding), finding)
+}
+
 /// The finding about data that no server reads, and that the member lacks.
-pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
-    let revision = |revision: i64| format!("revision {revision}");
-    let what = match stray.kind {
-        StrayKind::Db(has) => format!("a database with {}", revision(has)),
-        StrayKind::DataDir(has) => format!(
+pub(super) fn unused_data_finding(opened: &Opened, unused_file: &Stray) -> Finding {
+    let contents = describe_contents(unused_file);
+    let message = format!(
+        "{}: {contents}. etcd ignores this path. Do not remove it",
+        path_with_size(opened, &unused_file.path)
+    );
+
+    // A leader sends a follower what it has lost.
+    let may_be_only_member = opened.report().is_none_or(|replay| replay.target.alone);
+    let are_writes_lost = may_be_only_member && matches!(unused_file.kind, StrayKind::Log { .. });
+    let severity = if are_writes_lost { Severity::Damage } else { Severity::Warning };
+    Finding::new(severity, Code::StrayData, Place::File, message)
+}
+
+fn describe_contents(unused_file: &Stray) -> String {
+    let describe_revision = |revision: i64| format!("revision {revision}");
+
+    match unused_file.kind {
+        StrayKind::Db(revision) => format!("a database with {}", describe_revision(revision)),
+        StrayKind::DataDir(revision) => format!(
             "a renamed or copied member directory containing {}",
-            has.map_or_else(|| "an unreadable db".to_owned(), revision)
+            revision.map_or_else(|| "an unreadable db".to_owned(), describe_revision)
         ),
         StrayKind::Log { lacking: Some((first, last)), .. } if first == last => {
             format!(
@@ -78,98 +123,101 @@ pub(super) fn needed(opened: &Opened, stray: &Stray) -> (Verdict, Finding) {
         StrayKind::Log { lacking, .. } => {
             let (first, last) = lacking.unwrap_or_default();
             format!(
-                "a partial WAL containing entries {first} to {last}, which are missing from the member's WAL"
+                "a partial WAL containing entries {first} to {last}, which are missing from the \
+                 member's WAL"
             )
         }
-    };
-    let message =
-        format!("{}: {what}. etcd ignores this path. Do not remove it", sized(opened, &stray.path));
-    // A leader sends a follower what it has lost.
-    let alone = opened.report().is_none_or(|report| report.target.alone);
-    let lost = alone && matches!(stray.kind, StrayKind::Log { .. });
-    let verdict = if lost { Verdict::RecoverableWithLoss } else { Verdict::Healthy };
-    let severity = if lost { Severity::Damage } else { Severity::Warning };
-    (verdict, Finding::new(severity, Code::StrayData, Place::File, message))
+    }
 }
 
-/// Describes the stray files that are not among the `needed` ones. Without a ledger, nothing shows that one of them can go.
+/// Describes the unused files, except those of `examined_files` that are needed. Without a ledger,
+/// nothing shows that one of them can go.
 pub(super) fn unjudged(
     opened: &Opened,
-    needed: &[Stray],
+    examined_files: &[Stray],
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Interrupted> {
-    let received = opened
-        .files()
-        .iter()
-        .flat_map(|files| &files.received)
-        .map(|(_, path)| path)
-        .collect::<Vec<_>>();
-    let finding = |entry: Entry| {
-        let path = &entry.path;
-        if received.contains(&path) || needed.iter().any(|it| it.is_needed && it.path == *path) {
-            return None;
+    let mut reported_paths = Vec::new();
+    if let Some(files) = opened.files() {
+        reported_paths.extend(files.received.iter().map(|(_, path)| path));
+    }
+    reported_paths
+        .extend(examined_files.iter().filter(|file| file.is_needed).map(|file| &file.path));
+
+    let mut findings = Vec::new();
+    for entry in opened.inventory(progress)? {
+        if !reported_paths.contains(&&entry.path) {
+            findings.extend(unused_file_finding(opened, &entry));
         }
-        let (code, message) = described(opened, path);
-        if let Some(why) = entry.read_error()
-            && entry.may_hold_data()
-        {
-            let message = format!("{} cannot be read ({why}) and may contain data", path.display());
-            return Some(Finding::warning(Code::StrayData, Place::File, message));
-        }
-        let more = match &entry.kind {
-            EntryKind::SetAside => {
-                ". etcdsnap moved this data here at a user's request. To use it, specify its path"
-            }
-            _ if entry.may_hold_data() => ". It may contain data, so keep it",
-            _ if is_among_own(opened, path) => "",
-            _ => return None,
-        };
-        Some(Finding::note(code, Place::File, message + more))
-    };
-    Ok(opened.inventory(progress)?.into_iter().filter_map(finding).collect())
+    }
+    Ok(findings)
 }
 
-/// The warnings about stray data for the jobs that have no ledger. `logical_damage` has those that are damage.
+fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
+    let path = &entry.path;
+    if let Some(error) = entry.read_error()
+        && entry.may_hold_data()
+    {
+        let message = format!("{} cannot be read ({error}) and may contain data", path.display());
+        return Some(Finding::warning(Code::StrayData, Place::File, message));
+    }
+
+    let advice = if matches!(entry.kind, EntryKind::SetAside) {
+        ". etcdsnap moved this data here at a user's request. To use it, specify its path"
+    } else if entry.may_hold_data() {
+        ". It may contain data, so keep it"
+    } else if is_among_own(opened, path) {
+        ""
+    } else {
+        return None;
+    };
+
+    let (code, description) = described(opened, path);
+    Some(Finding::note(code, Place::File, description + advice))
+}
+
+/// The warnings about unused data for the jobs that have no ledger. The module `logical_damage`
+/// has the findings that are damage.
 pub(crate) fn stray_warnings(
     opened: &Opened,
     access: Access,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, member::Error> {
-    let strays = opened.strays(access)?;
-    let mut findings = unjudged(opened, &strays, progress)?;
-    findings.extend(strays.iter().filter(|it| it.is_needed).map(|it| needed(opened, it).1));
+    let unused_files = opened.strays(access)?;
+
+    let mut findings = unjudged(opened, &unused_files, progress)?;
+    findings.extend(unused_data_findings(opened, &unused_files));
     findings.retain(|finding| finding.severity == Severity::Warning);
     Ok(findings)
 }
 
 /// Whether `path` lies in the member dir, or directly in its WAL dir.
 pub(super) fn is_among_own(opened: &Opened, path: &Path) -> bool {
-    opened
-        .files()
-        .is_some_and(|it| path.starts_with(&it.member) || path.parent() == Some(&it.wal_dir))
+    let Some(files) = opened.files() else { return false };
+    path.starts_with(&files.member) || path.parent() == Some(&files.wal_dir)
 }
 
 /// Says who left the file at `path`, by its name.
 pub(super) fn described(opened: &Opened, path: &Path) -> (Code, String) {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
-    let (code, what) = if name.starts_with("db.tmp.") {
+    let is_in_temporary_wal_dir = path.ancestors().take(2).any(|dir| dir.ends_with("wal.tmp"));
+
+    let (code, origin) = if name.starts_with("db.tmp.") {
         (
             Code::InterruptedDefrag,
             "left over from an interrupted defragmentation, which did not change the db",
         )
     } else if name.contains(".broken") {
         (Code::BrokenFile, "etcd renamed this file because it was damaged")
-    } else if name.starts_with("tmp") || path.ancestors().take(2).any(|it| it.ends_with("wal.tmp"))
-    {
+    } else if name.starts_with("tmp") || is_in_temporary_wal_dir {
         (Code::PartialFile, "left by an interrupted operation")
     } else {
         (Code::UnknownFile, "etcd does not read it")
     };
-    (code, format!("{}: {what}", sized(opened, path)))
+    (code, format!("{}: {origin}", path_with_size(opened, path)))
 }
 
-/// A path with the bytes that it holds.
-fn sized(opened: &Opened, path: &Path) -> String {
-    let bytes = opened.size_of(path).map(|bytes| format!(" ({bytes} bytes)"));
-    format!("{}{}", path.display(), bytes.unwrap_or_default())
+fn path_with_size(opened: &Opened, path: &Path) -> String {
+    let size = opened.size_of(path).map(|bytes| format!(" ({bytes} bytes)"));
+    format!("{}{}", path.display(), size.unwrap_or_default())
 }

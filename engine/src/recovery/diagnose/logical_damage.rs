@@ -1,4 +1,5 @@
-//! The damage that a check of the pages cannot see, and that a snapshot of the state would hide for good.
+//! The damage that a check of the pages cannot see, and that a snapshot of the state would hide for
+//! good.
 
 use super::{Against, AgainstError, against_log, leftovers};
 use crate::{
@@ -6,24 +7,28 @@ use crate::{
     input::member::{Opened, Options},
 };
 
-/// Compares the state of a member with its log, and with parts of its log that a server has set aside. Returns `None` if no
-/// log was applied to its db and nothing was set aside.
+/// Compares the data of a member with its WAL, and with parts of its WAL that a server has moved
+/// away. Returns `None` if no WAL was applied to its db and nothing was moved away.
 pub(crate) fn logical_damage(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let mut against = against_log(opened, options, progress)?;
-    // With an end of the caller's choice, later entries are not missed.
-    if opened.located().member.is_none() || opened.files().is_none() || options.to.is_some() {
-        return Ok(against);
+    let mut comparison = against_log(opened, options, progress)?;
+
+    let is_data_dir = opened.located().member.is_some() && opened.files().is_some();
+    let are_later_entries_unwanted = options.to.is_some();
+    if !is_data_dir || are_later_entries_unwanted {
+        return Ok(comparison);
     }
-    let strays = opened.strays(options.access)?;
-    let needed = strays.iter().filter(|stray| stray.is_needed);
-    let lost = needed.map(|stray| leftovers::needed(opened, stray).1);
-    for finding in lost.filter(|finding| finding.severity == Severity::Damage) {
-        let nothing = || Against { is_whole: false, findings: Vec::new(), ways: None };
-        against.get_or_insert_with(nothing).findings.push(finding);
+
+    let unused_files = opened.strays(options.access)?;
+    for finding in leftovers::unused_data_findings(opened, &unused_files) {
+        if finding.severity == Severity::Damage {
+            let comparison =
+                comparison.get_or_insert_with(|| Against::partial_comparison(Vec::new()));
+            comparison.findings.push(finding);
+        }
     }
-    Ok(against)
+    Ok(comparison)
 }

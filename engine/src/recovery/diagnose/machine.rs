@@ -6,7 +6,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use super::{MissingPermission, Verdict, member::Found};
+use super::{MissingPermission, Verdict, builder::DiagnosisBuilder};
 use crate::{
     base::finding::Code,
     base::os::{self, MetadataExt as _},
@@ -17,43 +17,56 @@ use crate::{
 };
 
 /// The file that a server prepared as its next segment, if it did not get its space.
-pub(super) fn unallocated(opened: &Opened) -> Option<PathBuf> {
-    let files = opened.files()?;
-    let prepared = ["0.tmp", "1.tmp"].map(|name| files.wal_dir.join(name));
-    let prepared: Vec<PathBuf> =
-        prepared.into_iter().filter(|path| opened.size_of(path).is_some()).collect();
-    let is_short = |path: &PathBuf| opened.size_of(path) < Some(SEGMENT_BYTES);
-    prepared.iter().all(is_short).then(|| prepared.into_iter().next()).flatten()
+pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
+    let wal_dir = &opened.files()?.wal_dir;
+
+    let mut first_undersized = None;
+    for name in ["0.tmp", "1.tmp"] {
+        let path = wal_dir.join(name);
+        let Some(size) = opened.size_of(&path) else { continue };
+        if size >= SEGMENT_BYTES {
+            return None;
+        }
+        first_undersized.get_or_insert(path);
+    }
+    first_undersized
 }
 
-/// Adds findings about a full file system and about owners.
-pub(super) fn machine(opened: &Opened, found: &mut Found) {
+pub(super) fn check_disk_space_and_permissions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     let Some(files) = opened.files() else { return };
-    let dirs = [files.wal_dir.clone(), files.member.join("snap")];
-    let free =
-        |dir: &PathBuf| Some((os::free_bytes_to_write(&File::open(dir).ok()?)?, dir.clone()));
-    if let Some((free, dir)) = dirs.iter().filter_map(free).find(|(free, _)| *free < SEGMENT_BYTES)
-    {
-        let message = format!(
-            "the file system containing {} has {free} bytes free, but etcd needs {SEGMENT_BYTES} bytes for each WAL segment",
-            dir.display()
-        );
-        found.warn(Verdict::Recoverable, Code::DiskFull, message);
+
+    if let Some(message) = describe_full_disk(files) {
+        diagnosis.add_warning(Verdict::Recoverable, Code::DiskFull, message);
     }
-    let message = missing_permission(opened).map(|missing| {
+
+    if let Some(missing) = missing_permission(opened) {
         let cause = missing.describe_for_owner();
-        format!(
+        let message = format!(
             "{cause}, so etcd will not start as this user. To fix this, run: {}",
             missing.command
-        )
-    });
-    if let Some(message) = message.or_else(|| mixed_owners(files)) {
-        found.warn(Verdict::Recoverable, Code::FileOwner, message);
+        );
+        diagnosis.add_warning(Verdict::Recoverable, Code::FileOwner, message);
+    } else if let Some(message) = describe_mixed_owners(files) {
+        diagnosis.add_warning(Verdict::Recoverable, Code::FileOwner, message);
     }
 }
 
-/// The db and the segments.
-fn contents(files: &MemberFiles) -> impl Iterator<Item = &Path> {
+fn describe_full_disk(files: &MemberFiles) -> Option<String> {
+    for dir in [&files.wal_dir, &files.member.join("snap")] {
+        let Ok(handle) = File::open(dir) else { continue };
+        let Some(free_bytes) = os::free_bytes_to_write(&handle) else { continue };
+        if free_bytes < SEGMENT_BYTES {
+            return Some(format!(
+                "the file system containing {} has {free_bytes} bytes free, but etcd needs \
+                 {SEGMENT_BYTES} bytes for each WAL segment",
+                dir.display()
+            ));
+        }
+    }
+    None
+}
+
+fn db_and_segment_paths(files: &MemberFiles) -> impl Iterator<Item = &Path> {
     [&files.db].into_iter().chain(files.segments.iter().map(|(_, path)| path)).map(PathBuf::as_path)
 }
 
@@ -61,17 +74,20 @@ pub(super) fn missing_permission(opened: &Opened) -> Option<MissingPermission> {
     MissingPermission::of_owner(&opened.located().path, Some(&opened.files()?.wal_dir))
 }
 
-/// Describes files that belong to another user than the member dir.
-fn mixed_owners(files: &MemberFiles) -> Option<String> {
-    let owner = |path: &Path| Some(path.metadata().ok()?.uid());
-    let own = owner(&files.member)?;
-    let others: Vec<&Path> =
-        contents(files).filter(|path| owner(path).is_some_and(|uid| uid != own)).collect();
-    let chown = [OsString::from("chown"), own.to_string().into()].into_iter();
-    let command = chown.chain(others.iter().map(|path| shell::operand(path).into_owned()));
+fn describe_mixed_owners(files: &MemberFiles) -> Option<String> {
+    let owner_of = |path: &Path| Some(path.metadata().ok()?.uid());
+    let dir_owner = owner_of(&files.member)?;
+    let files_of_other_users: Vec<&Path> = db_and_segment_paths(files)
+        .filter(|path| owner_of(path).is_some_and(|uid| uid != dir_owner))
+        .collect();
+    let first_file = files_of_other_users.first()?;
+
+    let mut command = vec![OsString::from("chown"), dir_owner.to_string().into()];
+    command.extend(files_of_other_users.iter().map(|path| shell::operand(path).into_owned()));
     Some(format!(
-        "{} and the member dir belong to different users, so etcd may not be allowed to open the file. To fix this, run: {}",
-        others.first()?.display(),
+        "{} and the member dir belong to different users, so etcd may not be allowed to open the \
+         file. To fix this, run: {}",
+        first_file.display(),
         shell::line(command)
     ))
 }

@@ -1,103 +1,146 @@
 //! Compares the members in the db with those that the raft log proves.
 
-use super::{
-    Verdict,
-    member::{Evidence, Found},
-};
+use super::{Verdict, builder::DiagnosisBuilder};
 use crate::{
-    base::finding::{Code, Finding, Place, Severity},
+    base::finding::{Code, Finding, Place},
     formats::bolt,
+    input::member::Opened,
     input::replay::membership::proven,
     keyspace::schema::{
         Store, bucket,
         members::{self, Member},
+        meta::ConfState,
     },
     recovery::voters::by_peer_url,
 };
 
-/// Adds findings about roles, names and URLs that differ from the log. Members that are only in one of them are
-/// reported elsewhere.
-pub(super) fn membership(
-    evidence: &Evidence<'_>,
+/// Members that are only in the db or only in the raft log are reported elsewhere.
+pub(super) fn check_member_roles_and_urls(
+    opened: &Opened,
     store: &Store<'_>,
-    found: &mut Found,
+    diagnosis: &mut DiagnosisBuilder,
 ) -> Result<(), bolt::Error> {
-    let opened = evidence.opened;
-    let (Some(report), Some(raft)) = (opened.report(), opened.raft_files()) else { return Ok(()) };
-    let proven = proven(raft.as_log(), &raft.snapfiles(), report.applied_to());
-    let conf = report.applied_conf();
-    let (mut learners, mut voters, mut others) = (Vec::new(), Vec::new(), Vec::new());
-    let mut has_other_peer = false;
-    for member in members::members(store)?.records {
-        let by_log = proven.as_ref().and_then(|all| all.iter().find(|one| one.id == member.id));
-        let (votes, learns) = match by_log {
-            Some(by_log) => (!by_log.is_learner, by_log.is_learner),
-            None => (conf.voters.contains(&member.id.0), conf.learners.contains(&member.id.0)),
-        };
-        let shown = display_name(by_log.unwrap_or(&member));
-        match by_log {
-            _ if votes && member.is_learner => learners.push(shown),
-            _ if learns && !member.is_learner => voters.push(shown),
-            Some(by_log) if differs(by_log, &member) => {
-                has_other_peer |= by_log.peer_urls != member.peer_urls;
-                others.push(format!(
-                    "the db lists {shown} with {}, but the raft log records {}",
-                    attributes(&member),
-                    attributes(by_log)
-                ));
-            }
-            _ => {}
-        }
+    let Some(replay) = opened.report() else { return Ok(()) };
+    if opened.raft_files().is_none() {
+        return Ok(());
     }
-    let place = || Place::Record { bucket: bucket::MEMBERS, key: Vec::new() };
-    if !learners.is_empty() {
-        let message = format!(
-            "the db still lists {} {}, although the raft log promoted {}. etcd 3.5.0 to 3.5.19 lost such promotions. etcd 3.6 \
-             and later will not start with these files. To repair the db, start the member once with the latest 3.5 release, or \
-             write a new data dir",
-            learners.join(" and "),
-            if learners.len() == 1 { "as a learner" } else { "as learners" },
-            if learners.len() == 1 { "it" } else { "them" }
-        );
-        let finding = Finding::warning(Code::LearnerFlag, place(), message);
-        found.add(Verdict::Recoverable, finding);
+    let wal_members = members_proven_by_wal(opened).unwrap_or_default();
+
+    let mut differences = MemberDifferences::default();
+    for in_db in members::members(store)?.records {
+        let in_wal = wal_members.iter().find(|member| member.id == in_db.id);
+        differences.compare_member(&in_db, in_wal, replay.applied_conf());
     }
-    if !voters.is_empty() {
-        let message = format!(
-            "the db lists {} {}. To fix this, write a new data dir with a repaired db",
-            voters.join(" and "),
-            if voters.len() == 1 {
-                "as a voter, although the raft log records it as a learner"
-            } else {
-                "as voters, although the raft log records them as learners"
-            }
-        );
-        found.add(Verdict::Recoverable, Finding::warning(Code::LearnerFlag, place(), message));
-    }
-    // Releases that lost a promotion also lost names and URLs.
-    if !others.is_empty() && learners.is_empty() {
-        // From 3.6 on, a server looks for its peers at the URLs in the db.
-        let (verdict, severity) = match has_other_peer {
-            true => (Verdict::Recoverable, Severity::Warning),
-            false => (Verdict::Healthy, Severity::Note),
-        };
-        found.add(
-            verdict,
-            Finding::new(severity, Code::MemberAttributes, place(), others.join("; ")),
-        );
-    }
+
+    differences.report(diagnosis);
     Ok(())
 }
 
-/// Whether the log has a different name or different URLs. It only contains the name and client URLs of a member after
-/// the member has started.
-fn differs(by_log: &Member, member: &Member) -> bool {
-    let name = !by_log.name.is_empty() && by_log.name != member.name;
-    let clients = !by_log.client_urls.is_empty() && by_log.client_urls != member.client_urls;
-    name || clients || by_log.peer_urls != member.peer_urls
+pub(super) fn members_proven_by_wal(opened: &Opened) -> Option<Vec<Member>> {
+    let applied_index = opened.report()?.applied_to();
+    let raft_files = opened.raft_files()?;
+    proven(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
 }
 
-fn attributes(member: &Member) -> String {
+pub(super) fn members_bucket() -> Place {
+    Place::Record { bucket: bucket::MEMBERS, key: Vec::new() }
+}
+
+#[derive(Default)]
+struct MemberDifferences {
+    voters_listed_as_learners: Vec<String>,
+    learners_listed_as_voters: Vec<String>,
+    attribute_messages: Vec<String>,
+    has_wrong_peer_urls: bool,
+}
+
+impl MemberDifferences {
+    fn compare_member(&mut self, in_db: &Member, in_wal: Option<&Member>, conf_state: &ConfState) {
+        let name = display_name(in_wal.unwrap_or(in_db));
+        let has_wrong_role = match in_wal {
+            Some(in_wal) => in_wal.is_learner != in_db.is_learner,
+            None if in_db.is_learner => conf_state.voters.contains(&in_db.id.0),
+            None => conf_state.learners.contains(&in_db.id.0),
+        };
+
+        if has_wrong_role && in_db.is_learner {
+            self.voters_listed_as_learners.push(name);
+        } else if has_wrong_role {
+            self.learners_listed_as_voters.push(name);
+        } else if let Some(in_wal) = in_wal
+            && name_or_urls_differ(in_wal, in_db)
+        {
+            self.has_wrong_peer_urls |= in_wal.peer_urls != in_db.peer_urls;
+            self.attribute_messages.push(format!(
+                "the db lists {name} with {}, but the raft log records {}",
+                describe_attributes(in_db),
+                describe_attributes(in_wal)
+            ));
+        }
+    }
+
+    fn report(&self, diagnosis: &mut DiagnosisBuilder) {
+        let has_lost_promotion = !self.voters_listed_as_learners.is_empty();
+        if has_lost_promotion {
+            diagnosis
+                .add(Verdict::Recoverable, lost_promotion_warning(&self.voters_listed_as_learners));
+        }
+        if !self.learners_listed_as_voters.is_empty() {
+            diagnosis
+                .add(Verdict::Recoverable, false_voter_warning(&self.learners_listed_as_voters));
+        }
+
+        // Releases that lost a promotion also lost names and URLs.
+        if self.attribute_messages.is_empty() || has_lost_promotion {
+            return;
+        }
+
+        let message = self.attribute_messages.join("; ");
+        if self.has_wrong_peer_urls {
+            // From 3.6 on, a server looks for its peers at the URLs in the db.
+            let warning = Finding::warning(Code::MemberAttributes, members_bucket(), message);
+            diagnosis.add(Verdict::Recoverable, warning);
+        } else {
+            let note = Finding::note(Code::MemberAttributes, members_bucket(), message);
+            diagnosis.add(Verdict::Healthy, note);
+        }
+    }
+}
+
+fn lost_promotion_warning(member_names: &[String]) -> Finding {
+    let message = format!(
+        "the db still lists {} {}, although the raft log promoted {}. etcd 3.5.0 to 3.5.19 lost \
+         such promotions. etcd 3.6 and later will not start with these files. To repair the db, \
+         start the member once with the latest 3.5 release, or write a new data dir",
+        member_names.join(" and "),
+        if member_names.len() == 1 { "as a learner" } else { "as learners" },
+        if member_names.len() == 1 { "it" } else { "them" }
+    );
+    Finding::warning(Code::LearnerFlag, members_bucket(), message)
+}
+
+fn false_voter_warning(member_names: &[String]) -> Finding {
+    let message = format!(
+        "the db lists {} {}. To fix this, write a new data dir with a repaired db",
+        member_names.join(" and "),
+        if member_names.len() == 1 {
+            "as a voter, although the raft log records it as a learner"
+        } else {
+            "as voters, although the raft log records them as learners"
+        }
+    );
+    Finding::warning(Code::LearnerFlag, members_bucket(), message)
+}
+
+/// The WAL only contains the name and client URLs of a member after the member has started.
+fn name_or_urls_differ(in_wal: &Member, in_db: &Member) -> bool {
+    let name_differs = !in_wal.name.is_empty() && in_wal.name != in_db.name;
+    let client_urls_differ =
+        !in_wal.client_urls.is_empty() && in_wal.client_urls != in_db.client_urls;
+    name_differs || client_urls_differ || in_wal.peer_urls != in_db.peer_urls
+}
+
+fn describe_attributes(member: &Member) -> String {
     let Member { name, peer_urls, client_urls, .. } = member;
     format!("the name {name:?}, peer URLs {peer_urls:?} and client URLs {client_urls:?}")
 }

@@ -1,20 +1,24 @@
-//! Tells what a member's files can be used for and what to do next. Considers the db, the log, the snapfiles and the
-//! membership.
+//! Tells what a member's files can be used for and what to do next. Considers the db, the WAL, the
+//! raft snapshots and the membership.
 //!
-//! [`diagnose`] gives a verdict on one member from the collected [`Evidence`]. `compare` finds the differences between
-//! two members of a cluster. [`cluster`] compares several members. The caller opens the members. This room opens
-//! one again where it needs another state of it, as [`against_log`] does for that of the log alone.
+//! [`diagnose`] gives a verdict on one member from the collected [`Evidence`]. `compare` finds the
+//! differences between two members of a cluster. [`cluster`] compares several members. The caller
+//! opens the members. This module opens one again where it needs other data from it, as
+//! [`against_log`] does for that of the WAL alone.
 
 mod against;
+mod builder;
 pub mod cluster;
 mod compare;
 mod contents;
 mod damaged_log;
 mod deprecated;
+mod evidence;
 mod file_checks;
 mod founded;
 mod guesses;
 mod in_the_way;
+mod key_differences;
 mod leftovers;
 mod logical_damage;
 mod machine;
@@ -26,25 +30,29 @@ mod records;
 mod replayed;
 mod server_start;
 mod shown;
+mod unusable_db;
 mod versions;
+mod wal_end;
+mod wal_findings;
 
 pub use against::{Against, AgainstError, against_log};
 pub use compare::{Difference, compare};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::Outcome;
+pub use evidence::Evidence;
 pub(crate) use file_checks::{
     AGAINST_WAL, check_files, unopenable_db_beside_wal, unopened, wal_detail,
 };
 pub(crate) use leftovers::stray_warnings;
 pub(crate) use logical_damage::logical_damage;
-pub(crate) use member::cut_wal_warning;
-pub use member::{Evidence, diagnose, log_findings};
+pub use member::{diagnose, log_findings};
 pub use permissions::MissingPermission;
 pub(crate) use permissions::ServerUser;
 pub(crate) use records::fingerprint;
 pub use server_start::{ServerStart, StartOutcome};
 pub use shown::shown_findings;
 pub use versions::downgrade;
+pub(crate) use wal_end::cut_wal_warning;
 
 use std::path::PathBuf;
 

@@ -46,6 +46,50 @@ impl ServerUser {
     }
 }
 
+struct RequiredAccess<'p> {
+    path: &'p Path,
+    permissions: u32,
+}
+
+fn required_accesses<'p>(
+    data_dir: &'p Path,
+    snap_dir: &'p Path,
+    files: &'p MemberFiles,
+) -> Vec<RequiredAccess<'p>> {
+    let mut accesses = Vec::new();
+    for dir in [data_dir, &files.member, snap_dir, &files.wal_dir] {
+        accesses.push(RequiredAccess { path: dir, permissions: READ_WRITE_SEARCH });
+    }
+
+    accesses.push(RequiredAccess { path: &files.db, permissions: READ_WRITE });
+    for (_, segment) in &files.segments {
+        accesses.push(RequiredAccess { path: segment, permissions: READ_WRITE });
+    }
+    if let Some((_, raft_snapshot)) = files.snapfiles.first() {
+        accesses.push(RequiredAccess { path: raft_snapshot, permissions: READ });
+    }
+    accesses
+}
+
+fn recursive_repair_commands(
+    user: &ServerUser,
+    file: &Metadata,
+    required_permissions: u32,
+    root: &Path,
+) -> Vec<String> {
+    let operand = shell::quote(shell::operand(root));
+    let owner_permissions = file.mode() >> 6;
+
+    let mut commands = Vec::new();
+    if file.uid() != user.uid {
+        commands.push(format!("chown -Rh {} {operand}", shell::quote(&user.name)));
+    }
+    if owner_permissions & required_permissions != required_permissions {
+        commands.push(format!("chmod -R u+rwX {operand}"));
+    }
+    commands
+}
+
 impl MissingPermission {
     /// Assumes that etcd runs as the owner of `data_dir`, as it usually does.
     pub(super) fn of_owner(data_dir: &Path, wal_dir: Option<&Path>) -> Option<Self> {
@@ -58,44 +102,39 @@ impl MissingPermission {
     }
 
     pub(crate) fn of_user(user: &ServerUser, data_dir: &Path, files: &MemberFiles) -> Option<Self> {
-        if user.uid == 0 {
+        let is_superuser = user.uid == 0;
+        if is_superuser {
             return None;
         }
 
         let snap_dir = files.member.join("snap");
-        let dirs = [data_dir, &files.member, &snap_dir, &files.wal_dir];
-        let mut needed = Vec::from(dirs.map(|dir| (dir, READ_WRITE_SEARCH)));
-        needed.push((&files.db, READ_WRITE));
-        needed.extend(files.segments.iter().map(|(_, path)| (path.as_path(), READ_WRITE)));
-        needed.extend(files.snapfiles.first().map(|(_, path)| (path.as_path(), READ)));
-
-        let mut first_path = None;
+        let mut first_denied_path = None;
         let mut commands = Vec::new();
-        let mut trees: Vec<&Path> = Vec::new();
-        for (path, wanted) in needed {
+        let mut repaired_roots: Vec<&Path> = Vec::new();
+        for RequiredAccess { path, permissions } in required_accesses(data_dir, &snap_dir, files) {
             let Ok(file) = path.metadata() else { continue };
-            if user.permissions_on(&file) & wanted == wanted {
+            if user.permissions_on(&file) & permissions == permissions {
                 continue;
             }
-            first_path.get_or_insert(path);
+            first_denied_path.get_or_insert(path);
 
-            let candidates = trees.iter().copied().chain([files.member.as_path(), &files.wal_dir]);
-            let tree = candidates.into_iter().find(|tree| path.starts_with(tree)).unwrap_or(path);
-            trees.push(tree);
+            let mut roots =
+                repaired_roots.iter().copied().chain([files.member.as_path(), &files.wal_dir]);
+            let root = roots.find(|root| path.starts_with(root)).unwrap_or(path);
+            repaired_roots.push(root);
 
-            let operand = shell::quote(shell::operand(tree));
-            let chown = (file.uid() != user.uid)
-                .then(|| format!("chown -Rh {} {operand}", shell::quote(&user.name)));
-            let chmod = ((file.mode() >> 6) & wanted != wanted)
-                .then(|| format!("chmod -R u+rwX {operand}"));
-            for command in chown.into_iter().chain(chmod) {
+            for command in recursive_repair_commands(user, &file, permissions, root) {
                 if !commands.contains(&command) {
                     commands.push(command);
                 }
             }
         }
 
-        Some(Self { uid: user.uid, path: first_path?.to_owned(), command: commands.join(" && ") })
+        Some(Self {
+            uid: user.uid,
+            path: first_denied_path?.to_owned(),
+            command: commands.join(" && "),
+        })
     }
 
     pub(super) fn describe_for_owner(&self) -> String {

@@ -1,4 +1,4 @@
-//! Takes the right values from the log for a db that differs from it.
+//! Takes the right values from the WAL for a db that differs from it.
 
 use std::path::Path;
 
@@ -11,56 +11,83 @@ use crate::{
     keyspace::schema::{RecordKey, Store},
 };
 
-/// The state of a member with every value that its log proves.
+/// The data of a member with every value that its WAL proves.
 #[derive(Debug)]
 pub(super) struct Proven {
     pub opened: Opened,
-    /// The options that give this state.
+    /// The options that give this data.
     pub options: Options,
-    /// One finding for each record that got its value from an incomplete log.
+    /// One finding for each record that got its value from an incomplete WAL.
     pub repairs: Vec<Finding>,
     /// The differences that remain.
     pub unsettled: Vec<Finding>,
 }
 
 impl Proven {
-    /// Reads the member at `path` again. `opened` is its state with the db as it is.
+    /// Reads the member at `path` again.
     pub fn new(
         path: &Path,
-        opened: &Opened,
+        unrepaired: &Opened,
         mut options: Options,
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
-        let mut repairs = Vec::new();
-        if opened.report().is_some_and(|report| report.broken.is_some()) {
-            for changed in damaged_log::changed_records(opened, &options, progress)? {
-                let Some(right) = changed.right else { continue };
-                repairs.push(repair(&changed.key, changed.at, "the intact beginning"));
-                options.values.push((changed.at.encode().to_vec(), right));
-            }
-        } else if opened.wal().is_some_and(|wal| wal.is_complete()) {
+        let is_wal_damaged = unrepaired.report().is_some_and(|replay| replay.broken.is_some());
+        let repairs = if is_wal_damaged {
+            override_values_from_damaged_wal(unrepaired, &mut options, progress)?
+        } else if unrepaired.wal().is_some_and(|wal| wal.is_complete()) {
             options.from_wal = true;
-        } else if let (Some(raft), Some(report), Ok(db)) =
-            (opened.raft_files(), opened.report(), opened.database())
-        {
-            for right in
-                differences::right_values(&Store::new(db), raft.as_log(), report.applied_to())?
-            {
-                repairs.push(repair(&right.key, right.at, &format!("entry {}", right.entry)));
-                options.values.push((right.at.encode().to_vec(), right.record));
-            }
-        }
-        let opened = member::open(path, &options, progress)?;
-        let mut unsettled =
-            against_log(&opened, &options, progress)?.map(|it| it.findings).unwrap_or_default();
-        unsettled.retain(|finding| finding.severity == Severity::Damage);
-        Ok(Self { opened, options, repairs, unsettled })
+            Vec::new()
+        } else {
+            override_values_from_partial_wal(unrepaired, &mut options)?
+        };
+
+        let repaired = member::open(path, &options, progress)?;
+        let comparison = against_log(&repaired, &options, progress)?;
+        let mut differences = comparison.map(|comparison| comparison.findings).unwrap_or_default();
+        differences.retain(|finding| finding.severity == Severity::Damage);
+
+        Ok(Self { opened: repaired, options, repairs, unsettled: differences })
     }
 }
 
-fn repair(key: &[u8], RecordKey { revision, .. }: RecordKey, part: &str) -> Finding {
+fn override_values_from_damaged_wal(
+    opened: &Opened,
+    options: &mut Options,
+    progress: &dyn Progress,
+) -> Result<Vec<Finding>, AgainstError> {
+    let mut repairs = Vec::new();
+    for changed in damaged_log::find_changed_records(opened, options, progress)? {
+        let Some(correct_record) = changed.correct_record else { continue };
+        repairs.push(repair_finding(&changed.key, changed.record_key, "the intact beginning"));
+        options.values.push((changed.record_key.encode().to_vec(), correct_record));
+    }
+    Ok(repairs)
+}
+
+fn override_values_from_partial_wal(
+    opened: &Opened,
+    options: &mut Options,
+) -> Result<Vec<Finding>, AgainstError> {
+    let Some(raft_files) = opened.raft_files() else { return Ok(Vec::new()) };
+    let Some(replay) = opened.report() else { return Ok(Vec::new()) };
+    let Ok(db) = opened.database() else { return Ok(Vec::new()) };
+    let corrections =
+        differences::right_values(&Store::new(db), raft_files.as_log(), replay.applied_to())?;
+
+    let mut repairs = Vec::new();
+    for correction in corrections {
+        let record_key = correction.at;
+        let wal_part = format!("entry {}", correction.entry);
+        repairs.push(repair_finding(&correction.key, record_key, &wal_part));
+        options.values.push((record_key.encode().to_vec(), correction.record));
+    }
+    Ok(repairs)
+}
+
+fn repair_finding(key: &[u8], record_key: RecordKey, wal_part: &str) -> Finding {
+    let revision = record_key.revision;
     let message = format!(
-        "the value of {} at revision {} is repaired using {part} of the WAL",
+        "the value of {} at revision {} is repaired using {wal_part} of the WAL",
         key.escape_ascii(),
         revision.main
     );

@@ -1,8 +1,7 @@
-//! Compares the buckets besides the key space with the state that the log produces.
+//! Compares the buckets besides the key space with those of a replay or of another member.
 
 use std::{
     borrow::Cow,
-    cmp::Ordering,
     collections::{BTreeMap, BTreeSet},
 };
 
@@ -13,15 +12,16 @@ use crate::{
     base::finding::{Code, Finding, Place, counted, first_of},
     base::ids::StableHasher,
     base::progress::Progress,
-    formats::bolt::{self, Bucket, Item},
+    formats::bolt::{self, Bucket},
     formats::pb::{authpb::User, leasepb::Lease},
     input::replay::Records,
     keyspace::mvcc::{self, KeyIndex, KeySpace},
     keyspace::schema::{Store, bucket},
 };
 
-/// The buckets that only log entries change. A server also writes `cluster`, `members` and `meta` when it starts.
-const BUCKETS: [&str; 6] = [
+/// The buckets that only log entries change. A server also writes `cluster`, `members` and `meta`
+/// when it starts.
+const REPLICATED_BUCKETS: [&str; 6] = [
     bucket::ALARM,
     bucket::AUTH,
     bucket::AUTH_ROLES,
@@ -30,221 +30,275 @@ const BUCKETS: [&str; 6] = [
     bucket::MEMBERS_REMOVED,
 ];
 
-/// Maximum number of records to name in a finding.
-const NAMED: usize = 20;
+const MAX_LISTED_RECORDS: usize = 20;
 
-/// Finds records in `ours` that the log did not write. `theirs` is the state that the log produces; it has other password
-/// hashes than `ours` for the users in `resalted`.
-pub(super) fn against_log(
-    ours: &Store<'_>,
-    theirs: &Store<'_>,
-    resalted: &BTreeSet<Vec<u8>>,
+/// Finds records in the db that the WAL did not write. The two stores have different password
+/// hashes for `resalted_users`.
+pub(super) fn compare_with_rebuilt_buckets(
+    from_db: &Store<'_>,
+    from_wal: &Store<'_>,
+    resalted_users: &BTreeSet<Vec<u8>>,
 ) -> Result<Vec<Finding>, bolt::Error> {
     let mut findings = Vec::new();
-    for name in BUCKETS {
-        let (mut changed, mut unmatched) = (Differing::default(), Differing::default());
-        let (ours, theirs) = (ours.bucket(name)?, theirs.bucket(name)?);
-        each_pair(ours.as_ref(), theirs.as_ref(), |one, other| match (one, other) {
-            (Some(one), Some(other)) => {
-                let is_equal = one.value == other.value
-                    || comparable(name, one.value, resalted.contains(one.key))
-                        == comparable(name, other.value, resalted.contains(other.key));
-                if !is_equal {
-                    changed.add(name, &one);
+
+    for bucket_name in REPLICATED_BUCKETS {
+        let db_bucket = from_db.bucket(bucket_name)?;
+        let wal_bucket = from_wal.bucket(bucket_name)?;
+
+        let mut changed = DifferingRecords::new(bucket_name);
+        let mut unmatched = DifferingRecords::new(bucket_name);
+        for_each_key(db_bucket.as_ref(), wal_bucket.as_ref(), |key, values| match values {
+            BucketValues::InBoth(db_value, wal_value) => {
+                let must_match_exactly =
+                    bucket_name == bucket::AUTH_USERS && !resalted_users.contains(key);
+                if db_value != wal_value
+                    && (must_match_exactly
+                        || replicated_parts_differ(bucket_name, db_value, wal_value))
+                {
+                    changed.add(key);
                 }
             }
-            (one, other) => one.or(other).iter().for_each(|item| unmatched.add(name, item)),
+            BucketValues::OnlyInOne => unmatched.add(key),
         })?;
-        let place = Place::Record { bucket: name, key: Vec::new() };
+
         if changed.count > 0 {
-            let message = format!(
-                "{} in the db without a matching write in the WAL: {}. The WAL is complete back to entry 1",
-                counted(changed.count, "record has a value", "records have values"),
-                first_of(changed.count, &changed.keys)
-            );
-            findings.push(Finding::damage(Code::ValueChanged, place.clone(), message));
+            findings.push(changed.changed_values_finding());
         }
-        if unmatched.count > 0 && ours.is_none() {
-            let message = format!(
-                "the bucket is missing from the db, but according to the WAL it should contain {}: {}",
-                counted(unmatched.count, "record", "records"),
-                first_of(unmatched.count, &unmatched.keys)
-            );
-            findings.push(Finding::damage(Code::ValueChanged, place, message));
-        } else if unmatched.count > 0 {
-            let message = format!(
-                "{} present in either the db or the data rebuilt from the WAL, but not both: {}",
-                counted(unmatched.count, "record is", "records are"),
-                first_of(unmatched.count, &unmatched.keys)
-            );
-            findings.push(Finding::damage(Code::LogDiffers, place, message));
+        if unmatched.count > 0 {
+            findings.push(match db_bucket {
+                Some(_) => unmatched.unmatched_keys_finding(),
+                None => unmatched.missing_bucket_finding(),
+            });
         }
     }
     Ok(findings)
 }
 
-/// Names the records besides the key space that differ between two members after the same entry, as `BUCKET/KEY`. Members can
-/// have different hashes of the same password.
+/// Names the records besides the key space that differ between two members after the same entry, as
+/// `BUCKET/KEY`. Members can have different hashes of the same password.
 pub(super) fn differing<'a>(
-    one: &Store<'a>,
-    other: &Store<'a>,
+    left: &Store<'a>,
+    right: &Store<'a>,
 ) -> Result<Vec<Vec<u8>>, bolt::Error> {
-    let mut names = Vec::new();
-    for name in BUCKETS {
-        let (ours, theirs) = (one.bucket(name)?, other.bucket(name)?);
-        each_pair(ours.as_ref(), theirs.as_ref(), |one, other| {
-            let part = |item: Item<'a>| comparable(name, item.value, true);
-            if one.map(part) != other.map(part)
-                && let Some(item) = one.or(other)
-            {
-                names.push([name.as_bytes(), b"/", item.key].concat());
+    let mut record_names = Vec::new();
+
+    for bucket_name in REPLICATED_BUCKETS {
+        let left_bucket = left.bucket(bucket_name)?;
+        let right_bucket = right.bucket(bucket_name)?;
+        for_each_key(left_bucket.as_ref(), right_bucket.as_ref(), |key, values| {
+            let differs = match values {
+                BucketValues::InBoth(left, right) => {
+                    replicated_parts_differ(bucket_name, left, right)
+                }
+                BucketValues::OnlyInOne => true,
+            };
+            if differs {
+                record_names.push([bucket_name.as_bytes(), b"/", key].concat());
             }
         })?;
     }
-    Ok(names)
+    Ok(record_names)
 }
 
-/// Names the leases, users and roles in which `store` differs from `base` with the `changed` buckets. The flag is set if only `store`
-/// has that record.
-pub(super) fn against_replay(
-    store: &Store<'_>,
-    with_leases: bool,
-    base: &Store<'_>,
-    changed: &[(&'static str, Records)],
-) -> Result<Vec<(String, bool)>, bolt::Error> {
-    fn read<'a>(
-        store: &Store<'a>,
-        name: &'static str,
-    ) -> Result<BTreeMap<&'a [u8], Cow<'a, [u8]>>, bolt::Error> {
-        let bucket = store.bucket(name)?;
-        bucket
+pub(super) struct RecordDifference {
+    pub printable_key: String,
+    /// Whether neither the replay nor the db that it started from has the record.
+    pub is_only_in_checked_db: bool,
+}
+
+/// `changed_by_replay` is the new content of the bucket, if the replay has changed it.
+pub(super) fn compare_bucket_with_replay(
+    bucket_name: &'static str,
+    checked_db: &Store<'_>,
+    replay_base: &Store<'_>,
+    changed_by_replay: Option<&Records>,
+) -> Result<Vec<RecordDifference>, bolt::Error> {
+    let stored = read_replicated_parts(checked_db, bucket_name)?;
+    let before_replay = read_replicated_parts(replay_base, bucket_name)?;
+    let changed = changed_by_replay.map(|records| {
+        records
             .iter()
-            .flat_map(Bucket::items)
-            .map(|item| item.map(|it| (it.key, comparable(name, it.value, true))))
-            .collect()
-    }
-    let mut names = Vec::new();
-    let leases = with_leases.then_some((bucket::LEASE, "lease"));
-    for (name, word) in
-        leases.into_iter().chain([(bucket::AUTH_USERS, "user"), (bucket::AUTH_ROLES, "role")])
-    {
-        let (stored, before) = (read(store, name)?, read(base, name)?);
-        let replayed = changed.iter().find(|(own, _)| *own == name).map(|(_, records)| {
-            records
-                .iter()
-                .map(|(key, value)| (key.as_slice(), comparable(name, value, true)))
-                .collect_map()
-        });
-        let replayed = replayed.as_ref().unwrap_or(&before);
+            .map(|(key, value)| (key.as_slice(), replicated_part(bucket_name, value)))
+            .collect_map()
+    });
+    let after_replay = changed.as_ref().unwrap_or(&before_replay);
+
+    let differs = |key: &&[u8]| match (stored.get(*key), after_replay.get(*key)) {
         // The shortest time to live depends on the flags of a server.
-        let differs = |key: &&&[u8]| match (stored.get(**key), replayed.get(**key)) {
-            (Some(_), Some(_)) if name == bucket::LEASE => false,
-            (one, other) => one != other,
-        };
-        for key in set_of(stored.keys().chain(replayed.keys()).filter(differs)) {
-            names.push((
-                format!("{word} {}", shown(name, key)),
-                !replayed.contains_key(key) && !before.contains_key(key),
-            ));
-        }
-    }
-    Ok(names)
+        (Some(_), Some(_)) if bucket_name == bucket::LEASE => false,
+        (stored_value, replayed_value) => stored_value != replayed_value,
+    };
+    let differing_keys = set_of(stored.keys().chain(after_replay.keys()).copied().filter(differs));
+
+    let differences = differing_keys.into_iter().map(|key| RecordDifference {
+        printable_key: format_key(bucket_name, key),
+        is_only_in_checked_db: !after_replay.contains_key(key) && !before_replay.contains_key(key),
+    });
+    Ok(differences.collect())
 }
 
-fn shown(name: &str, key: &[u8]) -> String {
-    match (name, <[u8; 8]>::try_from(key)) {
+fn read_replicated_parts<'a>(
+    store: &Store<'a>,
+    bucket_name: &'static str,
+) -> Result<BTreeMap<&'a [u8], Cow<'a, [u8]>>, bolt::Error> {
+    let mut records = BTreeMap::new();
+    for item in store.bucket(bucket_name)?.iter().flat_map(Bucket::items) {
+        let item = item?;
+        records.insert(item.key, replicated_part(bucket_name, item.value));
+    }
+    Ok(records)
+}
+
+fn format_key(bucket_name: &str, key: &[u8]) -> String {
+    match (bucket_name, <[u8; 8]>::try_from(key)) {
         (bucket::LEASE, Ok(id)) => format!("{:x}", u64::from_be_bytes(id)),
         _ => key.escape_ascii().to_string(),
     }
 }
 
-/// A hash of what clients see of `store`: its revision, live keys, leases, users and roles. Members that have applied the same
-/// entries have the same hash, however far each has come with a compaction. The id of a recovered cluster depends on it,
-/// so it must never change.
+/// A hash of what clients see of `store`: its revision, live keys, leases, users and roles. Members
+/// that have applied the same entries have the same hash, however far each has come with a
+/// compaction. The id of a recovered cluster depends on it, so it must never change.
 pub(crate) fn fingerprint(store: &Store<'_>, progress: &dyn Progress) -> Result<u64, mvcc::Error> {
-    let space = KeySpace::open(store)?;
-    let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-    let keys = index.sum(|_, record| {
-        let (kv, mut hasher) = (record.kv, StableHasher::default());
-        let numbers = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
-        let value = space.form().value(kv.value);
-        let checksum = value.crc32c().ok_or_else(mvcc::abridged::without_sums)?;
-        hasher.bytes(kv.key);
-        hasher.length(numbers.len());
-        hasher.fixed(numbers.map(i64::to_le_bytes).as_flattened());
-        hasher.length(value.len_bytes());
-        hasher.fixed(&checksum.to_le_bytes());
-        Ok(hasher.finish())
-    })? as u64;
+    let key_space = KeySpace::open(store)?;
     let mut hasher = StableHasher::default();
-    hasher.fixed(&space.current_revision().to_le_bytes());
-    hasher.number(keys);
-    for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
-        for item in store.bucket(name)?.iter().flat_map(Bucket::items) {
+    hasher.fixed(&key_space.current_revision().to_le_bytes());
+    hasher.number(sum_of_live_key_hashes(&key_space, progress)?);
+
+    for bucket_name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
+        for item in store.bucket(bucket_name)?.iter().flat_map(Bucket::items) {
             let item = item?;
-            hasher.text(name);
+            hasher.text(bucket_name);
             hasher.bytes(item.key);
-            hasher.bytes(&comparable(name, item.value, true));
+            hasher.bytes(&replicated_part(bucket_name, item.value));
         }
     }
     Ok(hasher.finish())
 }
 
-/// The records that differ in one bucket.
-#[derive(Default)]
-struct Differing {
-    count: u64,
-    /// The first keys.
-    keys: Vec<String>,
+fn sum_of_live_key_hashes(
+    key_space: &KeySpace<'_>,
+    progress: &dyn Progress,
+) -> Result<u64, mvcc::Error> {
+    let index = KeyIndex::build(key_space.bucket(), i64::MAX, progress)?;
+    let sum = index.sum(|_, record| {
+        let kv = record.kv;
+        let metadata = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
+        let value = key_space.form().value(kv.value);
+        let checksum = value.crc32c().ok_or_else(mvcc::abridged::without_sums)?;
+
+        let mut hasher = StableHasher::default();
+        hasher.bytes(kv.key);
+        hasher.length(metadata.len());
+        hasher.fixed(metadata.map(i64::to_le_bytes).as_flattened());
+        hasher.length(value.len_bytes());
+        hasher.fixed(&checksum.to_le_bytes());
+        Ok(hasher.finish())
+    })?;
+    Ok(sum as u64)
 }
 
-impl Differing {
-    fn add(&mut self, name: &str, item: &Item<'_>) {
-        if self.keys.len() < NAMED {
-            self.keys.push(shown(name, item.key));
+struct DifferingRecords {
+    bucket_name: &'static str,
+    count: u64,
+    first_keys: Vec<String>,
+}
+
+impl DifferingRecords {
+    fn new(bucket_name: &'static str) -> Self {
+        Self { bucket_name, count: 0, first_keys: Vec::new() }
+    }
+
+    fn add(&mut self, key: &[u8]) {
+        if self.first_keys.len() < MAX_LISTED_RECORDS {
+            self.first_keys.push(format_key(self.bucket_name, key));
         }
         self.count += 1;
     }
-}
 
-/// Calls `visit` for each key in either bucket, in key order.
-fn each_pair<'a>(
-    ours: Option<&Bucket<'a>>,
-    theirs: Option<&Bucket<'a>>,
-    mut visit: impl FnMut(Option<Item<'a>>, Option<Item<'a>>),
-) -> Result<(), bolt::Error> {
-    let mut ours = ours.map(Bucket::items).into_iter().flatten();
-    let mut theirs = theirs.map(Bucket::items).into_iter().flatten();
-    let (mut one, mut other) = (ours.next().transpose()?, theirs.next().transpose()?);
-    loop {
-        let order = match (&one, &other) {
-            (None, None) => return Ok(()),
-            (Some(_), None) => Ordering::Less,
-            (None, Some(_)) => Ordering::Greater,
-            (Some(one), Some(other)) => one.key.cmp(other.key),
-        };
-        visit(one.filter(|_| order.is_le()), other.filter(|_| order.is_ge()));
-        if order.is_le() {
-            one = ours.next().transpose()?;
-        }
-        if order.is_ge() {
-            other = theirs.next().transpose()?;
-        }
+    fn changed_values_finding(&self) -> Finding {
+        let message = format!(
+            "{} in the db without a matching write in the WAL: {}. The WAL is complete back to \
+             entry 1",
+            counted(self.count, "record has a value", "records have values"),
+            first_of(self.count, &self.first_keys)
+        );
+        self.damage_in_bucket(Code::ValueChanged, message)
+    }
+
+    fn missing_bucket_finding(&self) -> Finding {
+        let message = format!(
+            "the bucket is missing from the db, but according to the WAL it should contain {}: {}",
+            counted(self.count, "record", "records"),
+            first_of(self.count, &self.first_keys)
+        );
+        self.damage_in_bucket(Code::ValueChanged, message)
+    }
+
+    fn unmatched_keys_finding(&self) -> Finding {
+        let message = format!(
+            "{} present in either the db or the data rebuilt from the WAL, but not both: {}",
+            counted(self.count, "record is", "records are"),
+            first_of(self.count, &self.first_keys)
+        );
+        self.damage_in_bucket(Code::LogDiffers, message)
+    }
+
+    fn damage_in_bucket(&self, code: Code, message: String) -> Finding {
+        Finding::damage(code, Place::Record { bucket: self.bucket_name, key: Vec::new() }, message)
     }
 }
 
-/// The part of a value that the log determines. It has the password hash of a user unless that is `resalted`. A value that
-/// cannot be decoded is compared as a whole.
-fn comparable<'a>(name: &str, value: &'a [u8], resalted: bool) -> Cow<'a, [u8]> {
-    let part =
-        match name {
-            // Each member salts a password itself if it is in clear text in the log.
-            bucket::AUTH_USERS if resalted => User::decode(value)
-                .map(|user| User { password: Vec::new(), ..user }.encode_to_vec()),
-            // Whether a member stores the remaining time depends on a flag of its server.
-            bucket::LEASE => Lease::decode(value)
-                .map(|lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec()),
-            _ => return value.into(),
-        };
-    part.map_or(value.into(), Cow::from)
+/// What two buckets have under one key.
+enum BucketValues<'a> {
+    InBoth(&'a [u8], &'a [u8]),
+    OnlyInOne,
+}
+
+/// Calls `visit` for each key in either bucket, in key order.
+fn for_each_key<'a>(
+    left_bucket: Option<&Bucket<'a>>,
+    right_bucket: Option<&Bucket<'a>>,
+    mut visit: impl FnMut(&'a [u8], BucketValues<'a>),
+) -> Result<(), bolt::Error> {
+    let mut left_items = left_bucket.map(Bucket::items).into_iter().flatten();
+    let mut right_items = right_bucket.map(Bucket::items).into_iter().flatten();
+    let mut next_left = left_items.next().transpose()?;
+    let mut next_right = right_items.next().transpose()?;
+
+    while let Some(key) = next_left.iter().chain(&next_right).map(|item| item.key).min() {
+        let left = next_left.filter(|item| item.key == key);
+        let right = next_right.filter(|item| item.key == key);
+        match (left, right) {
+            (Some(left), Some(right)) => visit(key, BucketValues::InBoth(left.value, right.value)),
+            _ => visit(key, BucketValues::OnlyInOne),
+        }
+
+        if left.is_some() {
+            next_left = left_items.next().transpose()?;
+        }
+        if right.is_some() {
+            next_right = right_items.next().transpose()?;
+        }
+    }
+    Ok(())
+}
+
+fn replicated_parts_differ(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
+    replicated_part(bucket_name, left) != replicated_part(bucket_name, right)
+}
+
+/// The part of a value that is the same on all members, or the whole value if it cannot be decoded.
+fn replicated_part<'a>(bucket_name: &str, value: &'a [u8]) -> Cow<'a, [u8]> {
+    let without_password = |user| User { password: Vec::new(), ..user }.encode_to_vec();
+    let without_remaining_ttl = |lease| Lease { remaining_ttl: 0, ..lease }.encode_to_vec();
+
+    let stripped = match bucket_name {
+        // Each member salts a password itself if it is in clear text in the WAL.
+        bucket::AUTH_USERS => User::decode(value).map(without_password),
+        // Whether a member stores the remaining time depends on a flag of its server.
+        bucket::LEASE => Lease::decode(value).map(without_remaining_ttl),
+        _ => return Cow::Borrowed(value),
+    };
+    stripped.map_or(Cow::Borrowed(value), Cow::Owned)
 }

@@ -1,10 +1,10 @@
-//! Compares a db with the state that an older db and the entries between them give.
+//! Compares a db with the data that an older db and the entries between them give.
 
-use std::collections::BTreeSet;
+use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{
-    guesses::{Guesses, Search},
-    records,
+    guesses::{AcceptanceHints, GuessedEntry, OutcomeGuesses, OutcomeSearch, ReplayScore},
+    records::compare_bucket_with_replay,
 };
 use crate::{
     base::finding::{counted, listed},
@@ -13,15 +13,15 @@ use crate::{
     formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
     input::replay::{Ambiguous, Error, Rerun, State, kv::Interval},
     keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable},
-    keyspace::schema::{RecordKey, Revision, Store},
+    keyspace::schema::{RecordKey, Revision, Store, bucket},
 };
 
-/// Maximum number of keys to name.
-const NAMED: usize = 20;
-/// How many replays may try other outcomes for requests on which servers disagree: for large inputs, and for small ones.
-const ATTEMPTS: (u64, u64) = (16, 256);
+const MAX_LISTED_KEYS: usize = 20;
+/// A retry is a replay with other outcomes for the requests on which servers disagree.
+const RETRIES_FOR_LARGE_INPUTS: u64 = 16;
+const RETRIES_FOR_SMALL_INPUTS: u64 = 256;
 /// Between these limits, the replays together read this many bytes.
-const SEARCH_BYTES: u64 = 64 << 20;
+const RETRY_BUDGET_BYTES: u64 = 64 << 20;
 
 /// The db to check.
 pub(super) struct Newer<'n> {
@@ -40,13 +40,15 @@ pub(super) struct Mismatch {
     pub keys: BTreeSet<Vec<u8>>,
     /// Names of leases, users and roles.
     pub others: Vec<String>,
-    /// The revision of the db, and that of the replay.
-    pub revisions: (i64, i64),
-    /// The first revision at which the db has a record that the replay never had. A lost write leaves none.
+    db_revision: i64,
+    replayed_revision: i64,
+    /// The first revision at which the db has a record that the replay never had. A lost write
+    /// leaves none.
     pub foreign: Option<i64>,
-    /// Like `foreign`, but also for the records that come from the log of that db.
-    wrong_at: Option<i64>,
-    /// Whether the db has something so old that the older db should have it too. That one may be the damaged one.
+    /// The same, but also for the records that come from the WAL of that db.
+    first_wrong_revision: Option<i64>,
+    /// Whether the db has something so old that the older db should have it too. That one may be
+    /// the damaged one.
     pub has_older: bool,
     /// Whether the db lacks something that a stale page may have brought back in the older db.
     pub lacks_older: bool,
@@ -57,155 +59,205 @@ pub(super) struct Mismatch {
 impl Mismatch {
     /// Returns `None` if some server gets the newer db from this replay.
     pub fn of(
-        rerun: Rerun<'_>,
-        newer: &Newer<'_>,
+        replay: Rerun<'_>,
+        checked_db: &Newer<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        match Self::search(rerun, newer, progress) {
-            Err(Error::KeySpace(mvcc::Error::Value { .. })) if !rerun.with_values => {
-                Self::search(Rerun { with_values: true, ..rerun }, newer, progress)
+        match Self::find_unless_any_replay_matches(replay, checked_db, progress) {
+            Err(Error::KeySpace(mvcc::Error::Value { .. })) if !replay.with_values => {
+                Self::find_unless_any_replay_matches(
+                    Rerun { with_values: true, ..replay },
+                    checked_db,
+                    progress,
+                )
             }
-            found => found,
+            result => result,
         }
     }
 
-    fn search(
-        rerun: Rerun<'_>,
-        newer: &Newer<'_>,
+    fn find_unless_any_replay_matches(
+        replay: Rerun<'_>,
+        checked_db: &Newer<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let space = KeySpace::open(newer.store)?;
-        let log_bytes: u64 = rerun.entries.iter().map(|it| it.data.len() as u64).sum();
-        let bytes = log_bytes + newer.store.db().bytes_in_file() + rerun.base.db().bytes_in_file();
-        let (mut first, mut search, mut guesses) = (None, Search::default(), Guesses::default());
-        for _ in 0..=(SEARCH_BYTES / bytes.max(1)).clamp(ATTEMPTS.0, ATTEMPTS.1) {
-            let (mut open, mut ambiguous) = (Vec::new(), None);
-            let mut accepts = |one: &Ambiguous<'_>| {
-                let shown = was_accepted(&space, one);
-                ambiguous = ambiguous.or((shown != Some(true)).then_some(one.index));
-                if shown == Some(false) {
-                    return false;
-                }
-                open.push((one.index, one.revision));
-                match one.index > newer.stored_index {
-                    true => guesses.accepts(one.index, false, one.after_crash),
-                    false => guesses.accepts(one.index, shown.is_some(), one.while_running),
-                }
+        let db_keys = KeySpace::open(checked_db.store)?;
+        let mut search = OutcomeSearch::default();
+        let mut guesses = OutcomeGuesses::default();
+        let mut first_mismatch = None;
+
+        for _ in 0..=max_retries(replay, checked_db) {
+            let mut decider = OutcomeDecider::new(&db_keys, checked_db.stored_index, &guesses);
+            let replayed = replay.run(&mut |entry| decider.accepts(entry), progress)?;
+            let OutcomeDecider { guessed_entries, first_unconfirmed_index, .. } = decider;
+
+            let mut mismatch = Self {
+                db_revision: db_keys.current_revision(),
+                replayed_revision: replayed.keys().revision(),
+                ambiguous: first_unconfirmed_index,
+                ..Self::default()
             };
-            let state = rerun.run(&mut accepts, progress)?;
-            let revisions = (space.current_revision(), state.keys().revision());
-            let mut found = Self { revisions, ambiguous, ..Self::default() };
-            found.histories(rerun, &state, newer, progress)?;
-            found.live_keys(rerun, &state, &space, progress)?;
+            mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
+            mismatch.compare_live_keys(replay, &replayed, &db_keys, progress)?;
             // Hashing the passwords of a replay takes long.
-            if first.is_none() || found.keys.is_empty() {
-                found.small_buckets(rerun, &state, newer)?;
+            if first_mismatch.is_none() || mismatch.keys.is_empty() {
+                mismatch.compare_leases_and_auth(replay, &replayed, checked_db)?;
             }
-            let differences = found.keys.len() + found.others.len();
-            if differences == 0 && revisions.0 == revisions.1 {
+            if mismatch.is_empty() {
                 return Ok(None);
             }
-            let wrong_at = found.wrong_at.unwrap_or(i64::MAX);
-            first.get_or_insert(found);
-            let Some(next) = search.after(guesses, &open, wrong_at, differences) else { break };
-            guesses = next;
+
+            let score = mismatch.score();
+            first_mismatch.get_or_insert(mismatch);
+            match search.next_guesses_after(guesses, &guessed_entries, score) {
+                Some(next_guesses) => guesses = next_guesses,
+                None => break,
+            }
         }
-        Ok(first)
+        Ok(first_mismatch)
     }
 
-    /// Compares leases, users and roles.
-    fn small_buckets(
+    fn is_empty(&self) -> bool {
+        self.keys.is_empty() && self.others.is_empty() && self.db_revision == self.replayed_revision
+    }
+
+    fn score(&self) -> ReplayScore {
+        ReplayScore {
+            first_wrong_revision: self.first_wrong_revision.unwrap_or(i64::MAX),
+            difference_count: Reverse(self.keys.len() + self.others.len()),
+        }
+    }
+
+    fn compare_leases_and_auth(
         &mut self,
-        rerun: Rerun<'_>,
-        state: &State<'_>,
-        newer: &Newer<'_>,
+        replay: Rerun<'_>,
+        replayed: &State<'_>,
+        checked_db: &Newer<'_>,
     ) -> Result<(), bolt::Error> {
-        let changed = state.small_buckets();
-        for (name, is_unknown) in
-            records::against_replay(newer.store, newer.knows_leases, rerun.base, &changed)?
+        let changed_buckets = replayed.small_buckets();
+
+        for (bucket_name, noun) in
+            [(bucket::LEASE, "lease"), (bucket::AUTH_USERS, "user"), (bucket::AUTH_ROLES, "role")]
         {
-            self.others.push(name);
-            self.has_older |= is_unknown;
-            self.lacks_older = true;
+            if bucket_name == bucket::LEASE && !checked_db.knows_leases {
+                continue;
+            }
+            let changed_records = changed_buckets
+                .iter()
+                .find(|(name, _)| *name == bucket_name)
+                .map(|(_, records)| records);
+            let differences = compare_bucket_with_replay(
+                bucket_name,
+                checked_db.store,
+                replay.base,
+                changed_records,
+            )?;
+
+            for difference in differences {
+                self.others.push(format!("{noun} {}", difference.printable_key));
+                self.has_older |= difference.is_only_in_checked_db;
+                self.lacks_older = true;
+            }
         }
         Ok(())
     }
 
-    /// Compares record by record.
-    fn histories(
+    fn compare_histories(
         &mut self,
-        rerun: Rerun<'_>,
-        state: &State<'_>,
-        newer: &Newer<'_>,
+        replay: Rerun<'_>,
+        replayed: &State<'_>,
+        checked_db: &Newer<'_>,
         progress: &dyn Progress,
     ) -> Result<(), mvcc::Error> {
-        let (base, space) = (KeySpace::open(rerun.base)?, KeySpace::open(newer.store)?);
-        let written = state.keys().written().iter().map(|it| {
-            Ok(Record { key: it.key, kv: KeyValueRef::decode(&it.value).unwrap_or_default() })
+        let base_keys = KeySpace::open(replay.base)?;
+        let db_keys = KeySpace::open(checked_db.store)?;
+        let new_records = replayed.keys().written().iter().map(|written| {
+            Ok(Record {
+                key: written.key,
+                kv: KeyValueRef::decode(&written.value).unwrap_or_default(),
+            })
         });
-        let (mut replayed, mut stored) = (all(&base).chain(written), all(&space));
-        let (mut left, mut right) = (replayed.next().transpose()?, stored.next().transpose()?);
-        while let Some(at) = left.iter().chain(&right).map(|it| it.key.revision).min() {
+        let mut expected_records = client_records(&base_keys).chain(new_records);
+        let mut stored_records = client_records(&db_keys);
+
+        let mut next_expected = expected_records.next().transpose()?;
+        let mut next_stored = stored_records.next().transpose()?;
+        while let Some(revision) =
+            next_expected.iter().chain(&next_stored).map(|record| record.key.revision).min()
+        {
             progress.go_on()?;
-            let [expected, found] =
-                [left, right].map(|it| it.filter(|it| it.key.revision == at).map(|it| it.kv));
-            let differs = match (expected, found) {
-                (Some(expected), Some(found)) => {
-                    let has_value = rerun.with_values && at.main > base.current_revision();
-                    numbers(expected) != numbers(found)
-                        || (has_value && !space.form().value(found.value).is(expected.value))
+            let expected = key_value_if_at(next_expected, revision);
+            let stored = key_value_if_at(next_stored, revision);
+            let is_compacted_in_base = revision.main <= base_keys.compact_revision();
+
+            let differs = match (expected, stored) {
+                (Some(expected), Some(stored)) => {
+                    let is_value_replayed =
+                        replay.with_values && revision.main > base_keys.current_revision();
+                    without_value(expected) != without_value(stored)
+                        || (is_value_replayed
+                            && !db_keys.form().value(stored.value).is(expected.value))
                 }
                 (Some(expected), None) => {
-                    at.main > space.compact_revision()
-                        || state.keys().get(expected.key)?.is_some_and(|it| {
-                            it.mod_revision == at.main && it.version == expected.version
-                        })
+                    revision.main > db_keys.compact_revision()
+                        || is_live_after_replay(replayed, expected, revision.main)?
                 }
-                (None, _) => at.main > base.compact_revision(),
+                (None, _) => !is_compacted_in_base,
             };
             if differs {
-                self.keys.extend(expected.or(found).map(|kv| kv.key.to_vec()));
-                self.wrong_at = self.wrong_at.or(found.map(|_| at.main));
-                self.foreign = self
-                    .foreign
-                    .or((found.is_some() && at.main <= newer.stored_to).then_some(at.main));
-                self.lacks_older |= at.main <= base.compact_revision();
+                self.keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
+                self.lacks_older |= is_compacted_in_base;
+                if stored.is_some() {
+                    self.note_unexpected_record(revision.main, checked_db);
+                }
             }
+
             if expected.is_some() {
-                left = replayed.next().transpose()?;
+                next_expected = expected_records.next().transpose()?;
             }
-            if found.is_some() {
-                right = stored.next().transpose()?;
+            if stored.is_some() {
+                next_stored = stored_records.next().transpose()?;
             }
         }
         Ok(())
     }
 
-    /// Finds the keys that only the db has. If a page is back from before a compaction, no deletion follows its records.
-    fn live_keys(
+    fn note_unexpected_record(&mut self, revision: i64, checked_db: &Newer<'_>) {
+        self.first_wrong_revision.get_or_insert(revision);
+        if revision <= checked_db.stored_to {
+            self.foreign.get_or_insert(revision);
+        }
+    }
+
+    /// Finds the keys that only the db has. If a page is back from before a compaction, no deletion
+    /// follows its records.
+    fn compare_live_keys(
         &mut self,
-        rerun: Rerun<'_>,
-        state: &State<'_>,
-        space: &KeySpace<'_>,
+        replay: Rerun<'_>,
+        replayed: &State<'_>,
+        db_keys: &KeySpace<'_>,
         progress: &dyn Progress,
     ) -> Result<(), mvcc::Error> {
-        let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-        if self.keys.is_empty() && index.readable_keys()? == state.keys().readable_keys()? {
+        let db_index = KeyIndex::build(db_keys.bucket(), i64::MAX, progress)?;
+        if self.keys.is_empty() && db_index.readable_keys()? == replayed.keys().readable_keys()? {
             return Ok(());
         }
-        let base = KeySpace::open(rerun.base)?;
+
+        let base_keys = KeySpace::open(replay.base)?;
         let mut differing = Vec::new();
-        index.for_each_live(|record| {
-            let is_equal = state
-                .keys()
-                .get(record.kv.key)
-                .is_ok_and(|it| it.map(numbers) == Some(numbers(record.kv)));
-            differing.extend((!is_equal && is_readable(record.kv.key)).then_some(*record));
+        db_index.for_each_live(|record| {
+            let matches_replay = match replayed.keys().get(record.kv.key) {
+                Ok(Some(expected)) => without_value(expected) == without_value(record.kv),
+                Ok(None) | Err(_) => false,
+            };
+            if !matches_replay && is_readable(record.kv.key) {
+                differing.push(*record);
+            }
         })?;
+
         for Record { key, kv } in differing {
             self.keys.insert(kv.key.to_vec());
-            self.has_older |=
-                kv.mod_revision <= base.current_revision() && record(&base, key)?.is_none();
+            let predates_replay = kv.mod_revision <= base_keys.current_revision();
+            self.has_older |= predates_replay && find_record(&base_keys, key)?.is_none();
         }
         Ok(())
     }
@@ -215,77 +267,180 @@ impl Mismatch {
         self.foreign.is_none() && self.ambiguous.is_none()
     }
 
-    /// Names what differs.
     pub fn in_words(&self) -> String {
-        let (own, replayed) = self.revisions;
-        let keys = format!(
-            "{} ({})",
-            counted(self.keys.len() as u64, "key", "keys"),
-            listed(self.keys.iter().map(|key| key.escape_ascii()), NAMED)
-        );
-        let parts = [
-            (own != replayed).then(|| format!("the revision ({own} instead of {replayed})")),
-            (!self.keys.is_empty()).then_some(keys),
-            (!self.others.is_empty()).then(|| listed(&self.others, NAMED)),
-        ];
-        Vec::from_iter(parts.into_iter().flatten()).join(" and ")
+        let Self { db_revision, replayed_revision, .. } = self;
+
+        let mut parts = Vec::new();
+        if db_revision != replayed_revision {
+            parts.push(format!("the revision ({db_revision} instead of {replayed_revision})"));
+        }
+        if !self.keys.is_empty() {
+            parts.push(format!(
+                "{} ({})",
+                counted(self.keys.len() as u64, "key", "keys"),
+                listed(self.keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS)
+            ));
+        }
+        if !self.others.is_empty() {
+            parts.push(listed(&self.others, MAX_LISTED_KEYS));
+        }
+        parts.join(" and ")
     }
 }
 
-/// Whether a leaf of the key space has lost all its records. bbolt never keeps such a leaf beside others.
+fn max_retries(replay: Rerun<'_>, checked_db: &Newer<'_>) -> u64 {
+    let wal_bytes: u64 = replay.entries.iter().map(|entry| entry.data.len() as u64).sum();
+    let bytes_per_replay =
+        wal_bytes + checked_db.store.db().bytes_in_file() + replay.base.db().bytes_in_file();
+
+    let affordable_retries = RETRY_BUDGET_BYTES / bytes_per_replay.max(1);
+    affordable_retries.clamp(RETRIES_FOR_LARGE_INPUTS, RETRIES_FOR_SMALL_INPUTS)
+}
+
+/// Decides the requests on which servers disagree, for one replay.
+struct OutcomeDecider<'d, 'a> {
+    db_keys: &'d KeySpace<'a>,
+    last_index_in_db_file: u64,
+    guesses: &'d OutcomeGuesses,
+    guessed_entries: Vec<GuessedEntry>,
+    first_unconfirmed_index: Option<u64>,
+}
+
+impl<'d, 'a> OutcomeDecider<'d, 'a> {
+    fn new(
+        db_keys: &'d KeySpace<'a>,
+        last_index_in_db_file: u64,
+        guesses: &'d OutcomeGuesses,
+    ) -> Self {
+        Self {
+            db_keys,
+            last_index_in_db_file,
+            guesses,
+            guessed_entries: Vec::new(),
+            first_unconfirmed_index: None,
+        }
+    }
+
+    fn accepts(&mut self, entry: &Ambiguous<'_>) -> bool {
+        let record_match = match_with_next_db_record(self.db_keys, entry);
+        if record_match != RecordMatch::Matches {
+            self.first_unconfirmed_index.get_or_insert(entry.index);
+        }
+        if record_match == RecordMatch::Contradicts {
+            return false;
+        }
+
+        let is_applied_as_after_crash = entry.index > self.last_index_in_db_file;
+        let hints = if is_applied_as_after_crash {
+            AcceptanceHints { matches_db_record: false, is_likely_accepted: entry.after_crash }
+        } else {
+            AcceptanceHints {
+                matches_db_record: record_match == RecordMatch::Matches,
+                is_likely_accepted: entry.while_running,
+            }
+        };
+
+        self.guessed_entries
+            .push(GuessedEntry { index: entry.index, revision_before: entry.revision });
+        self.guesses.accepts_entry(entry.index, hints)
+    }
+}
+
+/// Whether the next revision in a db can come from a request.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RecordMatch {
+    Matches,
+    Contradicts,
+    Unknown,
+}
+
+fn match_with_next_db_record(db_keys: &KeySpace<'_>, entry: &Ambiguous<'_>) -> RecordMatch {
+    if entry.request.writes().next().is_none() {
+        return RecordMatch::Unknown;
+    }
+
+    let revision = Revision { main: entry.revision.saturating_add(1), sub: 0 };
+    let next_record = [false, true]
+        .into_iter()
+        .find_map(|tombstone| find_record(db_keys, RecordKey { revision, tombstone }).ok()?);
+    let Some(Record { key, kv }) = next_record else {
+        let may_be_compacted = revision.main <= db_keys.compact_revision();
+        return if may_be_compacted { RecordMatch::Unknown } else { RecordMatch::Contradicts };
+    };
+
+    let has_matching_write = entry.request.writes().any(|write| match write {
+        KeyWrite::Put(put) => {
+            !key.tombstone
+                && put.key == kv.key
+                && (put.ignore_value || db_keys.form().value(kv.value).is(&put.value))
+        }
+        KeyWrite::Delete(delete) => {
+            key.tombstone && Interval::new(&delete.key, &delete.range_end).contains(kv.key)
+        }
+    });
+    if has_matching_write { RecordMatch::Matches } else { RecordMatch::Contradicts }
+}
+
+/// Whether a leaf of the key space has lost all its records. bbolt never keeps such a leaf beside
+/// others.
 pub(super) fn has_emptied_leaf(store: &Store<'_>) -> Result<bool, mvcc::Error> {
-    let space = KeySpace::open(store)?;
-    let leaves = space.bucket().map(Bucket::leaves).into_iter().flatten();
-    let empty: Vec<bool> =
-        leaves.map(|leaf| Ok(leaf?.count() == 0)).collect::<Result<_, bolt::Error>>()?;
-    Ok(empty.len() > 1 && empty.contains(&true))
+    let key_space = KeySpace::open(store)?;
+    let Some(key_bucket) = key_space.bucket() else { return Ok(false) };
+
+    let mut leaf_count = 0_usize;
+    let mut has_empty_leaf = false;
+    for leaf in key_bucket.leaves() {
+        leaf_count += 1;
+        has_empty_leaf |= leaf?.count() == 0;
+    }
+    Ok(has_empty_leaf && leaf_count > 1)
 }
 
 /// Returns `None` for a log that cannot be applied. Other findings say why.
 pub(super) fn if_applied<T>(result: Result<T, Error>) -> Result<Option<T>, mvcc::Error> {
     match result {
-        Err(Error::Interrupted(stop)) => Err(stop.into()),
+        Err(Error::Interrupted(interruption)) => Err(interruption.into()),
         Err(Error::KeySpace(error)) => Err(error),
         result => Ok(result.ok()),
     }
 }
 
-fn numbers(kv: KeyValueRef<'_>) -> KeyValueRef<'_> {
+fn without_value(kv: KeyValueRef<'_>) -> KeyValueRef<'_> {
     KeyValueRef { value: &[], ..kv }
 }
 
-/// The records in order, without that of a bump.
-fn all<'a>(
-    space: &KeySpace<'a>,
+fn key_value_if_at(record: Option<Record<'_>>, revision: Revision) -> Option<KeyValueRef<'_>> {
+    record.filter(|record| record.key.revision == revision).map(|record| record.kv)
+}
+
+fn is_live_after_replay(
+    replayed: &State<'_>,
+    record: KeyValueRef<'_>,
+    revision: i64,
+) -> Result<bool, mvcc::Error> {
+    let live_record = replayed.keys().get(record.key)?;
+    Ok(live_record
+        .is_some_and(|live| live.mod_revision == revision && live.version == record.version))
+}
+
+/// The records in order, without that of a revision bump.
+fn client_records<'a>(
+    key_space: &KeySpace<'a>,
 ) -> impl Iterator<Item = Result<Record<'a>, mvcc::Error>> + use<'a> {
-    let records =
-        space.bucket().map(Bucket::items).into_iter().flatten().map(|item| Record::decode(&item?));
-    records.filter(|record| record.as_ref().map_or(true, |it| is_readable(it.kv.key)))
-}
-
-fn record<'a>(space: &KeySpace<'a>, key: RecordKey) -> Result<Option<Record<'a>>, mvcc::Error> {
-    let item = space.bucket().map(|bucket| bucket.item(&key.encode())).transpose()?.flatten();
-    item.as_ref().map(Record::decode).transpose()
-}
-
-/// Whether the next revision in the db can come from this request. Returns `None` if the db does not show that.
-fn was_accepted(space: &KeySpace<'_>, one: &Ambiguous<'_>) -> Option<bool> {
-    one.request.writes().next()?;
-    let revision = Revision { main: one.revision.saturating_add(1), sub: 0 };
-    let next = [false, true]
+    let records = key_space
+        .bucket()
+        .map(Bucket::items)
         .into_iter()
-        .find_map(|tombstone| record(space, RecordKey { revision, tombstone }).ok()?);
-    let Some(Record { key, kv }) = next else {
-        return (revision.main > space.compact_revision()).then_some(false);
-    };
-    Some(one.request.writes().any(|write| match write {
-        KeyWrite::Put(put) => {
-            !key.tombstone
-                && put.key == kv.key
-                && (put.ignore_value || space.form().value(kv.value).is(&put.value))
-        }
-        KeyWrite::Delete(it) => {
-            key.tombstone && Interval::new(&it.key, &it.range_end).contains(kv.key)
-        }
-    }))
+        .flatten()
+        .map(|item| Record::decode(&item?));
+    records.filter(|record| record.as_ref().map_or(true, |record| is_readable(record.kv.key)))
+}
+
+fn find_record<'a>(
+    key_space: &KeySpace<'a>,
+    key: RecordKey,
+) -> Result<Option<Record<'a>>, mvcc::Error> {
+    let Some(key_bucket) = key_space.bucket() else { return Ok(None) };
+    let Some(item) = key_bucket.item(&key.encode())? else { return Ok(None) };
+    Record::decode(&item).map(Some)
 }

@@ -1,16 +1,21 @@
 //! Predicts what a release of etcd does when it is started on an input's files as they are.
 //!
-//! Only behaviour that real servers have shown is predicted. For any other damage the outcome is unknown.
+//! Only behaviour that real servers have shown is predicted. For any other damage the outcome is
+//! unknown.
 
 use serde::Serialize;
 
-use super::{file_checks::is_db_left_out, in_the_way::is_renamed, machine::missing_permission};
+use super::{
+    in_the_way::is_renamed,
+    machine::missing_permission,
+    unusable_db::{is_intact_db_ignored, uses_db_from_leader},
+};
 use crate::{
     base::finding::{Code, Finding, Place, Purpose, Severity},
     formats::bolt,
     formats::wal::LogEnd,
     input::member::{DbState, Opened},
-    input::replay::{Base, BootError},
+    input::replay::BootError,
     keyspace::schema::{
         MetaRecords,
         servers::{Obstacle, Server},
@@ -52,62 +57,68 @@ pub struct ServerStart {
 }
 
 /// A cause that keeps a server from starting with the right data.
-struct Hindrance {
+struct StartProblem {
     outcome: StartOutcome,
     why: String,
 }
 
-fn fails(why: impl ToString) -> Option<Hindrance> {
-    Some(Hindrance { outcome: StartOutcome::Fails, why: why.to_string() })
+fn start_fails(why: impl ToString) -> Option<StartProblem> {
+    Some(StartProblem { outcome: StartOutcome::Fails, why: why.to_string() })
 }
 
-fn unknown(why: impl ToString) -> Option<Hindrance> {
-    Some(Hindrance { outcome: StartOutcome::Unknown, why: why.to_string() })
+fn outcome_unknown(why: impl ToString) -> Option<StartProblem> {
+    Some(StartProblem { outcome: StartOutcome::Unknown, why: why.to_string() })
 }
 
 impl ServerStart {
-    /// Predicts the start of `server` on a member's files. `findings` must be those of all checks of these files.
+    /// Predicts the start of `server` on a member's files. `findings` must be those of all checks
+    /// of these files.
     pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], server: Server) -> Self {
-        let meta = opened.meta_on_disk();
-        let hindrance = unopenable_db(opened, server)
-            .or_else(|| refusal(opened, server))
-            .or_else(|| meta.and_then(|meta| downgrade(meta, server)))
-            .or_else(|| raft_files(opened, server))
-            .or_else(|| damage(findings))
-            .or_else(|| unknown(missing_permission(opened)?.describe_for_owner()));
+        let problem = find_db_open_problem(opened, server)
+            .or_else(|| opened.obstacle(server).and_then(start_fails))
+            .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, server))
+            .or_else(|| find_wal_problem(opened, server))
+            .or_else(|| find_db_wal_mismatch(opened, server))
+            .or_else(|| find_problem_in_findings(findings))
+            .or_else(|| outcome_unknown(missing_permission(opened)?.describe_for_owner()));
 
         // Only the node's settings show whether the limit was raised from its default of 1.
         let learners = opened.learners_on_disk();
-        if hindrance.is_none() && server >= Server::V3_6 && learners > 1 {
+        if problem.is_none() && server >= Server::V3_6 && learners > 1 {
             let why = format!(
-                "the db lists {learners} learners, so etcd only starts with --max-learners={learners} or higher"
+                "the db lists {learners} learners, so etcd only starts with \
+                 --max-learners={learners} or higher"
             );
-            return Self { max_learners: Some(learners), ..Self::new(server, unknown(why)) };
+            return Self {
+                max_learners: Some(learners),
+                ..Self::new(server, outcome_unknown(why))
+            };
         }
 
         let has_wrong_member_list = matches!(
             opened.obstacle(server),
             Some(Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters)
         );
-        Self { has_wrong_member_list, ..Self::new(server, hindrance) }
+        Self { has_wrong_member_list, ..Self::new(server, problem) }
     }
 
-    /// Predicts the start of `server` on a data dir that is restored from a file with these settings and `findings`.
+    /// Predicts the start of `server` on a data dir that is restored from a file with these
+    /// settings and `findings`.
     pub(crate) fn after_restore(meta: &MetaRecords, findings: &[Finding], server: Server) -> Self {
-        let hindrance = match server.starts_on_restored(meta) {
-            Err(obstacle) => fails(obstacle),
-            Ok(()) if findings.iter().any(|it| it.hinders(Purpose::Serving)) => {
-                unknown("the file is damaged")
+        let problem = match server.starts_on_restored(meta) {
+            Err(obstacle) => start_fails(obstacle),
+            Ok(()) if findings.iter().any(|finding| finding.hinders(Purpose::Serving)) => {
+                outcome_unknown("the file is damaged")
             }
-            Ok(()) => downgrade(meta, server),
+            Ok(()) => find_unsupported_downgrade(meta, server),
         };
-        Self::new(server, hindrance)
+        Self::new(server, problem)
     }
 
     /// The answer for a release that is newer than the tested ones.
     pub(crate) fn untested(version: String) -> Self {
         let why = format!("etcdsnap has not been tested with etcd {version}");
-        Self::of_version(version, unknown(why))
+        Self::for_version(version, outcome_unknown(why))
     }
 
     /// Corrects a start that the comparison with other members has shown to be unsafe.
@@ -124,15 +135,15 @@ impl ServerStart {
         self.outcome == StartOutcome::Starts || self.max_learners.is_some()
     }
 
-    fn new(server: Server, hindrance: Option<Hindrance>) -> Self {
-        Self::of_version(server.version().to_owned(), hindrance)
+    fn new(server: Server, problem: Option<StartProblem>) -> Self {
+        Self::for_version(server.version().to_owned(), problem)
     }
 
-    fn of_version(version: String, hindrance: Option<Hindrance>) -> Self {
+    fn for_version(version: String, problem: Option<StartProblem>) -> Self {
         Self {
             version,
-            outcome: hindrance.as_ref().map_or(StartOutcome::Starts, |it| it.outcome),
-            why: hindrance.map(|it| it.why),
+            outcome: problem.as_ref().map_or(StartOutcome::Starts, |problem| problem.outcome),
+            why: problem.map(|problem| problem.why),
             max_learners: None,
             has_wrong_member_list: false,
         }
@@ -140,23 +151,28 @@ impl ServerStart {
 }
 
 /// Finds damage on which bbolt gives up when it opens the db.
-fn unopenable_db(opened: &Opened, server: Server) -> Option<Hindrance> {
-    let db = &opened.files()?.db;
+fn find_db_open_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
+    let db_path = &opened.files()?.db;
     match opened.db_state()? {
-        DbState::Missing if db.is_symlink() => fails("the db is a broken symlink"),
-        DbState::Blank if opened.size_of(db) != Some(0) => fails("the db is all zeros"),
+        DbState::Missing if db_path.is_symlink() => start_fails("the db is a broken symlink"),
+        DbState::Blank if opened.size_of(db_path) != Some(0) => start_fails("the db is all zeros"),
         DbState::Unreadable => match opened.db_error() {
-            Some(bolt::Error::BigEndian { .. }) => unknown("the db is from a big-endian machine"),
-            _ => fails("the db cannot be opened"),
+            Some(bolt::Error::BigEndian { .. }) => {
+                outcome_unknown("the db is from a big-endian machine")
+            }
+            _ => start_fails("the db cannot be opened"),
         },
-        DbState::Damaged if stops_page_walk(opened, server) => fails("the db has damaged pages"),
+        DbState::Damaged if would_bbolt_panic_on_open(opened, server) => {
+            start_fails("the db has damaged pages")
+        }
         DbState::Sound | DbState::Missing | DbState::Blank | DbState::Damaged => None,
     }
 }
 
-/// Without a stored freelist, bbolt visits every page of the tree when it opens a file, and panics on a page of the wrong type.
-/// The bbolt of etcd 3.4 does not compare page ids, and accepts a page with further flags.
-fn stops_page_walk(opened: &Opened, server: Server) -> bool {
+/// Without a stored freelist, bbolt visits every page of the tree when it opens a file, and panics
+/// on a page of the wrong type. The bbolt of etcd 3.4 does not compare page ids, and accepts a page
+/// with further flags.
+fn would_bbolt_panic_on_open(opened: &Opened, server: Server) -> bool {
     let is_fatal = |finding: &Finding| match finding.code {
         Code::PageType | Code::PageId => server > Server::V3_4,
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
@@ -165,40 +181,40 @@ fn stops_page_walk(opened: &Opened, server: Server) -> bool {
     opened.walked_page_findings().iter().any(is_fatal)
 }
 
-/// Finds the versions, members or requests for which `server` refuses the files.
-fn refusal(opened: &Opened, server: Server) -> Option<Hindrance> {
-    opened.obstacle(server).and_then(fails)
-}
-
-fn downgrade(meta: &MetaRecords, server: Server) -> Option<Hindrance> {
+fn find_unsupported_downgrade(meta: &MetaRecords, server: Server) -> Option<StartProblem> {
     let why = server.unsupported_downgrade(meta)?;
-    Some(Hindrance { outcome: StartOutcome::Unsupported, why })
+    Some(StartProblem { outcome: StartOutcome::Unsupported, why })
 }
 
-/// Finds what is wrong with the WAL and the raft snapshots, or with how they fit the db.
-fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
-    let Some(wal) = opened.wal() else { return unknown("the WAL was not read") };
+fn find_wal_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
+    let Some(wal) = opened.wal() else { return outcome_unknown("the WAL was not read") };
     if wal.segments == 0 {
-        return unknown("there is no WAL, so etcd would start as a new member");
+        return outcome_unknown("there is no WAL, so etcd would start as a new member");
     }
     if is_renamed(opened) {
-        return unknown("the files do not have the names that etcd expects");
+        return outcome_unknown("the files do not have the names that etcd expects");
     }
+
     if let Some(LogEnd::Damaged(_, damage)) = &wal.end {
         let why = "the WAL is damaged";
-        return if damage.is_refused() { fails(why) } else { unknown(why) };
+        return if damage.is_refused() { start_fails(why) } else { outcome_unknown(why) };
     }
     if wal.oversized.is_some() && server == Server::V3_4 {
-        return fails("the WAL contains a record of 10 MiB or more");
+        return start_fails("the WAL contains a record of 10 MiB or more");
     }
-    let is_received = opened.report().is_some_and(|it| matches!(it.base, Base::Received(_)));
+    None
+}
+
+fn find_db_wal_mismatch(opened: &Opened, server: Server) -> Option<StartProblem> {
+    let uses_leader_db = uses_db_from_leader(opened);
     let db_state = opened.db_state()?;
-    if db_state == DbState::Damaged || (is_received && db_state != DbState::Sound) {
-        return unknown(format!("the db is {}", db_state.as_str()));
+    if db_state == DbState::Damaged || (uses_leader_db && db_state != DbState::Sound) {
+        return outcome_unknown(format!("the db is {}", db_state.as_str()));
     }
-    let contained = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
-    if !is_received && opened.start_index(server) > contained.unwrap_or_default() {
-        return fails(match db_state {
+
+    let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index).unwrap_or_default();
+    if !uses_leader_db && opened.start_index(server) > db_index {
+        return start_fails(match db_state {
             DbState::Sound => "the db is older than the newest raft snapshot".to_owned(),
             _ => format!(
                 "the db is {}, but etcd requires a db to start from the raft snapshot",
@@ -206,47 +222,60 @@ fn raft_files(opened: &Opened, server: Server) -> Option<Hindrance> {
             ),
         });
     }
-    if let Some(why) = opened.not_replayed() {
-        return unknown(match why.boot() {
+
+    if let Some(failure) = opened.not_replayed() {
+        return outcome_unknown(match failure.boot() {
             Some(BootError::LogBehind { .. }) => "the end of the WAL is missing",
             _ => "the WAL cannot be applied to the db",
         });
     }
-    if is_db_left_out(opened) {
-        return unknown("the db was not compared with the WAL");
+    if is_intact_db_ignored(opened) {
+        return outcome_unknown("the db was not compared with the WAL");
     }
     None
 }
 
 /// Finds any other sign that the server's data would be wrong or incomplete.
-fn damage(findings: &[Finding]) -> Option<Hindrance> {
-    let serious = || findings.iter().filter(|finding| finding.severity != Severity::Note);
-    // A finding with a narrower place is about a compaction mark or a sub revision, which need not change any answer.
-    let is_wrong_value = |finding: &Finding| {
-        finding.severity == Severity::Damage
-            && (finding.code != Code::ValueChanged || finding.place == Place::File)
-            && matches!(finding.code, Code::ValueChanged | Code::WriteNotInDb | Code::RevisionsLost)
-    };
-    if serious().any(is_wrong_value) {
+fn find_problem_in_findings(findings: &[Finding]) -> Option<StartProblem> {
+    if findings.iter().any(shows_wrong_data) {
         let why = "the db differs from the writes recorded in the WAL".to_owned();
-        return Some(Hindrance { outcome: StartOutcome::WrongData, why });
+        return Some(StartProblem { outcome: StartOutcome::WrongData, why });
     }
-    serious().find_map(|finding| match finding.code {
-        // A server creates the db again from a complete WAL, and rewrites the header of a meta page.
+
+    findings.iter().filter(|finding| finding.severity != Severity::Note).find_map(start_problem_for)
+}
+
+fn shows_wrong_data(finding: &Finding) -> bool {
+    let affects_clients = match finding.code {
+        // A finding with a narrower place is about a compaction mark or a sub revision, which need
+        // not change any answer.
+        Code::ValueChanged => finding.place == Place::File,
+        Code::WriteNotInDb | Code::RevisionsLost => true,
+        _ => false,
+    };
+    affects_clients && finding.severity == Severity::Damage
+}
+
+fn start_problem_for(finding: &Finding) -> Option<StartProblem> {
+    match finding.code {
+        // A server creates the db again from a complete WAL, and rewrites the header of a meta
+        // page.
         Code::DbMissing | Code::DbBlank | Code::MetaHeader => None,
         Code::TornWal | Code::UnsyncedWal | Code::NextSegmentMissing => {
-            unknown("the end of the WAL may be missing")
+            outcome_unknown("the end of the WAL may be missing")
         }
-        Code::WalDamaged => unknown("the WAL is damaged"),
-        Code::LogDiffers => unknown("the db differs from the data rebuilt from the WAL"),
-        Code::StrayData => unknown("other files in the data dir may contain later writes"),
-        Code::RefusedTxn => unknown("etcd would apply a transaction that it previously refused"),
-        Code::Removed => unknown("the member was removed from its cluster"),
-        Code::Corrupt => unknown("the CORRUPT alarm is active"),
-        Code::DiskFull => unknown("etcd needs free space for its next WAL segment"),
-        Code::DbLocked => unknown("another process has locked the db"),
-        Code::V2Unreadable => unknown("a raft snapshot cannot be decoded"),
-        _ if finding.severity == Severity::Damage => unknown("the files are damaged"),
+        Code::WalDamaged => outcome_unknown("the WAL is damaged"),
+        Code::LogDiffers => outcome_unknown("the db differs from the data rebuilt from the WAL"),
+        Code::StrayData => outcome_unknown("other files in the data dir may contain later writes"),
+        Code::RefusedTxn => {
+            outcome_unknown("etcd would apply a transaction that it previously refused")
+        }
+        Code::Removed => outcome_unknown("the member was removed from its cluster"),
+        Code::Corrupt => outcome_unknown("the CORRUPT alarm is active"),
+        Code::DiskFull => outcome_unknown("etcd needs free space for its next WAL segment"),
+        Code::DbLocked => outcome_unknown("another process has locked the db"),
+        Code::V2Unreadable => outcome_unknown("a raft snapshot cannot be decoded"),
+        _ if finding.severity == Severity::Damage => outcome_unknown("the files are damaged"),
         _ => None,
-    })
+    }
 }

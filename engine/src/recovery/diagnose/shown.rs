@@ -1,6 +1,6 @@
 //! Findings to show with any answer about a state, without a full diagnosis.
 
-use super::{log_findings, member::not_replayed_code, versions::downgrade};
+use super::{log_findings, versions::downgrade, wal_findings::replay_failure_code};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     formats::bolt::{self, Db, freelist::Freelist},
@@ -8,36 +8,39 @@ use crate::{
     keyspace::schema::{MetaRecords, Store},
 };
 
-/// Findings that need no check of all pages: a log that was not applied or only partly, the freelist of `db`, its
-/// compaction marks, and a downgrade in progress.
+const REPORTED_WITH_EVERY_ANSWER: [Code; 2] = [Code::WalDamaged, Code::UnsyncedWal];
+
+/// Findings that need no check of all pages: a log that was not applied or only partly, the
+/// freelist of `db`, its compaction marks, and a downgrade in progress.
 ///
 /// # Errors
 /// If a page on the path to the compaction marks is damaged.
 pub fn shown_findings(opened: &Opened, db: &Db<'_>) -> Result<Vec<Finding>, bolt::Error> {
-    let mut findings = Vec::new();
-    match opened.not_replayed() {
-        Some(why) => {
-            let severity = if why.damage { Severity::Damage } else { Severity::Warning };
-            let message = format!("the WAL was not applied, so only the db is shown: {why}");
-            findings.push(Finding::new(severity, not_replayed_code(why), Place::File, message));
-        }
-        None => {
-            // Every answer already reports these two.
-            let said = [Code::WalDamaged, Code::UnsyncedWal];
-            let of_log = log_findings(opened).into_iter();
-            findings.extend(of_log.filter(|finding| {
-                finding.severity != Severity::Note && !said.contains(&finding.code)
-            }));
-        }
-    }
+    let mut findings = serious_wal_findings(opened);
+
     if let Err(error) = Freelist::read(db) {
         let message = format!(
             "freelist: {error}. Pages that are not reachable from the root are shown as free"
         );
         findings.push(Finding::damage(Code::Freelist, error.place(), message));
     }
-    let (meta, of_meta) = MetaRecords::read(&Store::new(*db))?;
-    findings.extend(of_meta);
+
+    let (meta, meta_findings) = MetaRecords::read(&Store::new(*db))?;
+    findings.extend(meta_findings);
     findings.extend(downgrade(&meta));
     Ok(findings)
+}
+
+fn serious_wal_findings(opened: &Opened) -> Vec<Finding> {
+    if let Some(failure) = opened.not_replayed() {
+        let severity = if failure.damage { Severity::Damage } else { Severity::Warning };
+        let message = format!("the WAL was not applied, so only the db is shown: {failure}");
+        return vec![Finding::new(severity, replay_failure_code(failure), Place::File, message)];
+    }
+
+    let mut findings = log_findings(opened);
+    findings.retain(|finding| {
+        finding.severity != Severity::Note && !REPORTED_WITH_EVERY_ANSWER.contains(&finding.code)
+    });
+    findings
 }

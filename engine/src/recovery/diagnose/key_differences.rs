@@ -1,0 +1,262 @@
+//! Describes how the key space of a db differs from the one that its complete WAL produces.
+
+use std::{cmp::Ordering, ops::RangeInclusive};
+
+use super::{Difference, compare, compare::are_equal_except_value};
+use crate::{
+    base::finding::{Code, Finding, Place, counted, first_of},
+    base::progress::Progress,
+    formats::bolt::{Bucket, Item},
+    formats::pb::wire::KeyValueRef,
+    keyspace::mvcc::{self, KeySpace, Record, View},
+    keyspace::schema::{RecordKey, Revision, Store, bucket},
+};
+
+pub(super) const MAX_LISTED_RECORDS: usize = 20;
+
+pub(super) struct KeySpaceDifference {
+    /// `None` if it is compacted.
+    pub first_revision: Option<i64>,
+    pub finding: Finding,
+}
+
+pub(super) fn find_key_space_difference(
+    from_db: &Store<'_>,
+    from_wal: &Store<'_>,
+    progress: &dyn Progress,
+) -> Result<Option<KeySpaceDifference>, mvcc::Error> {
+    let db_keys = KeySpace::open(from_db)?;
+    let wal_keys = KeySpace::open(from_wal)?;
+    let db_revision = db_keys.current_revision();
+    let wal_revision = wal_keys.current_revision();
+
+    let last_compaction =
+        compact_revision_or_zero(&db_keys).max(compact_revision_or_zero(&wal_keys));
+    let have_common_revision = last_compaction <= db_revision.min(wal_revision);
+    if have_common_revision && let Some(difference) = compare(&db_keys, &wal_keys, progress)? {
+        let finding = describe_difference(&db_keys, &wal_keys, &difference, progress)?;
+        return Ok(Some(KeySpaceDifference { first_revision: difference.first_revision, finding }));
+    }
+
+    let misplaced_record = find_record_under_wrong_revision(&db_keys, &wal_keys)?
+        .map(|finding| KeySpaceDifference { first_revision: None, finding });
+    Ok(compare_current_revisions(db_revision, wal_revision).or(misplaced_record))
+}
+
+fn compact_revision_or_zero(keys: &KeySpace<'_>) -> i64 {
+    keys.compact_revision().max(0)
+}
+
+fn describe_difference(
+    db_keys: &KeySpace<'_>,
+    wal_keys: &KeySpace<'_>,
+    difference: &Difference,
+    progress: &dyn Progress,
+) -> Result<Finding, mvcc::Error> {
+    let last_revision = difference.compared_to;
+    let db_compaction = compact_revision_or_zero(db_keys);
+    let wal_compaction = compact_revision_or_zero(wal_keys);
+
+    // After the same compaction, both also have the same records from before it, unless one was
+    // interrupted.
+    if db_compaction == wal_compaction
+        && let Some(changed) =
+            changed_values_if_revisions_match(db_keys, wal_keys, 0..=last_revision)?
+        && changed.count > 0
+    {
+        return Ok(changed.into_finding());
+    }
+
+    let last_compaction = db_compaction.max(wal_compaction);
+    let uncompacted_revisions = last_compaction.saturating_add(1)..=last_revision;
+    let changed_since_compaction =
+        changed_values_if_revisions_match(db_keys, wal_keys, uncompacted_revisions)?;
+    let keys = inspect_differing_keys(db_keys, wal_keys, difference, last_compaction, progress)?;
+
+    if let Some(mut changed) = changed_since_compaction
+        && keys.older_keys_differ_only_in_value
+    {
+        if changed.count < difference.count {
+            changed = ChangedValues { count: difference.count, first_records: keys.descriptions };
+        }
+        return Ok(changed.into_finding());
+    }
+
+    let message = format!(
+        "the db differs from the data rebuilt from its WAL. The differences start at revision {} \
+         and affect {}: {}",
+        difference.first_revision.unwrap_or(last_revision),
+        counted(difference.count, "key", "keys"),
+        first_of(difference.count, &keys.descriptions)
+    );
+    Ok(Finding::damage(Code::LogDiffers, Place::File, message))
+}
+
+struct InspectedKeys {
+    descriptions: Vec<String>,
+    /// The comparison of the records since the last compaction covers the other keys.
+    older_keys_differ_only_in_value: bool,
+}
+
+fn inspect_differing_keys(
+    db_keys: &KeySpace<'_>,
+    wal_keys: &KeySpace<'_>,
+    difference: &Difference,
+    last_compaction: i64,
+    progress: &dyn Progress,
+) -> Result<InspectedKeys, mvcc::Error> {
+    let compared_revision = Some(difference.keys_at);
+    let db_view = View::at(db_keys, compared_revision, progress)?;
+    let wal_view = View::at(wal_keys, compared_revision, progress)?;
+
+    let mut descriptions = Vec::new();
+    let mut older_keys_differ_only_in_value = true;
+    for key in &difference.keys {
+        let records = [db_view.get(key)?, wal_view.get(key)?];
+        let mod_revisions = records.iter().flatten().map(|record| record.kv.mod_revision);
+        let last_modified = mod_revisions.max().unwrap_or_default();
+        descriptions.push(describe_record(key, last_modified));
+
+        if last_modified <= last_compaction {
+            older_keys_differ_only_in_value &= match records {
+                [Some(from_db), Some(from_wal)] => {
+                    are_equal_except_value(&from_db.kv, &from_wal.kv)
+                }
+                _ => false,
+            };
+        }
+    }
+    Ok(InspectedKeys { descriptions, older_keys_differ_only_in_value })
+}
+
+/// Searches the revisions that both have compacted. With such a record no key differs, but HashKV
+/// can.
+fn find_record_under_wrong_revision(
+    db_keys: &KeySpace<'_>,
+    wal_keys: &KeySpace<'_>,
+) -> Result<Option<Finding>, mvcc::Error> {
+    let compacted_in_both =
+        compact_revision_or_zero(db_keys).min(compact_revision_or_zero(wal_keys));
+    let Some(mut db_items) = db_keys.bucket().map(Bucket::items) else { return Ok(None) };
+    let Some(mut wal_items) = wal_keys.bucket().map(Bucket::items) else { return Ok(None) };
+
+    let mut next_from_db = db_items.next().transpose()?;
+    let mut next_from_wal = wal_items.next().transpose()?;
+    while let Some(from_db) = next_from_db
+        && let Some(from_wal) = next_from_wal
+    {
+        let Record { key, kv } = Record::decode(&from_wal)?;
+        if key.revision.main > compacted_in_both {
+            break;
+        }
+
+        // The value of a put has its revision. All deletions of a key have the same value.
+        let is_put = kv.version > 0;
+        let revision_order = from_db.key.cmp(from_wal.key);
+        if revision_order.is_ne() && from_db.value == from_wal.value && is_put {
+            let changed = ChangedValues {
+                count: 1,
+                first_records: vec![describe_record(kv.key, key.revision.main)],
+            };
+            let place = Place::Record { bucket: bucket::KEY, key: from_db.key.to_vec() };
+            return Ok(Some(Finding { place, ..changed.into_finding() }));
+        }
+
+        // A compaction need not have removed the same records from both.
+        if revision_order.is_le() {
+            next_from_db = db_items.next().transpose()?;
+        }
+        if revision_order.is_ge() {
+            next_from_wal = wal_items.next().transpose()?;
+        }
+    }
+    Ok(None)
+}
+
+fn compare_current_revisions(db_revision: i64, wal_revision: i64) -> Option<KeySpaceDifference> {
+    let first = db_revision.min(wal_revision).saturating_add(1);
+    let last = db_revision.max(wal_revision);
+    let revisions = counted(db_revision.abs_diff(wal_revision), "revision", "revisions");
+
+    let finding = match db_revision.cmp(&wal_revision) {
+        Ordering::Equal => return None,
+        Ordering::Less => {
+            let message = format!(
+                "the db is missing the last {revisions} recorded in its WAL ({first} to {last}). \
+                 The WAL is complete back to entry 1"
+            );
+            Finding::damage(Code::RevisionsLost, Place::File, message)
+        }
+        Ordering::Greater => {
+            let message =
+                format!("the db contains {revisions} not recorded in its WAL ({first} to {last})");
+            Finding::damage(Code::LogDiffers, Place::File, message)
+        }
+    };
+    Some(KeySpaceDifference { first_revision: Some(first), finding })
+}
+
+/// Records that have the revision that the WAL gave them, but not the contents.
+#[derive(Default)]
+struct ChangedValues {
+    count: u64,
+    first_records: Vec<String>,
+}
+
+impl ChangedValues {
+    fn add(&mut self, from_wal: &Item<'_>) {
+        self.count += 1;
+        if self.first_records.len() < MAX_LISTED_RECORDS {
+            let revision = RecordKey::parse(from_wal.key).map_or(0, |key| key.revision.main);
+            let key = KeyValueRef::decode(from_wal.value).map_or(&[][..], |record| record.key);
+            self.first_records.push(describe_record(key, revision));
+        }
+    }
+
+    fn into_finding(self) -> Finding {
+        let message = format!(
+            "{} from the WAL: {}. The WAL is complete back to entry 1",
+            counted(self.count, "record in the db differs", "records in the db differ"),
+            first_of(self.count, &self.first_records)
+        );
+        Finding::damage(Code::ValueChanged, Place::File, message)
+    }
+}
+
+pub(super) fn describe_record(key: &[u8], revision: i64) -> String {
+    format!("{} at revision {revision}", key.escape_ascii())
+}
+
+/// Returns `None` if the two do not have the same revisions. Then the server did not do what the
+/// replay did.
+fn changed_values_if_revisions_match(
+    db_keys: &KeySpace<'_>,
+    wal_keys: &KeySpace<'_>,
+    revisions: RangeInclusive<i64>,
+) -> Result<Option<ChangedValues>, mvcc::Error> {
+    let first_key = Revision { main: *revisions.start(), sub: 0 }.encode();
+    let last_revision = *revisions.end();
+    let is_in_range = |item: &Item<'_>| {
+        item.key >= first_key.as_slice()
+            && RecordKey::parse(item.key).is_ok_and(|key| key.revision.main <= last_revision)
+    };
+    let items_in_range = |keys| {
+        let items = KeySpace::bucket(keys).map(Bucket::items).into_iter().flatten();
+        items.filter(move |item| item.as_ref().map_or(true, is_in_range))
+    };
+    let mut db_items = items_in_range(db_keys);
+    let mut wal_items = items_in_range(wal_keys);
+
+    let mut changed = ChangedValues::default();
+    loop {
+        match (db_items.next().transpose()?, wal_items.next().transpose()?) {
+            (None, None) => return Ok(Some(changed)),
+            (Some(from_db), Some(from_wal)) if from_db.key == from_wal.key => {
+                if from_db.value != from_wal.value {
+                    changed.add(&from_wal);
+                }
+            }
+            _ => return Ok(None),
+        }
+    }
+}

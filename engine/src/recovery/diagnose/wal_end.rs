@@ -1,0 +1,156 @@
+//! Findings about the end of a WAL that has no damage. Later writes may still be missing.
+
+use super::{Verdict, builder::DiagnosisBuilder, machine::undersized_next_segment};
+use crate::{
+    base::finding::{Code, Finding, Severity, counted},
+    formats::wal::{At as WalPosition, LogEnd, SEGMENT_BYTES},
+    input::member::Opened,
+};
+
+/// The warning if the sizes of the WAL's files show that its end may be missing, as in an
+/// incomplete copy.
+pub(crate) fn cut_wal_warning(opened: &Opened) -> Option<Finding> {
+    if opened.has_damaged_wal() {
+        return None;
+    }
+
+    let mut diagnosis = DiagnosisBuilder::healthy();
+    check_end_of_wal(opened, &mut diagnosis);
+    diagnosis.findings.into_iter().find(|finding| {
+        finding.severity == Severity::Warning
+            && matches!(finding.code, Code::TornWal | Code::NextSegmentMissing)
+    })
+}
+
+pub(super) fn check_end_of_wal(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
+    match opened.wal().and_then(|wal| wal.end.as_ref()) {
+        Some(LogEnd::Torn(position)) => report_torn_write(opened, position, diagnosis),
+        Some(LogEnd::Clean(position)) if position.offset >= SEGMENT_BYTES => {
+            report_missing_next_segment(opened, position, diagnosis)
+        }
+        Some(LogEnd::Clean(position)) => {
+            check_for_truncation_after_last_record(opened, position, diagnosis)
+        }
+        Some(LogEnd::Damaged(..)) | None => {}
+    }
+}
+
+fn report_missing_next_segment(
+    opened: &Opened,
+    wal_end: &WalPosition,
+    diagnosis: &mut DiagnosisBuilder,
+) {
+    if let Some(next_segment) = undersized_next_segment(opened) {
+        let message = format!(
+            "the last WAL segment is full, and {} shows that there was no disk space for the next \
+             one. etcd stopped at that point, so no writes are missing. etcd requires \
+             {SEGMENT_BYTES} bytes of free space to start again",
+            next_segment.display()
+        );
+        diagnosis.add_warning(Verdict::Recoverable, Code::DiskFull, message);
+        return;
+    }
+
+    let message = format!(
+        "the last WAL segment is full (it ends at {wal_end}), so etcd would have continued in a \
+         new one. That segment is missing, along with all later writes"
+    );
+    diagnosis.add_warning(Verdict::RecoverableWithLoss, Code::NextSegmentMissing, message);
+}
+
+/// The size of the segment at `position`, if it has less than the space that a server allocates.
+fn truncated_segment_size(opened: &Opened, position: &WalPosition) -> Option<u64> {
+    let files = opened.files()?;
+    let (_, path) = files.segments.iter().find(|(name, _)| *name == position.segment)?;
+    let size = opened.size_of(path)?;
+
+    // A server that has repaired its WAL leaves a short segment too, beside the original.
+    let mut original_path = path.clone().into_os_string();
+    original_path.push(".broken");
+    let was_repaired_by_etcd = files.leftovers.iter().any(|leftover| *leftover == original_path);
+
+    (size < SEGMENT_BYTES && !was_repaired_by_etcd).then_some(size)
+}
+
+fn check_for_truncation_after_last_record(
+    opened: &Opened,
+    wal_end: &WalPosition,
+    diagnosis: &mut DiagnosisBuilder,
+) {
+    // etcd 2.x allocates no space.
+    let may_be_from_etcd_2 = opened.wal().is_some_and(|wal| wal.summary.is_some());
+    if !may_be_from_etcd_2 && truncated_segment_size(opened, wal_end) == Some(wal_end.offset) {
+        let message = format!(
+            "the last WAL segment ends with a complete record at {wal_end}, but etcd allocates \
+             {SEGMENT_BYTES} bytes for each segment. If this is an incomplete copy, later writes \
+             are missing. Compare the size with the original"
+        );
+        diagnosis.add_warning(Verdict::Healthy, Code::TornWal, message);
+    }
+}
+
+fn report_torn_write(opened: &Opened, position: &WalPosition, diagnosis: &mut DiagnosisBuilder) {
+    if let Some(commit_index) = opened.committed_index_after_wal() {
+        let message = format!(
+            "the WAL ends with an incomplete record at {position}, although the files show that \
+             the entries up to {commit_index} were committed"
+        );
+        diagnosis.add_warning(Verdict::Healthy, Code::TornWal, message);
+        return;
+    }
+
+    match count_entries_after_torn_write(opened) {
+        0 => report_partial_last_record(opened, position, diagnosis),
+        count => report_unsynced_entries(count, position, diagnosis),
+    }
+}
+
+fn count_entries_after_torn_write(opened: &Opened) -> u64 {
+    if let Some(replay) = opened.report() {
+        return replay.unsynced;
+    }
+
+    let rest_of_wal = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
+    rest_of_wal.map_or(0, |rest| rest.entries.len() as u64)
+}
+
+fn report_partial_last_record(
+    opened: &Opened,
+    position: &WalPosition,
+    diagnosis: &mut DiagnosisBuilder,
+) {
+    if let Some(size) = truncated_segment_size(opened, position) {
+        let message = format!(
+            "the last WAL segment ends with a partial record at {position}. If etcd crashed \
+             there, this write was never acknowledged. However, etcd allocates {SEGMENT_BYTES} \
+             bytes for each segment, and this file has only {size}. If this is an incomplete \
+             copy, later writes are missing. Compare the size with the original"
+        );
+        diagnosis.add_warning(Verdict::Healthy, Code::TornWal, message);
+        return;
+    }
+
+    // Without a db, nothing shows whether the record was complete before.
+    let message = match opened.meta_on_disk() {
+        Some(_) => format!(
+            "the last WAL record (at {position}) was only partially written before the crash and \
+             was never acknowledged"
+        ),
+        None => format!("the last WAL record (at {position}) is incomplete, as after a crash"),
+    };
+    diagnosis.add_note(Code::TornWal, message);
+}
+
+fn report_unsynced_entries(count: u64, position: &WalPosition, diagnosis: &mut DiagnosisBuilder) {
+    let follow = if count == 1 { "follows" } else { "follow" };
+    let them = if count == 1 { "it" } else { "them" };
+
+    let message = format!(
+        "{} {follow} a sector of zeros at {position}. etcd silently discards {them}, and the WAL \
+         does not show that this data was synced to disk. If there was a power cut, the data was \
+         never synced, so the member never acknowledged {them}. If there was no power cut, writes \
+         are lost",
+        counted(count, "entry", "entries")
+    );
+    diagnosis.add_warning(Verdict::Healthy, Code::UnsyncedWal, message);
+}
