@@ -1,6 +1,7 @@
 //! Tests that need the private parts of the comparison, the choice and the advice together.
 
 mod answers;
+mod raft_model;
 #[cfg(feature = "zstd")]
 mod sabotaged;
 mod simulated_raft;

@@ -14,14 +14,14 @@ fn the_ledger_alone_prevents_a_wrong_exit_0_in_draws_that_take_the_oldest_input(
     };
     let tally = harness::run(harness::Checks::default(), &|paths, options| {
         sabotage::IS_ON.set(true);
-        let found = recover::find(paths, options, &Silent, &PlainWords);
+        let result = recover::find(paths, options, &Silent, &PlainWords);
         sabotage::IS_ON.set(false);
-        let answer = found.as_ref().map(|found| &found.answer);
+        let answer = result.as_ref().map(|result| &result.answer);
         assert!(
-            answer.iter().all(|it| it.choices.len() < 2 && it.db_from.is_none()),
+            answer.iter().all(|answer| answer.choices.len() < 2 && answer.db_from.is_none()),
             "the rules were used"
         );
-        found
+        result
     });
     println!("{tally}");
     assert!(tally.passes(), "some draws failed; the lines above name them");
