@@ -158,19 +158,21 @@ fn no_decision_of_a_recovery_reads_the_text_of_a_message() {
 }
 
 /// Modules whose texts may contain flags of other programs, such as etcd.
-const WITH_FLAGS: [&str; 19] = [
+const WITH_FLAGS: [&str; 21] = [
     "backup::node_files::files",
     "backup::node_files::settings",
     "datadir::foreign",
+    "diagnose::cluster::advice::cluster_findings",
     "diagnose::cluster::advice::distribution_steps",
-    "diagnose::cluster::advice::wal_dir_steps",
     "diagnose::cluster::advice::etcdctl",
-    "diagnose::cluster::advice::build_answer",
+    "diagnose::cluster::advice::input_findings",
     "diagnose::cluster::advice::node_commands",
+    "diagnose::cluster::advice::nospace_steps",
     "diagnose::cluster::advice::rejoin_steps",
     "diagnose::cluster::advice::replace_steps",
-    "diagnose::cluster::advice::roster",
-    "diagnose::cluster::advice::nospace_steps",
+    "diagnose::cluster::advice::returning_member",
+    "diagnose::cluster::advice::start_steps",
+    "diagnose::cluster::advice::wal_dir_steps",
     "diagnose::cluster::tests",
     "diagnose::server_start",
     "recovery::doctor_launch",

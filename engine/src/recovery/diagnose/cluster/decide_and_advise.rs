@@ -5,10 +5,14 @@ use super::{
         answer::Answer, build_answer::judge_checked, context::Gathered,
         distribution_steps::Distribution, roster::Roster, stray_notes::with_notes, task::Task,
     },
-    choice::{choose::best, final_checks::check},
+    choice::{
+        choose::{RecoveryDecision, choose_best_state},
+        final_checks::{Checked, check_decision},
+    },
     comparison::{
-        cross_check::cross_check, divergence::Divergence, examined::Examined, given::Given,
-        inputs::Inputs, pair::Again, states::States, survey::Survey,
+        cross_check::mark_dbs_with_lost_writes, divergence::Divergence, examined::Examined,
+        facts::Facts, given::Given, inputs::Inputs, pair::Again, repaired_members::RepairedMembers,
+        survey::Survey,
     },
 };
 use crate::{
@@ -16,6 +20,7 @@ use crate::{
     input::member::{self, Opened},
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
+    recovery::input_index::PerInput,
     recovery::ledger::Sibling,
     recovery::voters::Stored,
 };
@@ -38,13 +43,15 @@ pub(crate) struct Recovered {
     pub siblings: Vec<Sibling>,
 }
 
-/// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can be recovered, and how.
+/// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can
+/// be recovered, and how.
 ///
 /// `command` renders a suggested task as a command line.
 /// `_reopen` is never called: the engine opens members again itself.
 ///
 /// # Errors
-/// If a page of a db that the verification found sound is damaged, or the files of a member changed.
+/// If a page of a db that the verification found sound is damaged, or the files of a member
+/// changed.
 pub fn answer<E: From<AgainstError>>(
     examined: &[Examined],
     _reopen: impl FnMut(&Again) -> Result<Opened, E>,
@@ -54,76 +61,112 @@ pub fn answer<E: From<AgainstError>>(
     Ok(recovered(examined, &Given::default(), command, progress)?.answer)
 }
 
-/// Compares the `examined` data dirs and backups, chooses the best state to recover, and checks which writes it lacks. Returns
-/// that state, the diagnosis for the user (`answer`), and the members for a new cluster.
-///
-/// `given` has the user's options, and `command` renders a suggested task as a command line. The state is the input at index
-/// `base`, unless a new one had to be `built`, for example by replaying one input's WAL on another's db.
+/// Compares the data dirs and backups, chooses the best state to recover, and checks which writes
+/// it lacks.
 pub(crate) fn recovered(
     examined: &[Examined],
     given: &Given,
-    command: &dyn Fn(&Task) -> String,
+    render_command: &dyn Fn(&Task) -> String,
     progress: &dyn Progress,
 ) -> Result<Recovered, AgainstError> {
     let mut inputs = Inputs::new(examined, given, progress);
-    let survey = Survey::new(&inputs.facts);
-    let mut contents = States::default().contents(&inputs, &survey)?;
-    let mut divergence = Divergence::find(&inputs, &survey, &contents)?;
-    // Find the dbs that have lost writes, by replaying the WALs on older dbs.
-    let damaged = cross_check(&mut inputs, divergence.as_ref())?;
-    if !damaged.is_empty() {
-        // These dbs give no state any more, but the answer still lists their differences.
-        contents = States::default().contents(&inputs, &Survey::new(&inputs.facts))?;
-        if let Some(divergence) = &mut divergence {
-            divergence.contents.changed.extend(damaged);
-        }
+    let decision = compare_and_choose(&mut inputs)?;
+    let checked = check_decision(&inputs, &decision)?;
+
+    let chosen_candidate = decision.chosen.as_ref().map(|proposal| &proposal.candidate);
+    if let Some(built) = chosen_candidate.and_then(|candidate| candidate.built.as_ref()) {
+        built.opened.check()?;
     }
-    let best = best(&inputs, contents, divergence)?;
-    let checked = check(&inputs, &best)?;
-    let built = best.chosen.as_ref().and_then(|one| one.candidate.built.as_ref());
-    built.iter().try_for_each(|(opened, _)| opened.check())?;
-    let add_notes = |input| with_notes(&inputs, input, checked.recovery.as_ref());
-    let facts = inputs.facts.iter().enumerate().map(add_notes).collect::<Result<Vec<_>, _>>();
-    let paired =
-        best.chosen.as_ref().zip(built).map(|(one, (_, facts))| (one.candidate.base, facts));
-    let (facts, paired) = (
-        facts.map_err(member::Error::from)?,
-        paired.map(add_notes).transpose().map_err(member::Error::from)?,
-    );
-    // The advice is written from this. `alone` lists the entries that the state may lack, and `paired` describes a built state.
+
+    let annotated = annotate_unused_files(&inputs, &decision, &checked)?;
     let gathered = Gathered {
-        facts: &facts,
-        survey: &best.survey,
-        contents: &best.contents,
+        facts: &annotated.inputs,
+        survey: &decision.survey,
+        contents: &decision.contents,
         alone: &checked.alone,
-        paired: paired.as_ref(),
-        files: &best.files,
-        command,
+        paired: annotated.built_state.as_ref(),
+        files: &decision.backup_standings,
+        command: render_command,
     };
-    let logged: Vec<Member> = examined.iter().flat_map(Examined::logged_members).collect();
-    let mut answer = judge_checked(&gathered, &checked, given, &logged);
-    for (member, examined) in answer.members.iter_mut().zip(examined) {
-        member.version = examined.version();
-        member.rebuilt = examined.opened.as_ref().and_then(Opened::rebuilt);
-        member.kubernetes = examined.clock.has_objects();
-        if given.with_neighbours {
-            member.refused_by = examined.refusing_neighbours();
-        }
-    }
-    let (roster, _) = Roster::of_new_cluster(&gathered, &checked);
-    let chosen = gathered.chosen();
+    let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::logged_members).collect();
+    let mut answer = judge_checked(&gathered, &checked, given, &members_in_wals);
+    add_member_details(&mut answer, examined, given);
+
+    let new_roster = Roster::of_new_cluster(&gathered, &checked).roster;
+    let chosen_facts = gathered.chosen();
+    let first_known_cluster = inputs.facts.iter().find_map(|facts| facts.cluster);
+
     Ok(Recovered {
         answer,
         siblings: given.siblings.concat(),
-        cluster: chosen
-            .and_then(|one| one.cluster)
-            .or(inputs.facts.iter().find_map(|one| one.cluster)),
+        cluster: chosen_facts.and_then(|facts| facts.cluster).or(first_known_cluster),
         // The evidence on which of the old members voted and ran.
         stored: Roster::new(&gathered).stored(&gathered, &checked),
-        members: roster.known().collect(),
-        name: chosen.and_then(|one| one.member).map(|id| roster.name(id)),
+        members: new_roster.known().collect(),
+        name: chosen_facts.and_then(|facts| facts.member).map(|id| new_roster.name(id)),
         distribution: Distribution::of(&inputs.facts),
-        base: best.chosen.as_ref().map_or(0, |one| one.candidate.base),
-        built: best.chosen.and_then(|one| one.candidate.built).map(|(opened, _)| opened),
+        base: chosen_candidate.map_or(0, |candidate| candidate.db_input.as_usize()),
+        built: decision
+            .chosen
+            .and_then(|proposal| proposal.candidate.built)
+            .map(|built| built.opened),
     })
+}
+
+fn compare_and_choose(inputs: &mut Inputs<'_>) -> Result<RecoveryDecision, AgainstError> {
+    let no_repairs = RepairedMembers::default();
+    let survey = Survey::new(&inputs.facts);
+    let mut contents = no_repairs.group_dirs_by_data(inputs, &survey)?;
+    let mut divergence = Divergence::find(inputs, &survey, &contents)?;
+
+    let damaged_inputs = mark_dbs_with_lost_writes(inputs, divergence.as_ref())?;
+    if !damaged_inputs.is_empty() {
+        // These dbs give no state any more, but the answer still lists their differences.
+        contents = no_repairs.group_dirs_by_data(inputs, &Survey::new(&inputs.facts))?;
+        if let Some(divergence) = &mut divergence {
+            divergence.contents.mark_contradicted_by_wal(damaged_inputs);
+        }
+    }
+
+    choose_best_state(inputs, contents, divergence)
+}
+
+/// Facts that include the findings about files which etcd does not read.
+struct AnnotatedFacts {
+    inputs: Vec<Facts>,
+    built_state: Option<Facts>,
+}
+
+fn annotate_unused_files(
+    inputs: &Inputs<'_>,
+    decision: &RecoveryDecision,
+    checked: &Checked,
+) -> Result<AnnotatedFacts, member::Error> {
+    let recovery = checked.recovery.as_ref();
+    let mut annotated = AnnotatedFacts { inputs: Vec::new(), built_state: None };
+
+    for (input, facts) in inputs.facts.with_input_indexes() {
+        annotated.inputs.push(with_notes(inputs, input, facts, recovery)?);
+    }
+
+    if let Some(proposal) = &decision.chosen
+        && let Some(built) = &proposal.candidate.built
+    {
+        let db_input = proposal.candidate.db_input;
+        annotated.built_state = Some(with_notes(inputs, db_input, &built.facts, recovery)?);
+    }
+
+    Ok(annotated)
+}
+
+fn add_member_details(answer: &mut Answer, inputs: &[Examined], given: &Given) {
+    for (member, input) in answer.members.iter_mut().zip(inputs) {
+        member.version = input.version();
+        member.rebuilt = input.opened.as_ref().and_then(Opened::rebuilt);
+        member.kubernetes = input.clock.has_objects();
+
+        if given.with_neighbours {
+            member.refused_by = input.refusals_by_adjacent_releases();
+        }
+    }
 }

@@ -7,11 +7,13 @@ use crate::{
     base::finding::{self, Finding},
     input::{clock::Bounds, member::Rebuilt},
     keyspace::mvcc::KeyName,
-    recovery::diagnose::cluster::{
-        choice::best_state::{Choice, Recovery},
-        comparison::release::Refusal,
+    recovery::diagnose::{
+        ServerStart, Verdict,
+        cluster::{
+            choice::best_state::{Choice, Recovery},
+            comparison::release::Refusal,
+        },
     },
-    recovery::diagnose::{ServerStart, Verdict},
 };
 
 /// The answer for all paths.
@@ -19,13 +21,14 @@ use crate::{
 #[serde(rename_all = "camelCase")]
 #[non_exhaustive]
 pub struct Answer {
-    /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several paths without a majority are
-    /// never `healthy`.
+    /// The verdict on the chosen state. If none is chosen, this shows the minimum loss. Several
+    /// paths without a majority are never `healthy`.
     pub verdict: &'static str,
     /// What `verdict` names.
     #[serde(skip)]
     pub typed_verdict: Verdict,
-    /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but nothing excludes that.
+    /// Whether `recoverable-with-loss` stands for a doubt: no write is known to be lost, but
+    /// nothing excludes that.
     pub doubt: bool,
     /// The commands that settle the doubts about the chosen state. Each stands alone.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -42,7 +45,8 @@ pub struct Answer {
     /// A newer state that has holes. A recovery only writes it on request.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub salvage: Option<Recovery>,
-    /// If there is none because the paths contradict each other: the states to choose from, and what each would lose.
+    /// If there is none because the paths contradict each other: the states to choose from, and
+    /// what each would lose.
     pub choices: Vec<Choice>,
     /// The path to recover from, or `None` if no choice would be right.
     pub recover_from: Option<String>,
@@ -58,10 +62,12 @@ pub struct Answer {
     pub findings: Vec<Finding>,
     /// The steps to take, in order.
     pub next: Vec<Step>,
-    /// The same way in fewer steps, with the front end's own commands wherever they do the job. These act on the node that runs them.
+    /// The same way in fewer steps, with the front end's own commands wherever they do the job.
+    /// These act on the node that runs them.
     pub next_short: Vec<Step>,
-    /// A short procedure for one data dir whose node is unknown. A command only acts on an etcd whose settings the user fills in.
-    /// A step has an empty command if an earlier step prints that command.
+    /// A short procedure for one data dir whose node is unknown. A command only acts on an etcd
+    /// whose settings the user fills in. A step has an empty command if an earlier step prints that
+    /// command.
     #[serde(skip)]
     pub next_for_copy: Vec<Step>,
     /// The title of a section of the guide to read before any step.
@@ -91,7 +97,8 @@ pub struct QuorumAnswer {
     pub voters: usize,
     /// Number of voters with a dir among the paths.
     pub here: usize,
-    /// Number of voters whose dir has all their data, and can be started once any damaged files are moved away.
+    /// Number of voters whose dir has all their data, and can be started once any damaged files are
+    /// moved away.
     pub intact: usize,
     /// How many of these have damaged files, which must be moved away or which a server repairs.
     pub damaged: usize,
@@ -116,26 +123,42 @@ pub struct QuorumAnswer {
 }
 
 impl QuorumAnswer {
-    /// Returns a sentence that compares the number of `intact` voters, which have all their data, with the number `needed`
-    /// for quorum. `damaged` counts those of them that have damaged files nevertheless.
+    /// Returns a sentence that compares the number of `intact` voters, which have all their data,
+    /// with the number `needed` for quorum. `damaged` counts those of them that have damaged files
+    /// nevertheless.
     pub fn in_words(&self) -> Option<String> {
-        (self.voters > 0).then(|| in_words(self.voters, (self.intact, self.damaged), self.needed))
+        let Self { voters, intact, damaged, needed, .. } = *self;
+        (voters > 0).then(|| describe_voter_counts(VoterCounts { voters, intact, damaged, needed }))
     }
 }
 
-/// Returns a sentence that compares the `intact` voters, which have all their data, with the number `needed` for quorum.
-/// `damaged` counts those of them that have damaged files nevertheless.
-pub(super) fn in_words(voters: usize, (intact, damaged): (usize, usize), needed: usize) -> String {
+/// The fields have the same meaning as in [`QuorumAnswer`].
+#[derive(Clone, Copy)]
+pub(super) struct VoterCounts {
+    pub voters: usize,
+    pub intact: usize,
+    pub damaged: usize,
+    pub needed: usize,
+}
+
+pub(super) fn describe_voter_counts(counts: VoterCounts) -> String {
+    let VoterCounts { voters, intact, damaged, needed } = counts;
     match (voters, intact) {
         (1, _) if damaged > 0 => {
             "the only voting member has all its data, but some of its files are damaged".to_owned()
         }
-        (_, 1) if damaged > 0 => format!(
-            "1 of the {voters} voters has all its data, but some of its files are damaged (quorum is {needed})"
-        ),
-        _ if damaged > 0 => format!(
-            "{intact} of the {voters} voters have all their data, including {damaged} with damaged files (quorum is {needed})"
-        ),
+        (_, 1) if damaged > 0 => {
+            format!(
+                "1 of the {voters} voters has all its data, but some of its files are damaged \
+                 (quorum is {needed})"
+            )
+        }
+        _ if damaged > 0 => {
+            format!(
+                "{intact} of the {voters} voters have all their data, including {damaged} with \
+                 damaged files (quorum is {needed})"
+            )
+        }
         (1, 0) => {
             "the only voting member is either missing from the inputs or not intact".to_owned()
         }
@@ -166,13 +189,15 @@ pub struct MemberAnswer {
     pub name: Option<String>,
     /// The release of etcd that its cluster ran, such as `3.6`.
     pub version: Option<String>,
-    /// Whether Kubernetes objects were seen in it. The verdict does not say that an API server can read them.
+    /// Whether Kubernetes objects were seen in it. The verdict does not say that an API server can
+    /// read them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub kubernetes: bool,
     /// If the caller named no release, and its own starts: those before and after it that do not.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub refused_by: Vec<Refusal>,
-    /// What etcd does on these files as they are. `None` for a snapshot, for a running member, and if no file shows the release.
+    /// What etcd does on these files as they are. `None` for a snapshot, for a running member, and
+    /// if no file shows the release.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub start: Option<ServerStart>,
     /// Set if its db cannot be used, and its revision and keys come from other files.

@@ -1,15 +1,23 @@
 //! Everything that the words of an answer are made from.
 
-use super::{task::Task, words::listed};
+use std::path::PathBuf;
+
+use super::task::Task;
 use crate::{
-    base::{finding::Severity, ids::MemberId},
-    recovery::diagnose::cluster::{
-        choice::backup_standing::FileStanding,
-        comparison::{
-            contents::{Contents, Held},
-            facts::{Conf, Facts, LogFacts},
-            survey::{Alone, Role, Survey},
+    base::{
+        finding::{Code, Finding, Severity, joined_with_and},
+        ids::MemberId,
+    },
+    recovery::{
+        diagnose::cluster::{
+            choice::backup_standing::FileStanding,
+            comparison::{
+                contents::{Contents, Held},
+                facts::{Conf, Facts, LogFacts, StateFacts},
+                survey::{Alone, Discount, Kinship, Quorum, Role, Standing, Survey},
+            },
         },
+        input_index::{InputIndex, PerInput},
     },
 };
 
@@ -24,7 +32,8 @@ pub struct Gathered<'g> {
     pub contents: &'g Contents,
     /// The data that only the paths in [`Survey::alone`] have.
     pub alone: &'g [(Alone, Held)],
-    /// If the log of the chosen path is applied to the db of another one, the facts about both together.
+    /// If the log of the chosen path is applied to the db of another one, the facts about both
+    /// together.
     pub paired: Option<&'g Facts>,
     /// The relation of snapshot files to the chosen state.
     pub files: &'g [FileStanding],
@@ -32,74 +41,205 @@ pub struct Gathered<'g> {
     pub command: &'g dyn Fn(&Task) -> String,
 }
 
-impl Gathered<'_> {
-    /// Returns the path of the input at `input_index` for a message, or an empty text if there is no such input.
-    pub(super) fn path(&self, input_index: usize) -> String {
+/// An input, with the result of comparing its WAL with those of the others.
+#[derive(Clone, Copy)]
+pub(super) struct ComparedInput<'g> {
+    pub index: InputIndex,
+    pub facts: &'g Facts,
+    pub standing: &'g Standing,
+}
+
+impl ComparedInput<'_> {
+    /// A WAL is distrusted if it is damaged or an outdated copy, for example.
+    pub fn has_trusted_wal(&self) -> bool {
+        self.standing.discount.is_none()
+    }
+
+    /// Whether the other WALs prove that this member once had more entries, votes or terms.
+    pub fn is_outdated_copy(&self) -> bool {
+        matches!(self.standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
+    }
+
+    pub fn is_former_member(&self) -> bool {
+        self.standing.role == Role::Former
+    }
+
+    pub fn belongs_to_one_of(&self, members: &[MemberId]) -> bool {
+        self.facts.member.is_some_and(|id| members.contains(&id))
+    }
+}
+
+pub(super) fn member_ids(raw_ids: &[u64]) -> impl Iterator<Item = MemberId> {
+    raw_ids.iter().copied().map(MemberId)
+}
+
+/// Converts the positions in a released field.
+pub(super) fn input_indexes(positions: &[usize]) -> Vec<InputIndex> {
+    positions.iter().copied().map(InputIndex::new).collect()
+}
+
+pub(super) fn has_damage(findings: &[Finding]) -> bool {
+    findings.iter().any(|finding| finding.severity == Severity::Damage)
+}
+
+pub(super) fn has_warning(input: &Facts, code: Code) -> bool {
+    input
+        .findings()
+        .iter()
+        .any(|finding| finding.code == code && finding.severity == Severity::Warning)
+}
+
+/// Whether the data dir has no WAL, so that all that is known about its raft log comes from the db.
+pub(super) fn has_only_db(data_dir: &Facts) -> bool {
+    data_dir.log.as_ref().is_some_and(|log| log.from_db)
+}
+
+/// Whether etcd can start on `data_dir` with all its data, perhaps after files are moved away.
+pub(super) fn is_startable(data_dir: &Facts) -> bool {
+    data_dir.starts.is_some()
+}
+
+pub(super) fn files_to_move_before_start(data_dir: &Facts) -> &[PathBuf] {
+    data_dir.starts.as_deref().unwrap_or_default()
+}
+
+/// A snapshot file has no `applied` index, so that of the last raft entry in its db is used.
+pub(super) fn applied_index(state: &StateFacts) -> u64 {
+    state.applied.unwrap_or(state.contained)
+}
+
+impl<'g> Gathered<'g> {
+    pub(super) fn inputs(&self) -> impl Iterator<Item = ComparedInput<'g>> + use<'g> {
+        let indexed_facts = self.facts.with_input_indexes();
+        indexed_facts.zip(&self.survey.standings).map(|((index, facts), standing)| ComparedInput {
+            index,
+            facts,
+            standing,
+        })
+    }
+
+    pub(super) fn data_dirs(&self) -> impl Iterator<Item = &'g Facts> + use<'g> {
+        self.facts.iter().filter(|input| !input.is_file)
+    }
+
+    pub(super) fn has_only_backups(&self) -> bool {
+        self.data_dirs().next().is_none()
+    }
+
+    pub(super) fn has_input_of(&self, member: MemberId) -> bool {
+        self.facts.iter().any(|input| input.member == Some(member))
+    }
+
+    pub(super) fn has_finding(&self, code: Code) -> bool {
+        self.facts.iter().any(|input| input.has(code))
+    }
+
+    pub(super) fn is_single_timeline(&self) -> bool {
+        self.survey.kinship == Kinship::One
+    }
+
+    pub(super) fn quorum(&self) -> Option<&'g Quorum> {
+        self.survey.quorum.as_ref()
+    }
+
+    pub(super) fn has_intact_quorum(&self) -> bool {
+        self.quorum().is_some_and(|quorum| quorum.majority)
+    }
+
+    pub(super) fn command_line(&self, task: &Task) -> String {
+        (self.command)(task)
+    }
+
+    pub(super) fn input_paths(&self) -> Vec<PathBuf> {
+        self.facts.iter().map(|input| input.path.clone()).collect()
+    }
+
+    pub(super) fn given_wal_dirs(&self) -> Vec<PathBuf> {
+        self.facts.iter().filter_map(|input| input.given_wal_dir.clone()).collect()
+    }
+
+    pub(super) fn has_separate_wal_dir(&self) -> bool {
+        self.facts.iter().any(|input| input.given_wal_dir.is_some())
+    }
+
+    pub(super) fn chosen_index(&self) -> Option<InputIndex> {
+        self.survey.chosen.map(InputIndex::new)
+    }
+
+    pub(super) fn chosen_state(&self) -> Option<&StateFacts> {
+        self.chosen()?.state.as_ref()
+    }
+
+    /// The path of `input` for a message, or an empty text if there is no such input.
+    pub(super) fn path(&self, input: InputIndex) -> String {
         self.facts
-            .get(input_index)
-            .map(|input| input.path.display().to_string())
+            .for_input(input)
+            .map(|facts| facts.path.display().to_string())
             .unwrap_or_default()
     }
 
-    /// Returns the paths of these inputs as a list for a sentence.
-    pub(super) fn paths(&self, input_indexes: &[usize]) -> String {
-        let paths: Vec<String> = input_indexes.iter().map(|index| self.path(*index)).collect();
-        listed(&paths)
+    /// Like [`Self::path`], for a position in a released field.
+    pub(super) fn path_at(&self, position: usize) -> String {
+        self.path(InputIndex::new(position))
     }
 
-    /// Returns the facts about the data chosen for recovery, or `None` if none was chosen. If that data was built from the
-    /// inputs, such as one input's WAL on another's db, the facts describe the result (`paired`).
+    pub(super) fn path_list(&self, inputs: &[InputIndex]) -> String {
+        let paths: Vec<String> = inputs.iter().map(|input| self.path(*input)).collect();
+        joined_with_and(&paths)
+    }
+
+    /// Returns the facts about the data chosen for recovery, or `None` if none was chosen. If that
+    /// data was built from the inputs, such as one input's WAL on another's db, the facts describe
+    /// the result (`paired`).
     pub(crate) fn chosen(&self) -> Option<&Facts> {
         self.paired.or(self.facts.get(self.survey.chosen?))
     }
 
-    /// Returns the cluster's voters and learners from the first source that has any voter: the most up-to-date WAL, any
-    /// other data dir, or the member list in the chosen db or backup. Both lists are empty if nothing shows them.
-    pub(super) fn conf(&self) -> Conf {
-        let by_logs = self.survey.quorum.iter().map(|quorum| &quorum.conf);
-        let by_db = self.facts.iter().filter_map(|one| Some(&one.log.as_ref()?.conf));
-        by_logs.chain(by_db).find(|conf| !conf.voters.is_empty()).cloned().unwrap_or_else(|| {
-            let state = self.chosen().and_then(|one| one.state.as_ref());
-            let ids = |is_learner: bool| {
-                let members = state.iter().flat_map(|state| &state.members);
-                members.filter(|one| one.is_learner == is_learner).map(|one| one.id.0).collect()
-            };
-            Conf { voters: ids(false), learners: ids(true) }
-        })
+    /// Returns the cluster's voters and learners from the first source that has any voter: the most
+    /// up-to-date WAL, any other data dir, or the member list in the chosen db or backup. Both
+    /// lists are empty if nothing shows them.
+    pub(super) fn membership(&self) -> Conf {
+        let from_newest_wal = self.quorum().map(|quorum| &quorum.conf);
+        let from_data_dirs = self.facts.iter().filter_map(|input| Some(&input.log.as_ref()?.conf));
+        for membership in from_newest_wal.into_iter().chain(from_data_dirs) {
+            if !membership.voters.is_empty() {
+                return membership.clone();
+            }
+        }
+
+        let mut membership = Conf::default();
+        for member in self.chosen_state().into_iter().flat_map(|state| &state.members) {
+            if member.is_learner {
+                membership.learners.push(member.id.0);
+            } else {
+                membership.voters.push(member.id.0);
+            }
+        }
+        membership
     }
 
-    /// Returns the data dirs of `members`, each with its input index. A dir is left out if there is a reason (`discount`)
-    /// to distrust its WAL, such as damage or being an outdated copy.
-    pub(super) fn dirs_of(&self, members: &[MemberId]) -> Vec<(usize, &Facts)> {
-        let is_trusted = |input_index: usize| {
-            self.survey.standings.get(input_index).is_some_and(|it| it.discount.is_none())
-        };
-        let mut dirs = Vec::from_iter(self.facts.iter().enumerate());
-        dirs.retain(|(input_index, dir)| {
-            is_trusted(*input_index) && dir.member.is_some_and(|id| members.contains(&id))
-        });
-        dirs
+    pub(super) fn trusted_dirs_of(&self, members: &[MemberId]) -> Vec<ComparedInput<'g>> {
+        self.inputs()
+            .filter(|input| input.has_trusted_wal() && input.belongs_to_one_of(members))
+            .collect()
     }
 
-    /// Counts the `members` whose data dir has a trusted WAL but also a finding of damage, for example in its db.
+    /// Counts the `members` whose data dir has a trusted WAL but also a finding of damage, for
+    /// example in its db.
     pub(super) fn damaged_member_count(&self, members: &[MemberId]) -> usize {
-        let is_damaged =
-            |dir: &Facts| dir.findings().iter().any(|it| it.severity == Severity::Damage);
-        self.dirs_of(members).into_iter().filter(|(_, dir)| is_damaged(dir)).count()
+        self.trusted_dirs_of(members).iter().filter(|dir| has_damage(dir.facts.findings())).count()
     }
 
-    /// Returns whether etcd can start on the data dir of one of these `members` only after files, such as a damaged db, are
-    /// moved away. Each dir lists those files in `starts`.
-    pub(super) fn has_files_in_the_way(&self, members: &[MemberId]) -> bool {
-        let has_files = |dir: &Facts| dir.starts.as_ref().is_some_and(|files| !files.is_empty());
-        self.dirs_of(members).into_iter().any(|(_, dir)| has_files(dir))
+    pub(super) fn must_move_files_before_start(&self, members: &[MemberId]) -> bool {
+        self.trusted_dirs_of(members)
+            .iter()
+            .any(|dir| !files_to_move_before_start(dir.facts).is_empty())
     }
 
     /// The voters that no input belongs to, as far as the inputs show their member ids.
-    fn absent_voters(&self) -> Vec<MemberId> {
-        let voters = self.survey.quorum.iter().flat_map(|quorum| &quorum.conf.voters);
-        let is_absent = |id: &MemberId| self.facts.iter().all(|input| input.member != Some(*id));
-        voters.map(|id| MemberId(*id)).filter(is_absent).collect()
+    pub(super) fn absent_voters(&self) -> Vec<MemberId> {
+        let Some(quorum) = self.quorum() else { return Vec::new() };
+        member_ids(&quorum.conf.voters).filter(|id| !self.has_input_of(*id)).collect()
     }
 
     /// The empty data dirs that stand for absent voters. A wiped dir has lost its member id too.
@@ -110,36 +250,36 @@ impl Gathered<'_> {
 
     /// The wiped data dir of the voter `id`, unless it may belong to another member.
     pub(super) fn wiped_dir_of(&self, id: MemberId) -> Option<&Facts> {
-        let has_learners = self.survey.quorum.iter().any(|it| !it.conf.learners.is_empty());
-        let empty_dirs = self.facts.iter().filter(|dir| dir.is_emptied()).count();
-        let is_certain = self.absent_voters() == [id] && empty_dirs == 1 && !has_learners;
-        self.wiped_dirs().pop().filter(|_| is_certain)
+        let has_learners = self.quorum().is_some_and(|quorum| !quorum.conf.learners.is_empty());
+        let empty_dir_count = self.facts.iter().filter(|dir| dir.is_emptied()).count();
+        let is_owner_certain =
+            self.absent_voters() == [id] && empty_dir_count == 1 && !has_learners;
+        if is_owner_certain { self.wiped_dirs().pop() } else { None }
     }
 
     /// How many voters have an empty data dir among the inputs.
     pub(super) fn wiped_voter_count(&self) -> usize {
-        let inputs = self.facts.iter().zip(&self.survey.standings);
-        let identified =
-            inputs.filter(|(dir, standing)| dir.is_emptied() && standing.role == Role::Voter);
-        identified.count() + self.wiped_dirs().len()
+        let with_member_id = self
+            .inputs()
+            .filter(|input| input.facts.is_emptied() && input.standing.role == Role::Voter);
+        with_member_id.count() + self.wiped_dirs().len()
     }
 
-    /// Returns whether a running etcd is using any of the inputs.
     pub(super) fn has_running_member(&self) -> bool {
-        self.facts.iter().any(|one| one.running)
+        self.facts.iter().any(|input| input.running)
     }
 
-    /// Returns whether the data chosen for recovery includes every acknowledged raft entry. That requires complete WALs
-    /// from enough voters to overlap every majority, and the data must reach the end of the newest WAL that is not
-    /// distrusted (`discount`).
-    pub(super) fn is_complete(&self) -> bool {
-        let has_enough_wals = self.survey.quorum.as_ref().is_some_and(|quorum| quorum.complete);
+    /// This requires complete WALs from enough voters to overlap every majority, and the chosen
+    /// data must reach the end of the newest trusted WAL.
+    pub(super) fn recovers_all_acknowledged_entries(&self) -> bool {
+        let has_enough_wals = self.quorum().is_some_and(|quorum| quorum.complete);
         let last_recovered_entry = self.chosen().and_then(Facts::reach);
-        let inputs = self.facts.iter().zip(&self.survey.standings);
-        let last_logged_entry = inputs
-            .filter(|(_, standing)| standing.discount.is_none())
-            .filter_map(|(one, _)| one.log.as_ref().map(LogFacts::last))
+        let last_logged_entry = self
+            .inputs()
+            .filter(ComparedInput::has_trusted_wal)
+            .filter_map(|input| input.facts.log.as_ref().map(LogFacts::last))
             .max();
+
         has_enough_wals
             && last_recovered_entry.is_some()
             && last_recovered_entry >= last_logged_entry

@@ -1,59 +1,71 @@
-//! Command lines that call running members. Without the settings of a node, the user fills in the certificates.
+//! Command lines that call running members. Without the settings of a node, the user fills in the
+//! certificates.
 
-use super::node_commands::Nodes;
-use crate::base::shell;
+use std::path::Path;
+
+use super::node_commands::ClusterNodes;
+use crate::{base::shell, recovery::diagnose::cluster::comparison::launch::Launch};
 
 /// The address of a member whose URLs are unknown.
-const LOCAL: &str = "127.0.0.1:2379";
+const LOCAL_ADDRESS: &str = "127.0.0.1:2379";
 
 /// Calls members of a running cluster.
 #[derive(Clone, Debug)]
-pub(super) struct Etcdctl {
+pub(super) struct EtcdctlCommands {
     /// The command up to its arguments.
     program: String,
-    /// Assignments for all that is known. Unlike flags, they do not conflict with the variables that a user has exported.
+    /// Assignments for all that is known. Unlike flags, they do not conflict with the variables
+    /// that a user has exported.
     variables: String,
     lacks_certificates: bool,
-    auth: bool,
+    is_auth_enabled: bool,
 }
 
-impl Etcdctl {
-    /// Prepares etcdctl command lines for `endpoints`, or for the local member if there are none. TLS files come from the
-    /// node's settings (`launch`) if these are known, and are placeholders otherwise. If the db has authentication enabled,
-    /// the root user is added with a placeholder password.
-    pub(super) fn new(nodes: &Nodes<'_>, endpoints: &[String]) -> Self {
-        let Nodes { gathered, launch, .. } = nodes;
+impl EtcdctlCommands {
+    /// Prepares etcdctl command lines for `endpoints`, or for the local member if there are none.
+    /// TLS files come from the node's settings if these are known, and are placeholders otherwise.
+    /// If the db has authentication enabled, the root user is added with a placeholder password.
+    pub(super) fn new(nodes: &ClusterNodes<'_>, endpoints: &[String]) -> Self {
+        let ClusterNodes { gathered, settings, .. } = nodes;
         let endpoints = match endpoints {
-            [] if launch.is_some_and(|it| it.client.is_some()) => format!("https://{LOCAL}"),
-            [] => format!("http://{LOCAL}"),
+            [] if settings.is_some_and(|settings| settings.client.is_some()) => {
+                format!("https://{LOCAL_ADDRESS}")
+            }
+            [] => format!("http://{LOCAL_ADDRESS}"),
             _ => endpoints.join(","),
         };
         let has_tls = endpoints.contains("https://");
         let mut words = vec!["etcdctl".to_owned(), format!("--endpoints={endpoints}")];
         let mut variables = format!("ETCDCTL_ENDPOINTS={}", shell::quote(&endpoints));
+
         if has_tls {
-            let files = ["--cacert=ca.crt", "--cert=client.crt", "--key=client.key"];
-            words.extend(files.map(String::from));
-            let ca = launch.iter().flat_map(|it| &it.ca).map(|ca| ("CACERT", ca));
-            let client = launch.iter().flat_map(|it| &it.client);
-            for (name, file) in
-                ca.chain(client.flat_map(|(cert, key)| [("CERT", cert), ("KEY", key)]))
-            {
-                variables += &format!(" ETCDCTL_{name}={}", shell::quote(file));
+            let placeholder_flags = ["--cacert=ca.crt", "--cert=client.crt", "--key=client.key"];
+            words.extend(placeholder_flags.map(String::from));
+            if let Some(settings) = settings {
+                variables += &tls_variables(settings);
             }
         }
-        let mut states = gathered.chosen().into_iter().chain(gathered.facts);
-        let auth = states.find_map(|one| one.state.as_ref()).is_some_and(|it| it.auth);
-        if auth {
+
+        let mut inputs = gathered.chosen().into_iter().chain(gathered.facts);
+        let is_auth_enabled =
+            inputs.find_map(|input| input.state.as_ref()).is_some_and(|state| state.auth);
+        if is_auth_enabled {
             words.push("--user=root:PASSWORD".to_owned());
             variables += " ETCDCTL_USER=root:PASSWORD";
         }
+
         let program =
-            if launch.is_some() { format!("{variables} etcdctl") } else { shell::line(words) };
-        Self { program, variables, lacks_certificates: has_tls && launch.is_none(), auth }
+            if settings.is_some() { format!("{variables} etcdctl") } else { shell::line(words) };
+        Self {
+            program,
+            variables,
+            lacks_certificates: has_tls && settings.is_none(),
+            is_auth_enabled,
+        }
     }
 
-    /// Returns the etcdctl command line with the connection settings and these `arguments`, quoted for a shell.
+    /// Returns the etcdctl command line with the connection settings and these `arguments`, quoted
+    /// for a shell.
     pub(super) fn line(&self, arguments: &[&str]) -> String {
         format!("{} {}", self.program, shell::line(arguments))
     }
@@ -63,14 +75,14 @@ impl Etcdctl {
         self.line(&["endpoint", "status", "--write-out=json"])
     }
 
-    /// Prefixes `command` with the `ETCDCTL_*` assignments for the endpoints and credentials. The command must read these
-    /// variables.
+    /// Prefixes `command` with the `ETCDCTL_*` assignments for the endpoints and credentials. The
+    /// command must read these variables.
     pub(super) fn with_environment(&self, command: &str) -> String {
         format!("{} {command}", self.variables)
     }
 
-    /// Returns a sentence to append to a step if the endpoints use TLS and the certificates are unknown, or else an empty
-    /// text.
+    /// Returns a sentence to append to a step if the endpoints use TLS and the certificates are
+    /// unknown, or else an empty text.
     pub(super) fn certificate_hint(&self) -> &'static str {
         if self.lacks_certificates {
             ". The command requires ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to be exported"
@@ -79,9 +91,10 @@ impl Etcdctl {
         }
     }
 
-    /// Returns a sentence to append to a step if its command has a password placeholder, or else an empty text.
+    /// Returns a sentence to append to a step if its command has a password placeholder, or else an
+    /// empty text.
     pub(super) fn password_hint(&self) -> &'static str {
-        if self.auth {
+        if self.is_auth_enabled {
             ". Authentication is enabled, so replace PASSWORD with the root user's password"
         } else {
             ""
@@ -89,9 +102,24 @@ impl Etcdctl {
     }
 }
 
-/// Wraps `command` in a shell loop that retries it for about a minute. The loop fails if no attempt succeeds.
+fn tls_variables(settings: &Launch) -> String {
+    let assignment = |name: &str, file: &Path| format!(" ETCDCTL_{name}={}", shell::quote(file));
+    let mut variables = String::new();
+    if let Some(ca) = &settings.ca {
+        variables += &assignment("CACERT", ca);
+    }
+    if let Some((certificate, key)) = &settings.client {
+        variables += &assignment("CERT", certificate);
+        variables += &assignment("KEY", key);
+    }
+    variables
+}
+
+/// Wraps `command` in a shell loop that retries it for about a minute. The loop fails if no attempt
+/// succeeds.
 pub(super) fn with_retries(command: &str) -> String {
     format!(
-        "for try in 1 2 3 4 5 6 7 8 9 10 11 12; do {command} && break; [ $try -lt 12 ] && sleep 5; done"
+        "for try in 1 2 3 4 5 6 7 8 9 10 11 12; do {command} && break; [ $try -lt 12 ] && sleep \
+         5; done"
     )
 }

@@ -2,43 +2,28 @@
 
 use super::{
     context::Gathered,
-    words::{key_list, listed, range},
+    words::{describe_range, key_list},
 };
 use crate::{
-    base::finding::{self, Code, Finding, Place, counted},
-    recovery::diagnose::cluster::choice::{
-        best_state::{Choice, LeftOut},
-        final_checks::Checked,
+    base::finding::{Code, Finding, Place, counted, joined_with_and, listed},
+    recovery::{
+        diagnose::cluster::choice::{
+            best_state::{Choice, LeftOut, Recovery},
+            final_checks::Checked,
+        },
+        ledger::{LedgerLine, LedgerStatus, Part},
     },
-    recovery::ledger::{LedgerLine, LedgerStatus, Part},
 };
 
 /// Maximum number of paths in one sentence.
 const MAX_LISTED_PATHS: usize = 5;
 
-/// Returns the findings about writes that are or may be missing from the recovered data, from the newer salvageable data,
-/// and from each state that the user could choose instead. Also notes unused files, and warns against starting data dirs
-/// from another timeline. A state's `ledger` reports for each file whether the state has its writes. Its `holes` are parts
-/// of which no input has an intact copy, and `unsettled` are differences between copies that no input resolves.
-pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
-    let warning = |code: Code, message: String| Finding::warning(code, Place::File, message);
-    let mut findings = Vec::new();
-    for (status, words) in
-        checked.recovery.iter().flat_map(|recovery| describe_losses(&recovery.ledger))
-    {
-        findings.push(match status {
-            LedgerStatus::LeftOut => warning(Code::HeldAlone, format!("left out: {words}")),
-            _ => warning(Code::Unaccounted, format!("possible data loss: {words}")),
-        });
-    }
-    if let Some(recovery) = &checked.recovery {
-        let noted = recovery.ledger.iter().filter(|line| line.cause.deserves_note());
-        findings.extend(noted.map(|line| {
-            Finding::note(Code::Unaccounted, Place::File, format!("not used: {}", line.in_words()))
-        }));
-        let unsettled = recovery.unsettled.iter().filter(|it| it.code == Code::NotSettled);
-        findings.extend(recovery.holes.iter().chain(unsettled).cloned());
-    }
+/// Returns the findings about writes that are or may be missing from the recovered data, from the
+/// newer salvageable data, and from each state that the user could choose instead. Also warns
+/// against starting data dirs from another timeline.
+pub(super) fn findings_about_losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+    let mut findings = checked.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
+
     if let Some(salvage) = &checked.salvage {
         let describe_hole = |hole: &Finding| {
             format!(
@@ -48,95 +33,132 @@ pub(super) fn losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding>
         };
         findings.extend(salvage.holes.iter().map(|hole| warning(hole.code, describe_hole(hole))));
     }
+
     for choice in &checked.choices {
-        for (status, words) in describe_losses(&choice.ledger) {
-            let loses = if status == LedgerStatus::LeftOut { "loses" } else { "may lose" };
-            findings.push(warning(
-                Code::HeldAlone,
-                format!("choosing {} {loses} {words}", named(gathered, choice)),
-            ));
+        for LossDescription { is_certain, text } in describe_losses(&choice.ledger) {
+            let loses = if is_certain { "loses" } else { "may lose" };
+            let message = format!("choosing {} {loses} {text}", describe_choice(gathered, choice));
+            findings.push(warning(Code::HeldAlone, message));
         }
     }
-    for input_index in &checked.apart {
+
+    for diverged_dir in &checked.apart {
         let message = format!(
-            "{} is on a diverged timeline, so do not start it. The recovered data contains all of its writes",
-            gathered.path(*input_index)
+            "{} is on a diverged timeline, so do not start it. The recovered data contains all of \
+             its writes",
+            gathered.path(*diverged_dir)
         );
         findings.push(warning(Code::TwoHistories, message));
     }
     findings
 }
 
-/// Describes a state that the user can choose to recover, by its inputs, revision and number of keys. If its db (input
-/// `choice.base`) and its WAL (input `choice.place`) come from different inputs, the text says so.
-pub(super) fn named(gathered: &Gathered<'_>, choice: &Choice) -> String {
+fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for LossDescription { is_certain, text } in describe_losses(&recovery.ledger) {
+        findings.push(if is_certain {
+            warning(Code::HeldAlone, format!("left out: {text}"))
+        } else {
+            warning(Code::Unaccounted, format!("possible data loss: {text}"))
+        });
+    }
+
+    for unused_file in recovery.ledger.iter().filter(|report| report.cause.deserves_note()) {
+        let message = format!("not used: {}", unused_file.in_words());
+        findings.push(Finding::note(Code::Unaccounted, Place::File, message));
+    }
+
+    let unresolved_differences =
+        recovery.unsettled.iter().filter(|finding| finding.code == Code::NotSettled);
+    findings.extend(recovery.holes.iter().chain(unresolved_differences).cloned());
+    findings
+}
+
+fn warning(code: Code, message: String) -> Finding {
+    Finding::warning(code, Place::File, message)
+}
+
+pub(super) fn has_proven_loss(recovery: &Recovery) -> bool {
+    !recovery.left_out.is_empty() || !recovery.holes.is_empty()
+}
+
+pub(super) fn describe_choice(gathered: &Gathered<'_>, choice: &Choice) -> String {
     let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
-    let inputs = match choice.base == choice.place {
-        true => listed(&choice.paths),
-        false => format!(
-            "{} with the WAL of {}",
-            gathered.path(choice.base),
-            gathered.path(choice.place)
-        ),
+    let inputs = if choice.base == choice.place {
+        joined_with_and(&choice.paths)
+    } else {
+        format!("{} with the WAL of {}", gathered.path(choice.base), gathered.path(choice.place))
     };
     format!("{inputs} (revision {}{})", choice.revision, keys.unwrap_or_default())
 }
 
-/// Describes each certain or possible loss in `ledger`, which reports for every file whether the recovered data has its
-/// writes. Files with the same loss share one sentence. The status returned with each sentence tells whether the loss is
-/// certain.
-fn describe_losses(ledger: &[LedgerLine]) -> Vec<(LedgerStatus, String)> {
-    let mut groups: Vec<(LedgerLine, Vec<String>)> = Vec::new();
-    for line in ledger.iter().filter(|line| line.is_open()) {
+struct LossDescription {
+    is_certain: bool,
+    text: String,
+}
+
+struct FilesWithSameLoss {
+    loss: LedgerLine,
+    paths: Vec<String>,
+}
+
+/// Describes each certain or possible loss. Files with the same loss share one sentence.
+fn describe_losses(file_reports: &[LedgerLine]) -> Vec<LossDescription> {
+    let mut descriptions = Vec::new();
+    for FilesWithSameLoss { mut loss, paths } in group_files_by_loss(file_reports) {
+        loss.path = listed(paths.iter(), MAX_LISTED_PATHS);
+        descriptions.push(LossDescription {
+            is_certain: loss.status == LedgerStatus::LeftOut,
+            text: loss.in_words(),
+        });
+    }
+    descriptions
+}
+
+fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
+    let mut groups: Vec<FilesWithSameLoss> = Vec::new();
+    for report in file_reports.iter().filter(|report| report.is_open()) {
         // Clear the fields that identify the file, so that equal losses compare as equal.
         let loss =
-            LedgerLine { input: String::new(), path: String::new(), place: 0, ..line.clone() };
-        // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions differ.
-        let is_same = |grouped_loss: &LedgerLine| {
-            *grouped_loss
-                == LedgerLine {
-                    revisions: if loss.kind == Part::Delta {
-                        grouped_loss.revisions
-                    } else {
-                        loss.revisions
-                    },
-                    ..loss.clone()
-                }
-        };
-        match groups.iter_mut().find(|(grouped_loss, _)| is_same(grouped_loss)) {
-            Some((grouped_loss, paths)) => {
-                grouped_loss.revisions = grouped_loss.revisions.max(loss.revisions);
-                paths.push(line.path.clone());
+            LedgerLine { input: String::new(), path: String::new(), place: 0, ..report.clone() };
+        match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss)) {
+            Some(group) => {
+                group.loss.revisions = group.loss.revisions.max(loss.revisions);
+                group.paths.push(report.path.clone());
             }
-            None => groups.push((loss, vec![line.path.clone()])),
+            None => groups.push(FilesWithSameLoss { loss, paths: vec![report.path.clone()] }),
         }
     }
-    let words = |(loss, paths): (LedgerLine, Vec<String>)| {
-        (
-            loss.status,
-            LedgerLine { path: finding::listed(paths.iter(), MAX_LISTED_PATHS), ..loss }.in_words(),
-        )
-    };
-    groups.into_iter().map(words).collect()
+    groups
+}
+
+fn is_same_loss(first: &LedgerLine, second: &LedgerLine) -> bool {
+    // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
+    // differ.
+    if second.kind == Part::Delta {
+        return *first == LedgerLine { revisions: first.revisions, ..second.clone() };
+    }
+    first == second
 }
 
 impl LeftOut {
-    /// Describes writes that the recovery leaves out: their raft entries or revisions, the input that has them and, if they
-    /// could be counted, their number and keys.
+    /// Describes writes that the recovery leaves out: their raft entries or revisions, the input
+    /// that has them and, if they could be counted, their number and keys.
     pub fn in_words(&self) -> String {
-        let place = match (self.entries, self.revisions) {
-            (Some((from, to)), _) => range("entry", "entries", from, to),
+        let lost_range = match (self.entries, self.revisions) {
+            (Some((from, to)), _) => describe_range("entry", "entries", from, to),
             (_, Some((from, to))) => {
-                range("revision", "revisions", from.unsigned_abs(), to.unsigned_abs())
+                describe_range("revision", "revisions", from.unsigned_abs(), to.unsigned_abs())
             }
             (None, None) => "data".to_owned(),
         };
         let Some(writes) = self.writes else {
-            return format!("unusable {place} in {}", self.held_by);
+            return format!("unusable {lost_range} in {}", self.held_by);
         };
+
         let keys: Vec<Vec<u8>> = self.keys.iter().map(|key| key.0.clone()).collect();
         format!(
-            "{} in {place} of {}, to {}{}",
+            "{} in {lost_range} of {}, to {}{}",
             counted(writes, "write", "writes"),
             self.held_by,
             counted(self.keys_written, "key", "keys"),

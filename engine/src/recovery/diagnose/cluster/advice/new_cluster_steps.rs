@@ -1,40 +1,39 @@
 //! The steps that create a new cluster from the best state: recover, and start every member.
 
-use std::{
-    hash::Hasher as _,
-    path::{Path, PathBuf},
-};
-
-use siphasher::sip::SipHasher13;
+use std::path::Path;
 
 use super::{
+    cluster_id_mismatch::voters_with_other_cluster_id,
     context::Gathered,
-    displaced::displaced,
     distribution_steps::Distribution,
-    node_commands::Nodes,
-    roster::Roster,
-    step::Step,
-    task::{NodeAction, Task},
-    wal_dir_steps::{unset_wal_dir, without_log},
-    words::{
-        NEWEST, QUORUM_IS_LOST, fall_back, listed, set_condition, shorten, shorten_for_copy, step,
+    export_steps::{add_save_db_and_wal_steps, add_v2_export_step},
+    node_commands::ClusterNodes,
+    recover_command::{EarlierBump, recover_task, recovery_output_name},
+    roster::{NewClusterMembers, Roster},
+    step::{
+        Step, mark_as_fallback, replace_in_procedure_for_copy, replace_in_short_procedure,
+        set_condition, step,
     },
+    task::{NodeAction, Task},
+    wal_dir_steps::{lacks_wal, unset_wal_dir_instruction},
+    words::{FILES_ARE_CURRENT, QUORUM_IS_LOST},
 };
 use crate::{
-    base::finding::{Code, counted},
-    base::ids::MemberId,
-    base::os::{self, MetadataExt as _},
-    base::shell,
+    base::{finding::counted, ids::MemberId, shell},
     keyspace::schema::members::Member,
-    recovery::diagnose::cluster::{
-        choice::{
-            best_state::{Recovery, Rule},
-            final_checks::{BUMP, Checked, Obstacle},
+    recovery::{
+        diagnose::{
+            Verdict,
+            cluster::{
+                choice::{
+                    best_state::{Recovery, Rule},
+                    final_checks::{BUMP, Checked, Obstacle},
+                },
+                comparison::{facts::Facts, given::Given},
+            },
         },
-        comparison::{facts::Facts, given::Given},
+        start_command::Start,
     },
-    recovery::diagnose::{Verdict, Way},
-    recovery::start_command::{Node, Start},
 };
 
 /// What the earlier steps assume about the old cluster.
@@ -48,133 +47,117 @@ pub(super) enum OldCluster {
     Unavailable,
 }
 
-/// Adds the steps that create a new cluster from `chosen`. If its db and WAL disagree, they save both versions instead, and
-/// if it has no v3 keys, they only export any v2 keys. The steps get a condition where the old cluster or better data may
-/// still exist. Returns a short summary, or `None` if nothing can be recovered.
-pub(super) fn recover(
-    nodes: &Nodes<'_>,
-    (checked, given): (&Checked, &Given),
+/// Adds the steps that create a new cluster from `chosen`. If its db and WAL disagree, they save
+/// both versions instead, and if it has no v3 keys, they only export any v2 keys. The steps get a
+/// condition where the old cluster or better data may still exist. Returns a short summary, or
+/// `None` if nothing can be recovered.
+pub(super) fn add_recovery_steps(
+    nodes: &ClusterNodes<'_>,
+    checked: &Checked,
+    given: &Given,
     chosen: &Facts,
     old_cluster: OldCluster,
     steps: &mut Vec<Step>,
 ) -> Option<String> {
-    let (gathered, first_step) = (nodes.gathered, steps.len());
-    let old_quorum_can_start = old_cluster == OldCluster::CanStart;
-    let what = match (&checked.obstacle, &checked.recovery) {
+    let gathered = nodes.gathered;
+    let mut recovery_steps = Vec::new();
+    let action = match (&checked.obstacle, &checked.recovery) {
         (Some(Obstacle::TwoStates), _) => {
-            add_save_db_and_wal_steps(gathered, chosen, steps);
+            add_save_db_and_wal_steps(gathered, chosen, &mut recovery_steps);
             "save the contents of the db and the WAL separately, then compare them"
         }
         (_, Some(recovery)) => {
-            add_v2_export_step(gathered, chosen, steps);
-            add_new_cluster_steps(
-                nodes,
-                (checked, recovery, given),
-                chosen,
-                old_quorum_can_start,
-                steps,
-            );
+            add_v2_export_step(gathered, chosen, &mut recovery_steps);
+            let members = Roster::of_new_cluster(gathered, checked);
+            let plan =
+                NewClusterPlan { nodes, checked, given, recovery, chosen, old_cluster, members };
+            recovery_steps.extend(plan.steps());
             "recover a new cluster"
         }
         (Some(Obstacle::Empty), _) => {
-            add_v2_export_step(gathered, chosen, steps);
+            add_v2_export_step(gathered, chosen, &mut recovery_steps);
             "export the keys of the v2 API"
         }
         _ => return None,
     };
-    let other_backup = same_backup_condition(gathered);
-    let logs_lost =
-        format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
-    let may_rejoin = old_cluster == OldCluster::MayBeRunning;
-    let added_steps = steps.get_mut(first_step..).unwrap_or_default();
-    // Word the condition for the summary and for the steps. `fall_back` also marks the steps as only needed if the earlier
-    // ones, which keep the old cluster, cannot work.
-    let (short, only_if) = if old_quorum_can_start {
-        fall_back(added_steps, "the nodes are gone");
-        ("the nodes are gone", "only if the nodes are gone and these copies are all that is left")
-    } else if chosen.is_file
-        && gathered.survey.quorum.as_ref().is_some_and(|it| it.majority)
-        && checked.recovery.as_ref().is_some_and(|it| it.proposed_by == Rule::NewerBackup)
-    {
-        (
-            "the nodes have no newer data dirs",
-            "only if the nodes have no newer data dirs (these copies are outdated: the snapshot contains writes that they are missing)",
-        )
-    } else if let Some(only_if) = &other_backup {
-        ("both come from one backup", only_if.as_str())
-    } else if without_log(gathered).next().is_some() {
-        if may_rejoin {
-            fall_back(added_steps, QUORUM_IS_LOST);
-        }
-        ("the WALs are lost", logs_lost.as_str())
-    } else if missing_voter_count(gathered) > 0 {
-        if may_rejoin {
-            fall_back(added_steps, QUORUM_IS_LOST);
-        }
-        (
-            "the other members are lost",
-            "only if the cluster has permanently lost too many voters to form a quorum",
-        )
-    } else {
-        return Some(what.to_owned());
-    };
-    set_condition(added_steps, only_if);
-    Some(format!("if {short}, {what}"))
-}
 
-/// Returns the last-resort step that recovers the newest data although parts of it are missing, or `None` if there is
-/// nothing to salvage. Its condition tells the user when to prefer it to a consistent recovery or another copy.
-pub(super) fn salvage(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Option<Step> {
-    let Some(salvage) = &checked.salvage else { return salvage_lone_db(gathered, given) };
-    let unverified = match salvage.doubtful_keys.len() {
-        0 => String::new(),
-        count => {
-            format!(" ({})", counted(count as u64, "key is unverified", "keys are unverified"))
+    let mut summary = action.to_owned();
+    if let Some(condition) = condition_for_new_cluster(gathered, checked, chosen, old_cluster) {
+        if let Some(situation) = condition.fallback_if {
+            mark_as_fallback(&mut recovery_steps, situation);
         }
-    };
-    let why = format!(
-        "salvage the data at revision {}{}{unverified}. The data is incomplete (see the warnings) and may not match any past \
-         state of the cluster",
-        salvage.revision,
-        key_count_clause(salvage),
-    );
-    let (name, given) =
-        (format!("salvaged-{}", salvage.revision), Given { salvage: true, ..given.clone() });
-    let mut step = step(why, command(gathered, &given, None, &name, salvage.bump_revision));
-    let only_if = match checked.recovery {
-        Some(_) => {
-            "only if you need newer data than the recovery above provides, even if that data is inconsistent"
-        }
-        None => NOTHING_ELSE,
-    };
-    set_condition(
-        std::slice::from_mut(&mut step),
-        &format!("{only_if}{}", quorum_lost_clause(gathered)),
-    );
-    Some(step)
-}
-
-const NOTHING_ELSE: &str = "only if no other member or backup is available as an additional input";
-
-/// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to it, and which has no
-/// WAL to identify its member. Otherwise returns `None`. Such a db is only pieced together on request, so the step cannot
-/// name a revision.
-fn salvage_lone_db(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
-    let [input] = gathered.facts else { return None };
-    if input.is_file || input.member.is_some() || !input.has(Code::HotCopy) {
-        return None;
+        set_condition(&mut recovery_steps, &condition.only_if);
+        summary = format!("if {}, {action}", condition.summary);
     }
-    let why = "salvage the readable data for a new cluster. Unlike `salvage`, this command keeps the member list and bumps the revision";
-    let given = Given { salvage: true, ..given.clone() };
-    let mut step = step(why, command(gathered, &given, None, "salvaged", BUMP));
-    set_condition(std::slice::from_mut(&mut step), NOTHING_ELSE);
-    Some(step)
+    steps.extend(recovery_steps);
+    Some(summary)
 }
 
-/// Returns a clause that adds "quorum is lost" to the condition for creating a new cluster, because voters that are not
-/// among the inputs may still be running. The text is empty if no voter is missing or there is only one.
-fn quorum_lost_clause(gathered: &Gathered<'_>) -> String {
-    match gathered.conf().voters.len() {
+struct RecoveryCondition {
+    /// A few words that follow "if".
+    summary: &'static str,
+    only_if: String,
+    /// Set if the recovery is only needed when the earlier steps, which keep the old cluster,
+    /// cannot work.
+    fallback_if: Option<&'static str>,
+}
+
+fn condition_for_new_cluster(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    chosen: &Facts,
+    old_cluster: OldCluster,
+) -> Option<RecoveryCondition> {
+    if old_cluster == OldCluster::CanStart {
+        let summary = "the nodes are gone";
+        let only_if = "only if the nodes are gone and these copies are all that is left".to_owned();
+        return Some(RecoveryCondition { summary, only_if, fallback_if: Some(summary) });
+    }
+
+    let is_backup_newer_than_members =
+        checked.recovery.as_ref().is_some_and(|recovery| recovery.proposed_by == Rule::NewerBackup);
+    if chosen.is_file && gathered.has_intact_quorum() && is_backup_newer_than_members {
+        let only_if =
+            "only if the nodes have no newer data dirs (these copies are outdated: the snapshot \
+             contains writes that they are missing)"
+                .to_owned();
+        return Some(RecoveryCondition {
+            summary: "the nodes have no newer data dirs",
+            only_if,
+            fallback_if: None,
+        });
+    }
+    if let Some(only_if) = same_backup_condition(gathered) {
+        return Some(RecoveryCondition {
+            summary: "both come from one backup",
+            only_if,
+            fallback_if: None,
+        });
+    }
+
+    let fallback_if = (old_cluster == OldCluster::MayBeRunning).then_some(QUORUM_IS_LOST);
+    if gathered.facts.iter().any(lacks_wal) {
+        let only_if =
+            format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
+        return Some(RecoveryCondition { summary: "the WALs are lost", only_if, fallback_if });
+    }
+    if missing_voter_count(gathered) > 0 {
+        let only_if =
+            "only if the cluster has permanently lost too many voters to form a quorum".to_owned();
+        return Some(RecoveryCondition {
+            summary: "the other members are lost",
+            only_if,
+            fallback_if,
+        });
+    }
+    None
+}
+
+/// Returns a clause that adds "quorum is lost" to the condition for creating a new cluster, because
+/// voters that are not among the inputs may still be running. The text is empty if no voter is
+/// missing or there is only one.
+pub(super) fn quorum_lost_clause(gathered: &Gathered<'_>) -> String {
+    match gathered.membership().voters.len() {
         voters if voters > 1 && missing_voter_count(gathered) > 0 => {
             format!(", and too few of the {voters} voters are left for quorum")
         }
@@ -182,289 +165,314 @@ fn quorum_lost_clause(gathered: &Gathered<'_>) -> String {
     }
 }
 
-/// Returns " with N keys" for a sentence about `state`, or an empty text if the number is unknown.
-fn key_count_clause(state: &Recovery) -> String {
-    state.keys.map(|keys| format!(" with {}", counted(keys, "key", "keys"))).unwrap_or_default()
+/// Returns " with N keys" for a sentence about `recovery`, or an empty text if the number is
+/// unknown.
+pub(super) fn key_count_clause(recovery: &Recovery) -> String {
+    recovery.keys.map(|keys| format!(" with {}", counted(keys, "key", "keys"))).unwrap_or_default()
 }
 
-/// Returns the `recover` command line for all inputs, with the output `name`. `earlier_bump` is the revision bump of the
-/// restore that created the WALs, or `Some(None)` for a placeholder. `new_bump` is the bump to apply if the output is a
-/// snapshot.
-pub(super) fn command(
-    gathered: &Gathered<'_>,
-    given: &Given,
-    earlier_bump: Option<Option<u64>>,
-    name: &str,
-    new_bump: u64,
-) -> String {
-    (gathered.command)(&task(gathered, given, earlier_bump, name, new_bump))
-}
-
-/// Returns the `recover` task for all inputs. It writes data dirs below `name`, owned like the old one, or for k3s and RKE2
-/// a snapshot whose revision is raised by `new_bump`. `earlier_bump` is the revision bump of the restore that created the
-/// WALs, or `Some(None)` if the user must fill it in.
-pub(super) fn task(
-    gathered: &Gathered<'_>,
-    given: &Given,
-    earlier_bump: Option<Option<u64>>,
-    name: &str,
-    new_bump: u64,
-) -> Task {
-    let dirs = gathered.chosen().into_iter().chain(gathered.facts).filter(|input| !input.is_file);
-    let owner = dirs
-        .filter_map(|input| input.path.metadata().ok().filter(|it| it.is_dir()))
-        .map(|it| (it.uid(), it.gid()))
-        .next();
-    let is_k3s_or_rke2 = Distribution::of(gathered.facts).is_some();
-    Task::Recover {
-        paths: gathered.facts.iter().map(|input| input.path.clone()).collect(),
-        wal_dirs: gathered.facts.iter().filter_map(wal_dir).collect(),
-        restored_with_bump: earlier_bump,
-        quota_bytes: given.quota_bytes,
-        salvage: given.salvage,
-        // Only root can give files away.
-        owner: owner.filter(|(uid, _)| *uid != 0 && os::own_ids().0 == 0 && !is_k3s_or_rke2),
-        output: if is_k3s_or_rke2 { format!("{name}.db").into() } else { name.into() },
-        snapshot: is_k3s_or_rke2.then_some(new_bump),
-        manifest: given.launch.as_ref().filter(|_| !is_k3s_or_rke2).map(|it| it.manifest.clone()),
-        // The etcd release on the node may reject this data, unless it is written for that release.
-        may_be_refused: gathered.chosen().is_some_and(|input| input.is_file)
-            || gathered.facts.iter().any(|input| input.has(Code::RefusingRelease)),
-        // By default, the command only writes its output. It does not install the data on the node.
-        apply: false,
-        others_stopped: false,
-        is_repeated: false,
-    }
-}
-
-/// Returns the WAL directory that a command must name for `input`: the separate one given for a data dir, or the one that
-/// was replayed on a db file. `None` means that no such argument is needed.
-fn wal_dir(input: &Facts) -> Option<PathBuf> {
-    let replayed_wal_dir = input.ways().iter().find_map(|way| match way {
-        Way::LogOf { wal_dir, .. } => Some(wal_dir.clone()),
-        _ => None,
-    });
-    input.given_wal_dir.clone().or(replayed_wal_dir)
-}
-
-/// Returns the condition to show when one restored member's WAL is replayed on the db of another data dir that has no entry
-/// after the restore. Such a WAL fits any freshly restored db, but gives correct data only if both came from the same
-/// backup. Returns `None` in all other cases.
+/// Returns the condition to show when one restored member's WAL is replayed on the db of another
+/// data dir that has no entry after the restore. Such a WAL fits any freshly restored db, but gives
+/// correct data only if both came from the same backup. Returns `None` in all other cases.
 fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
-    // `pair` has the input indexes of that WAL and that db. With `after_own`, the db's own WAL is replayed first, so the db
-    // counts as being at the last entry that this replay reaches.
-    let pair = gathered.survey.pair?;
-    let (log, db) = (gathered.facts.get(pair.log)?, gathered.facts.get(pair.db)?);
-    let restore_index = log.log.as_ref()?.restored?;
-    let db_index = if pair.after_own { db.reach()?.index } else { db.state.as_ref()?.contained };
-    (!db.is_file && db_index <= restore_index).then(|| {
-        let (log, db) = (log.path.display(), db.path.display());
-        format!(
-            "only if {db} was restored from the same backup as {log}{} (otherwise, specify that backup together with {log})",
-            quorum_lost_clause(gathered)
-        )
-    })
-}
+    let wal_and_db = gathered.survey.pair?;
+    let wal_input = gathered.facts.get(wal_and_db.log)?;
+    let db_input = gathered.facts.get(wal_and_db.db)?;
 
-/// Counts the voters whose node has no data dir among the inputs. Without a membership from a raft log, each data dir is
-/// assumed to be one voter, and backups alone give 0, because they say nothing about the nodes.
-fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
-    let voters = gathered.conf().voters.len();
-    match gathered.survey.quorum.as_ref().filter(|quorum| !quorum.conf.voters.is_empty()) {
-        // `here` are the voters whose own dir is an input. For a `displaced` voter, its node's dir has another cluster id.
-        Some(quorum) => voters.saturating_sub(quorum.here.len() + displaced(gathered).len()),
-        None if gathered.facts.iter().all(|one| one.is_file) => 0,
-        None => voters.saturating_sub(gathered.facts.iter().filter(|one| !one.is_file).count()),
-    }
-}
-
-/// Adds the step that writes the recovered data and says what it may lack, and then the steps that start a new cluster on
-/// it. k3s and RKE2 use their own restore. If the node's settings (`launch`) are known, the command prints the later steps
-/// itself. Where possible, a shorter procedure is attached as an alternative.
-fn add_new_cluster_steps(
-    nodes: &Nodes<'_>,
-    (checked, recovery, given): (&Checked, &Recovery, &Given),
-    chosen: &Facts,
-    old_quorum_can_start: bool,
-    steps: &mut Vec<Step>,
-) {
-    let (gathered, first_step) = (nodes.gathered, steps.len());
-    let has_several_voters =
-        gathered.survey.quorum.as_ref().is_some_and(|it| it.conf.voters.len() > 1);
-    let has_unused_files = recovery.ledger.iter().any(|line| line.cause.deserves_note());
-    let is_complete = gathered.is_complete() && chosen.verdict() <= Some(Verdict::Recoverable);
-    let has = match (recovery.is_whole(), is_complete, missing_voter_count(gathered)) {
-        (false, ..) if recovery.left_out.is_empty() => {
-            "The result may be missing the data listed in the warnings".to_owned()
-        }
-        (false, ..) => "The result is missing the data listed in the warnings".to_owned(),
-        (true, ..) if has_unused_files => {
-            "The result contains every write in these files, except those listed in the notes"
-                .to_owned()
-        }
-        (true, true, _) if has_several_voters => {
-            format!("No acknowledged write is lost, provided that {NEWEST}")
-        }
-        (true, true, _) => "No acknowledged write is lost".to_owned(),
-        (true, false, missing) if missing > 0 && !old_quorum_can_start => format!(
-            "The result contains every write in these files, but {} missing and may have received more writes. If you have other data dirs, specify them too",
-            counted(missing as u64, "voter is", "voters are")
-        ),
-        (true, false, _) => "The result contains every write in these files".to_owned(),
-    };
-    let quota = match (recovery.fits_quota(), recovery.quota_assumed) {
-        (true, true) => ". The data fits in etcd's default 2 GiB quota",
-        _ => "",
-    };
-    let base = base(gathered, chosen);
-    let keys = checked.salvage.as_ref().map(|_| key_count_clause(recovery)).unwrap_or_default();
-    let bump = recovery.bump_revision.max(BUMP);
-    let state = format!("the data at revision {}{keys}", recovery.revision);
-    let task = task(gathered, given, given.restored_with_bump.map(Some), &base, bump);
-    let command = (gathered.command)(&task);
-    let (roster, voters) = Roster::of_new_cluster(gathered, checked);
-    let then = match (nodes.launch, voters.len()) {
-        (None, _) => "",
-        (Some(_), 0 | 1) => ". The command prints instructions for installing the data",
-        (Some(_), _) => {
-            ". Run this command on each node with the same inputs and the node's own settings. It prints the next steps"
-        }
-    };
-    steps.push(step(
-        format!(
-            "recover {state} for a new cluster. {has}. The revision is bumped by {bump} so that clients relist all keys instead \
-             of missing changes{quota}{then}"
-        ),
-        &command,
-    ));
-    if let Some(distribution) = Distribution::of(gathered.facts) {
-        steps.extend(distribution.restore(format!("{base}.db").as_ref()));
-        return;
-    }
-    if nodes.launch.is_none() {
-        add_manual_start_steps(gathered, (checked, recovery, given), &base, steps);
-        let start = format!(
-            "start each member on its node, as shown in the recovery output{}",
-            membership_changes(gathered, checked)
-        );
-        let for_copy = vec![
-            step(format!("recover {state} for a new cluster. {has}"), &command),
-            step(start, "").after(before_first_start(gathered)),
-        ];
-        shorten_for_copy(steps.get_mut(first_step..).unwrap_or_default(), for_copy);
-    }
-    let short = if old_quorum_can_start || (nodes.launch.is_some() && voters.len() <= 1) {
-        // This command says itself how to go on.
-        vec![step(format!("recover {state} for a new cluster. {has}{then}"), command)]
-    } else if nodes.can_etcdsnap_control() {
-        let accept = if recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
-        in_place_recovery_steps(nodes, (&roster, &voters), task, &format!("{state}. {has}{accept}"))
+    let restore_index = wal_input.log.as_ref()?.restored?;
+    let replays_wal_of_db_first = wal_and_db.after_own;
+    let db_index = if replays_wal_of_db_first {
+        db_input.reach()?.index
     } else {
-        return;
+        db_input.state.as_ref()?.contained
     };
-    shorten(steps.get_mut(first_step..).unwrap_or_default(), short);
+    if db_input.is_file || db_index > restore_index {
+        return None;
+    }
+
+    let wal_path = wal_input.path.display();
+    let db_path = db_input.path.display();
+    Some(format!(
+        "only if {db_path} was restored from the same backup as {wal_path}{} (otherwise, specify \
+         that backup together with {wal_path})",
+        quorum_lost_clause(gathered)
+    ))
 }
 
-/// Returns the alternative to the manual recovery steps, in which etcdsnap acts on the nodes itself: stop all members, run
-/// the recovery `task` on one node to start a new cluster there, and let the others join it. `state` describes the
-/// recovered data for the explanation.
-fn in_place_recovery_steps(
-    nodes: &Nodes<'_>,
-    (roster, voters): (&Roster, &[MemberId]),
-    mut task: Task,
-    state: &str,
-) -> Vec<Step> {
-    let gathered = nodes.gathered;
-    let voters = roster.sorted(voters.iter().copied());
-    let names = |ids: &[MemberId]| Vec::from_iter(ids.iter().map(|id| roster.name(*id)));
-    let shown =
-        |ids: &[MemberId]| listed(&Vec::from_iter(ids.iter().map(|id| roster.display_name(*id))));
-    // The recovery also reads the data dir of its node, which must not have another history.
-    let founder = match nodes.launch {
-        Some(launch) => voters.iter().copied().find(|id| Some(roster.name(*id)) == launch.name),
-        None => gathered.chosen().and_then(|one| one.member).filter(|id| voters.contains(id)),
+/// Counts the voters whose node has no data dir among the inputs. Without a membership from a raft
+/// log, each data dir is assumed to be one voter, and backups alone give 0, because they say
+/// nothing about the nodes.
+fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
+    let voters_with_data_dir = match gathered.quorum() {
+        Some(quorum) if !quorum.conf.voters.is_empty() => {
+            quorum.here.len() + voters_with_other_cluster_id(gathered).len()
+        }
+        _ if gathered.has_only_backups() => return 0,
+        _ => gathered.data_dirs().count(),
     };
-    let has_others = voters.len().max(gathered.conf().voters.len()) > 1;
-    if let Task::Recover { apply, others_stopped, .. } = &mut task {
-        (*apply, *others_stopped) = (true, has_others);
+    gathered.membership().voters.len().saturating_sub(voters_with_data_dir)
+}
+
+struct NewClusterPlan<'p> {
+    nodes: &'p ClusterNodes<'p>,
+    checked: &'p Checked,
+    given: &'p Given,
+    recovery: &'p Recovery,
+    chosen: &'p Facts,
+    old_cluster: OldCluster,
+    members: NewClusterMembers,
+}
+
+impl NewClusterPlan<'_> {
+    /// Returns the step that writes the recovered data, and then those that start a new cluster on
+    /// it. k3s and RKE2 use their own restore. If the node's settings are known, the command prints
+    /// the later steps itself. Where possible, a shorter procedure is attached.
+    fn steps(&self) -> Vec<Step> {
+        let gathered = self.nodes.gathered;
+        let output_name = recovery_output_name(gathered, self.chosen);
+        let bump = self.recovery.bump_revision.max(BUMP);
+        let task = recover_task(gathered, self.given, EarlierBump::AsGiven, &output_name, bump);
+        let command = gathered.command_line(&task);
+        let mut steps = vec![step(self.explain_recovery(bump), &command)];
+
+        if let Some(distribution) = Distribution::of(gathered.facts) {
+            steps.extend(distribution.restore(format!("{output_name}.db").as_ref()));
+            return steps;
+        }
+
+        if self.nodes.settings.is_none() {
+            steps.extend(self.manual_start_steps(&output_name));
+            replace_in_procedure_for_copy(&mut steps, self.procedure_for_copy(&command));
+        }
+        if let Some(short_steps) = self.short_procedure(task, &command) {
+            replace_in_short_procedure(&mut steps, short_steps);
+        }
+        steps
     }
-    let mut steps = Vec::new();
-    if has_others {
-        let why = format!("stop etcd on the nodes hosting {}", shown(&voters));
-        let stop = nodes.step(&why, NodeAction::Stop, &names(&voters));
-        steps.push(stop.after(["power off any etcd node that you cannot reach"]));
-    }
-    let place =
-        founder.map_or("one node".to_owned(), |id| format!("the node hosting {}", shown(&[id])));
-    steps.push(
-        step(
-            format!("start a new cluster on {place} using {state} from these files"),
-            (gathered.command)(&task),
+
+    fn explain_recovery(&self, bump: u64) -> String {
+        let data = self.describe_data();
+        let completeness = self.describe_completeness();
+        let fits_default_quota = self.recovery.fits_quota() && self.recovery.quota_assumed;
+        let quota_note =
+            if fits_default_quota { ". The data fits in etcd's default 2 GiB quota" } else { "" };
+        let follow_up = self.follow_up_hint();
+        format!(
+            "recover {data} for a new cluster. {completeness}. The revision is bumped by {bump} \
+             so that clients relist all keys instead of missing changes{quota_note}{follow_up}"
         )
-        .on_node(),
-    );
-    if voters.len() > 1 {
-        let url = roster.client_urls(founder.as_slice()).concat().into_iter().next();
-        let mut why = "join the other nodes to the new cluster, one at a time. This command moves the old data away".to_owned();
+    }
+
+    fn describe_data(&self) -> String {
+        let keys = if self.checked.salvage.is_some() {
+            key_count_clause(self.recovery)
+        } else {
+            String::new()
+        };
+        format!("the data at revision {}{keys}", self.recovery.revision)
+    }
+
+    fn describe_completeness(&self) -> String {
+        let gathered = self.nodes.gathered;
+        let recovery = self.recovery;
+        if !recovery.left_out.is_empty() {
+            return "The result is missing the data listed in the warnings".to_owned();
+        }
+        if !recovery.is_whole() {
+            return "The result may be missing the data listed in the warnings".to_owned();
+        }
+        let has_unused_files = recovery.ledger.iter().any(|report| report.cause.deserves_note());
+        if has_unused_files {
+            return String::from(
+                "The result contains every write in these files, except those listed in the notes",
+            );
+        }
+
+        if gathered.recovers_all_acknowledged_entries()
+            && self.chosen.verdict() <= Some(Verdict::Recoverable)
+        {
+            let has_several_voters =
+                gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() > 1);
+            return if has_several_voters {
+                format!("No acknowledged write is lost, provided that {FILES_ARE_CURRENT}")
+            } else {
+                "No acknowledged write is lost".to_owned()
+            };
+        }
+
+        let missing_voters = missing_voter_count(gathered);
+        if missing_voters > 0 && self.old_cluster != OldCluster::CanStart {
+            return format!(
+                "The result contains every write in these files, but {} missing and may have \
+                 received more writes. If you have other data dirs, specify them too",
+                counted(missing_voters as u64, "voter is", "voters are")
+            );
+        }
+        "The result contains every write in these files".to_owned()
+    }
+
+    fn follow_up_hint(&self) -> &'static str {
+        if self.nodes.settings.is_none() {
+            ""
+        } else if self.members.voters.len() <= 1 {
+            ". The command prints instructions for installing the data"
+        } else {
+            ". Run this command on each node with the same inputs and the node's own settings. It \
+             prints the next steps"
+        }
+    }
+
+    fn procedure_for_copy(&self, recover_command: &str) -> Vec<Step> {
+        let gathered = self.nodes.gathered;
+        let why_recover = format!(
+            "recover {} for a new cluster. {}",
+            self.describe_data(),
+            self.describe_completeness()
+        );
+        let why_start = format!(
+            "start each member on its node, as shown in the recovery output{}",
+            describe_membership_changes(gathered, self.checked)
+        );
+        vec![
+            step(why_recover, recover_command),
+            step(why_start, "").with_preparations(preparations_for_first_start(gathered)),
+        ]
+    }
+
+    fn short_procedure(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
+        let data = self.describe_data();
+        let completeness = self.describe_completeness();
+
+        let is_single_known_node = self.nodes.settings.is_some() && self.members.voters.len() <= 1;
+        if self.old_cluster == OldCluster::CanStart || is_single_known_node {
+            // This command says itself how to go on.
+            let why = format!(
+                "recover {data} for a new cluster. {completeness}{}",
+                self.follow_up_hint()
+            );
+            return Some(vec![step(why, recover_command)]);
+        }
+        if !self.nodes.can_etcdsnap_control() {
+            return None;
+        }
+
+        let loss_hint =
+            if self.recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
+        Some(self.in_place_recovery_steps(task, &format!("{data}. {completeness}{loss_hint}")))
+    }
+
+    /// Returns the steps in which etcdsnap acts on the nodes itself: stop all members, run the
+    /// recovery `task` on one node to start a new cluster there, and let the others join it.
+    fn in_place_recovery_steps(&self, mut task: Task, data_description: &str) -> Vec<Step> {
+        let gathered = self.nodes.gathered;
+        let roster = &self.members.roster;
+        let voters = roster.sorted_by_name(self.members.voters.iter().copied());
+        let has_several_voters = voters.len().max(gathered.membership().voters.len()) > 1;
+
+        let mut steps = Vec::new();
+        if has_several_voters {
+            let why =
+                format!("stop etcd on the nodes hosting {}", roster.display_name_list(&voters));
+            let stop = self.nodes.action_step(&why, NodeAction::Stop, &roster.names_of(&voters));
+            steps.push(stop.with_preparations(["power off any etcd node that you cannot reach"]));
+        }
+
+        if let Task::Recover { apply, others_stopped, .. } = &mut task {
+            *apply = true;
+            *others_stopped = has_several_voters;
+        }
+        let first_member = self.member_to_bootstrap(&voters);
+        let node = match first_member {
+            Some(id) => format!("the node hosting {}", roster.display_name(id)),
+            None => "one node".to_owned(),
+        };
+        let why =
+            format!("start a new cluster on {node} using {data_description} from these files");
+        steps.push(step(why, gathered.command_line(&task)).on_node());
+
+        if voters.len() > 1 {
+            steps.push(self.join_other_nodes_step(first_member, &voters));
+        }
+        if gathered.has_only_backups() {
+            set_condition(&mut steps, "only if the cluster has lost quorum or its data");
+        }
+        steps
+    }
+
+    /// The recovery also reads the data dir of its node, which must not be on another timeline.
+    fn member_to_bootstrap(&self, voters: &[MemberId]) -> Option<MemberId> {
+        match self.nodes.settings {
+            Some(settings) => voters
+                .iter()
+                .copied()
+                .find(|id| Some(self.members.roster.name(*id)) == settings.name),
+            None => self.nodes.gathered.chosen()?.member.filter(|id| voters.contains(id)),
+        }
+    }
+
+    fn join_other_nodes_step(&self, first_member: Option<MemberId>, voters: &[MemberId]) -> Step {
+        let roster = &self.members.roster;
+        let url = roster.client_urls(first_member.as_slice()).concat().into_iter().next();
+        let mut why =
+            "join the other nodes to the new cluster, one at a time. This command moves the old \
+             data away"
+                .to_owned();
         if url.is_none() {
             why += ". Replace URL with the client URL of the new cluster";
         }
         let rejoin = NodeAction::Rejoin(url.or_else(|| Some("URL".to_owned())));
-        steps.push(nodes.step(&why, rejoin, &names(&voters)));
+        self.nodes.action_step(&why, rejoin, &roster.names_of(voters))
     }
-    if gathered.facts.iter().all(|one| one.is_file) {
-        set_condition(&mut steps, "only if the cluster has lost quorum or its data");
+
+    /// Returns a step with the etcd command line for each voter of the new cluster. Only the first
+    /// lists the preparations and the membership changes.
+    fn manual_start_steps(&self, output_dir: &str) -> Vec<Step> {
+        let gathered = self.nodes.gathered;
+        let NewClusterMembers { roster, voters } = &self.members;
+        let initial_cluster = roster.initial_cluster(voters);
+        let nodes = roster.nodes_of(voters);
+        let all_members: Vec<Member> = roster.known().collect();
+        let mut start_command = Start::new(&nodes, &all_members, &initial_cluster);
+        start_command.db_bytes = self.recovery.db_bytes;
+
+        let mut preparations = preparations_for_first_start(gathered);
+        let mut changes = describe_membership_changes(gathered, self.checked);
+        let mut steps = Vec::new();
+        for node in &nodes {
+            let data_dir = Path::new(output_dir).join(&node.name);
+            let display_name = roster.display_name(node.id);
+            let why = format!(
+                "start {display_name} on its node, with a copy of {} as its data dir. Use the \
+                 node's own unit or manifest, or this command{changes}",
+                data_dir.display()
+            );
+            let arguments = start_command.with_quota(node, &data_dir, None, self.given.quota_bytes);
+            steps.push(
+                step(why, shell::line(arguments))
+                    .with_preparations(std::mem::take(&mut preparations)),
+            );
+            changes.clear();
+        }
+        steps
     }
-    steps
 }
 
-/// Adds a step with the etcd command line for each voter of the new cluster, whose recovered data dirs are in `output_dir`.
-/// Only the first step lists the preparations and the membership changes.
-fn add_manual_start_steps(
-    gathered: &Gathered<'_>,
-    (checked, recovery, given): (&Checked, &Recovery, &Given),
-    output_dir: &str,
-    steps: &mut Vec<Step>,
-) {
-    let (roster, voters) = Roster::of_new_cluster(gathered, checked);
-    let initial_cluster = roster.initial_cluster(&voters);
-    let nodes: Vec<Node> =
-        voters.iter().filter_map(|id| roster.member(*id)).map(|one| roster.node(one)).collect();
-    let all_members: Vec<Member> = roster.known().collect();
-    let mut start = Start::new(&nodes, &all_members, &initial_cluster);
-    start.db_bytes = recovery.db_bytes;
-    let mut preparations = before_first_start(gathered);
-    let mut changes = membership_changes(gathered, checked);
-    for node in &nodes {
-        let (data_dir, shown) =
-            (Path::new(output_dir).join(&node.name), roster.display_name(node.id));
-        let why = format!(
-            "start {shown} on its node, with a copy of {} as its data dir. Use the node's own unit or manifest, or this command{changes}",
-            data_dir.display()
-        );
-        let command = shell::line(start.with_quota(node, &data_dir, None, given.quota_bytes));
-        steps.push(step(why, command).after(std::mem::take(&mut preparations)));
-        changes.clear();
-    }
-}
-
-/// What the user must do before the first member of a new cluster starts.
-fn before_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
+fn preparations_for_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
     let mut actions = vec![
         "stop etcd on every node of the old cluster",
         "move the old data dir away on every node",
     ];
-    if gathered.facts.iter().any(|one| one.given_wal_dir.is_some()) {
+    if gathered.has_separate_wal_dir() {
         actions.push("move the old WAL dir away too, or etcd will apply the old WAL again");
     }
     // A recovered data dir contains its own WAL, so the user may also have to remove --wal-dir.
-    actions.extend(unset_wal_dir(gathered));
+    actions.extend(unset_wal_dir_instruction(gathered));
     actions
 }
 
-/// Returns sentences to append to a step, one for each way in which the new cluster's members differ from the old ones. The
-/// text is empty if they are the same.
-fn membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
+/// Returns sentences to append to a step, one for each way in which the new cluster's members
+/// differ from the old ones. The text is empty if they are the same.
+fn describe_membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
     let mut sentences = String::new();
     let old_membership = Roster::new(gathered).stored(gathered, checked);
     let new_membership = old_membership.decided();
@@ -472,79 +480,4 @@ fn membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
         sentences += &format!(". In the new cluster, {change}");
     }
     sentences
-}
-
-/// Adds the step that exports the v2 API keys of the `chosen` input to a JSON file, if it has any.
-fn add_v2_export_step(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
-    if chosen.has(Code::V2Data) {
-        let output = format!("{}-v2.json", base(gathered, chosen)).into();
-        let export = Task::ExportV2 {
-            input: chosen.path.clone(),
-            wal_dir: chosen.given_wal_dir.clone(),
-            output,
-        };
-        let why = "export the v2 API keys to a file before you remove the old data dir. These keys are not copied to a new cluster";
-        steps.push(step(why, (gathered.command)(&export)));
-    }
-}
-
-/// Adds the steps for a member whose db and WAL contain different data: save a snapshot by each recovery method, and then
-/// diagnose each snapshot. The user must decide which is correct.
-fn add_save_db_and_wal_steps(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
-    let base = base(gathered, chosen);
-    let mut outputs = Vec::new();
-    for (number, way) in (1..).zip(chosen.ways()) {
-        // A save with the log would refuse this db, because the two differ.
-        let way = if *way == Way::Plain { &Way::NoWal } else { way };
-        let output = PathBuf::from(format!("{base}-{number}.db"));
-        // `lacks_dependent` warns of writes whose outcome depends on the restored keys, which the WAL does not have.
-        let why = match (way, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
-            (Way::FromWal, Some(log)) => format!(
-                "save the post-restore writes, which exist only in the WAL{}",
-                log.lacks_dependent()
-            ),
-            (way, _) => format!("save {}", describe_saved_data(way)),
-        };
-        let (input, wal_dir) = (chosen.path.clone(), chosen.given_wal_dir.clone());
-        let save =
-            Task::Save { input, is_file: false, wal_dir, way: way.clone(), output: output.clone() };
-        steps.push(step(why, (gathered.command)(&save)));
-        outputs.push(output);
-    }
-    for output in outputs {
-        let why = format!(
-            "check {} if it contains the correct data. This command prints recovery instructions",
-            output.display()
-        );
-        steps.push(step(
-            why,
-            (gathered.command)(&Task::Doctor { paths: vec![output], wal_dirs: Vec::new() }),
-        ));
-    }
-}
-
-/// Describes the data that the recovery method `way` yields, as the object of "save" in a step.
-fn describe_saved_data(way: &Way) -> &'static str {
-    match way {
-        Way::Plain | Way::Received(_) => "the data of the db",
-        Way::NoWal => "the data in the db alone",
-        Way::FromWal => "the data of the WAL alone",
-        Way::LogOf { .. } => "the result of applying the WAL to the db",
-        Way::To(_) => "the data up to the last intact WAL entry",
-    }
-}
-
-/// Returns the base name for the outputs of a recovery from `chosen`, as `recovered-REVISION-HASH`. The hash covers the
-/// cluster id, the last WAL entry and the revision, so the name is stable for the same data and differs from that of other
-/// recoveries.
-pub(super) fn base(gathered: &Gathered<'_>, chosen: &Facts) -> String {
-    let mut hasher = SipHasher13::new();
-    let cluster = chosen.cluster.or(gathered.facts.iter().find_map(|one| one.cluster));
-    hasher.write_u64(cluster.map_or(0, |id| id.0));
-    let log = chosen.log.as_ref();
-    hasher.write_u64(log.map_or(0, |log| log.last().index));
-    hasher.write_u64(log.and_then(|log| log.marks.last()).map_or(0, |mark| mark.digest));
-    let revision = chosen.state.as_ref().map_or(0, |state| state.revision);
-    hasher.write_i64(revision);
-    format!("recovered-{revision}-{:06x}", hasher.finish() & 0xff_ffff)
 }

@@ -1,51 +1,81 @@
 //! The steps that make a started cluster accept writes again after it ran out of space.
 
 use super::{
-    etcdctl::{Etcdctl, with_retries},
-    node_commands::Nodes,
-    step::Step,
-    words::step,
+    context::{Gathered, is_startable},
+    corrupt_alarm_steps::is_corrupt_alarm_active,
+    etcdctl::{EtcdctlCommands, with_retries},
+    node_commands::ClusterNodes,
+    step::{Step, step},
 };
+use crate::recovery::diagnose::cluster::choice::final_checks::Checked;
 
 /// A compaction and a defragmentation of a full db take longer than etcdctl usually waits.
 const LONG_TIMEOUT_FLAG: &str = "--command-timeout=10m";
 
-/// Adds the steps that compact, defragment and disarm the NOSPACE alarm, if that is active in the data chosen for recovery.
-/// `urls` has the client URLs of each voter that is running by then.
-pub(super) fn free_space(nodes: &Nodes<'_>, urls: &[Vec<String>], steps: &mut Vec<Step>) {
+/// Adds the steps that compact, defragment and disarm the NOSPACE alarm, if that is active in the
+/// data chosen for recovery. `urls` has the client URLs of each voter that is running by then.
+pub(super) fn add_clear_nospace_steps(
+    nodes: &ClusterNodes<'_>,
+    urls: &[Vec<String>],
+    steps: &mut Vec<Step>,
+) {
     let gathered = nodes.gathered;
-    let state = gathered.chosen().and_then(|chosen| chosen.state.as_ref());
+    let state = gathered.chosen_state();
     let Some(state) = state.filter(|state| state.nospace) else { return };
+
     // Each member must be defragmented once.
     let urls: Vec<String> = urls.iter().filter_map(|urls| urls.first().cloned()).collect();
-    let all = Etcdctl::new(nodes, &urls);
-    let once = if gathered.facts.iter().all(|one| one.running || one.is_file) {
+    let all_members = EtcdctlCommands::new(nodes, &urls);
+    let timing = if gathered.facts.iter().all(|input| input.running || input.is_file) {
         ""
     } else {
         " once the members are running"
     };
-    let mut reason = format!(
-        "{once}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm the alarm{}",
-        all.password_hint()
+    let mut introduction = format!(
+        "{timing}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm \
+         the alarm{}",
+        all_members.password_hint()
     );
+
     // A server refuses to compact the same revision twice.
     if state.compact_revision < state.revision {
-        let one = Etcdctl::new(nodes, urls.get(..1).unwrap_or_default());
-        let status = one.line(&["endpoint", "status", "--write-out=json"]);
-        let revision = format!("{status} | grep -o '\"revision\":[0-9]*' | grep -o '[0-9]*$'");
-        let compact = one.line(&[LONG_TIMEOUT_FLAG, "compact", "--physical"]);
+        let first_member = EtcdctlCommands::new(nodes, urls.get(..1).unwrap_or_default());
+        let status = first_member.line(&["endpoint", "status", "--write-out=json"]);
+        let print_revision =
+            format!("{status} | grep -o '\"revision\":[0-9]*' | grep -o '[0-9]*$'");
+        let compact = first_member.line(&[LONG_TIMEOUT_FLAG, "compact", "--physical"]);
         steps.push(step(
-            format!("compact the history up to the current revision{reason}"),
-            with_retries(&format!("{compact} $({revision})")),
+            format!("compact the history up to the current revision{introduction}"),
+            with_retries(&format!("{compact} $({print_revision})")),
         ));
-        reason.clear();
+        introduction.clear();
     }
     steps.push(step(
-        format!("defragment each member to free the space{reason}. A member does not answer requests during defragmentation"),
-        with_retries(&all.line(&[LONG_TIMEOUT_FLAG, "defrag"])),
+        format!(
+            "defragment each member to free the space{introduction}. A member does not answer \
+             requests during defragmentation"
+        ),
+        with_retries(&all_members.line(&[LONG_TIMEOUT_FLAG, "defrag"])),
     ));
     steps.push(step(
-        "disarm the alarm. If the alarm recurs, the data itself is too large and members need a larger --quota-backend-bytes",
-        with_retries(&all.line(&["alarm", "disarm"])),
+        "disarm the alarm. If the alarm recurs, the data itself is too large and members need a \
+         larger --quota-backend-bytes",
+        with_retries(&all_members.line(&["alarm", "disarm"])),
     ));
+}
+
+/// Returns whether the steps that clear a NOSPACE alarm (compact, defragment, disarm) belong before
+/// the recovery steps. It does not test whether that alarm is active.
+///
+/// Those steps need a running member. They must wait if members have diverged, since compaction
+/// discards the revisions to compare, or if a CORRUPT alarm is active, since etcd then refuses to
+/// compact. They also wait if a later step starts stopped members, because each of those must be
+/// defragmented too.
+pub(super) fn should_clear_nospace_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
+    let will_start_members = gathered.has_intact_quorum()
+        && gathered.facts.iter().any(|input| is_startable(input) && !input.running);
+    gathered.has_running_member()
+        && checked.divergence.is_none()
+        && !is_corrupt_alarm_active(gathered)
+        && !will_start_members
 }

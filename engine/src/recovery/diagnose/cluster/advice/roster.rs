@@ -2,91 +2,70 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::context::Gathered;
+use super::context::{Gathered, member_ids};
 use crate::{
-    base::collections::{CollectTree, SharedSort, set_of},
-    base::ids::MemberId,
+    base::{
+        collections::{CollectTree, SharedSort, set_of},
+        finding::joined_with_and,
+        ids::MemberId,
+    },
     keyspace::schema::members::Member,
-    recovery::diagnose::cluster::choice::final_checks::Checked,
-    recovery::start_command::Node,
-    recovery::voters::{Stored, by_peer_url, distinct, is_usable, unnamed},
+    recovery::{
+        diagnose::cluster::{choice::final_checks::Checked, comparison::facts::LogFacts},
+        start_command::Node,
+        voters::{Stored, by_peer_url, distinct, is_usable, unnamed},
+    },
 };
 
-/// Maximum length of a URL that is printed, in bytes. A host name has at most 253 bytes, the path of a socket 107.
-const LONGEST_URL: usize = 1024;
+/// Maximum length of a URL that is printed, in bytes. A host name has at most 253 bytes, the path
+/// of a socket 107.
+const MAX_URL_BYTES: usize = 1024;
 /// Maximum length of a word on a Linux command line, in bytes.
-const LONGEST_WORD: usize = (128 << 10) - 1;
-/// Maximum number of members for which commands are printed. etcd's documentation recommends at most 7.
-const MOST_MEMBERS: usize = 64;
+const MAX_ARGUMENT_BYTES: usize = (128 << 10) - 1;
+/// Maximum number of members for which commands are printed. etcd's documentation recommends at
+/// most 7.
+const MAX_MEMBERS: usize = 64;
 
 /// Names and URLs of all members, from any path that contains them.
 pub(crate) struct Roster {
     members: BTreeMap<MemberId, Member>,
-    /// A different name for each member. etcd lets several members have the same name, but `--initial-cluster` would make
-    /// them one member with several URLs.
+    /// A different name for each member. etcd lets several members have the same name, but
+    /// `--initial-cluster` would make them one member with several URLs.
     names: BTreeMap<MemberId, String>,
     /// Names that several members have.
-    shared: BTreeSet<String>,
+    duplicate_names: BTreeSet<String>,
+}
+
+/// The members of a recovered cluster.
+pub(crate) struct NewClusterMembers {
+    pub roster: Roster,
+    pub voters: Vec<MemberId>,
 }
 
 impl Roster {
     /// Collects the names and URLs of all members that the inputs' dbs list.
     pub(crate) fn new(gathered: &Gathered<'_>) -> Self {
-        Self::with(gathered, &[])
+        Self::with_wal_members(gathered, &[])
     }
 
-    /// Collects the names and URLs of all members for use in command lines. The chosen input takes precedence, other inputs
-    /// fill in what it lacks, and `logged` adds members that only a WAL names. Names and URLs that cannot be used in a
-    /// command are dropped.
-    pub(super) fn with(gathered: &Gathered<'_>, logged: &[Member]) -> Self {
-        let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
-        let chosen = gathered.chosen().into_iter();
-        for state in chosen.chain(gathered.facts).filter_map(|one| one.state.as_ref()) {
-            for member in &state.members {
-                let merged_member = members.entry(member.id).or_insert_with(|| member.clone());
-                // A db only contains a member's name and client URLs after the member has started.
-                if merged_member.name.is_empty() {
-                    merged_member.name.clone_from(&member.name);
-                }
-                if merged_member.client_urls.is_empty() {
-                    merged_member.client_urls.clone_from(&member.client_urls);
-                }
-                if merged_member.peer_urls.is_empty() {
-                    merged_member.peer_urls.clone_from(&member.peer_urls);
-                }
-            }
-        }
-        for member in logged {
+    /// Collects the names and URLs of all members for use in command lines. The chosen input takes
+    /// precedence, other inputs fill in what it lacks, and `wal_members` adds members that only a
+    /// WAL names. Names and URLs that cannot be used in a command are dropped.
+    pub(super) fn with_wal_members(gathered: &Gathered<'_>, wal_members: &[Member]) -> Self {
+        let mut members = merge_members_of_dbs(gathered);
+        for member in wal_members {
             members.entry(member.id).or_insert_with(|| member.clone());
         }
-        for member in members.values_mut() {
-            if !is_usable(&member.name) {
-                member.name.clear();
-            }
-            member.peer_urls.retain(|url| url.len() <= LONGEST_URL);
-            member.client_urls.retain(|url| url.len() <= LONGEST_URL);
-        }
-        // Each member's command line contains all members. Limit the total length, because a command that is too long
-        // cannot be run and would only use memory.
-        let initial_cluster_length =
-            |member: &Member| joined_length(&member.peer_urls, member.name.len() + 1);
-        let has_too_many_members = members.len() > MOST_MEMBERS;
-        let has_room = !has_too_many_members
-            && members.values().map(initial_cluster_length).sum::<usize>() <= LONGEST_WORD;
-        for member in members.values_mut() {
-            if !has_room {
-                member.peer_urls.clear();
-            }
-            if joined_length(&member.client_urls, 0) > LONGEST_WORD {
-                member.client_urls.clear();
-            }
-        }
-        let (names, shared) = distinct(&without_replaced(gathered, &members));
-        Self { members, names, shared }
+
+        members.values_mut().for_each(drop_unusable_name_and_urls);
+        drop_urls_exceeding_argument_limit(&mut members);
+
+        let (names, duplicate_names) = distinct(&without_replaced_members(gathered, &members));
+        Self { members, names, duplicate_names }
     }
 
-    /// Returns the member `id`, or `None` if it is unknown or has no peer URL, without which no command can add or start
-    /// it.
+    /// Returns the member `id`, or `None` if it is unknown or has no peer URL, without which no
+    /// command can add or start it.
     pub(super) fn member(&self, id: MemberId) -> Option<&Member> {
         self.members.get(&id).filter(|member| !member.peer_urls.is_empty())
     }
@@ -102,22 +81,35 @@ impl Roster {
         Node { id: member.id, name: self.name(member.id), peer_urls: member.peer_urls.clone() }
     }
 
-    /// All members, with their names in the new cluster.
-    pub(crate) fn known(&self) -> impl Iterator<Item = Member> {
-        self.members.values().map(|one| Member { name: self.name(one.id), ..one.clone() })
+    pub(super) fn nodes_of(&self, ids: &[MemberId]) -> Vec<Node> {
+        ids.iter().filter_map(|id| self.member(*id)).map(|member| self.node(member)).collect()
     }
 
-    /// Returns the unique name of the member `id` for `--name` and `--initial-cluster`. If it has none, one is derived from
-    /// the id.
+    pub(super) fn names_of(&self, ids: &[MemberId]) -> Vec<String> {
+        ids.iter().map(|id| self.name(*id)).collect()
+    }
+
+    pub(super) fn display_name_list(&self, ids: &[MemberId]) -> String {
+        joined_with_and(&Vec::from_iter(ids.iter().map(|id| self.display_name(*id))))
+    }
+
+    /// All members, with their names in the new cluster.
+    pub(crate) fn known(&self) -> impl Iterator<Item = Member> {
+        self.members.values().map(|member| Member { name: self.name(member.id), ..member.clone() })
+    }
+
+    /// Returns the unique name of the member `id` for `--name` and `--initial-cluster`. If it has
+    /// none, one is derived from the id.
     pub(crate) fn name(&self, id: MemberId) -> String {
         self.names.get(&id).cloned().unwrap_or_else(|| unnamed(id))
     }
 
-    /// Returns how messages refer to the member `id`: by its name, with a peer URL added if several members share that
-    /// name. A member without a name is identified by its peer URL, and an unknown one by its id.
+    /// Returns how messages refer to the member `id`: by its name, with a peer URL added if several
+    /// members share that name. A member without a name is identified by its peer URL, and an
+    /// unknown one by its id.
     pub(super) fn display_name(&self, id: MemberId) -> String {
         match self.members.get(&id) {
-            Some(member) if self.shared.contains(&member.name) => {
+            Some(member) if self.duplicate_names.contains(&member.name) => {
                 format!("{} ({})", member.name, member.peer_urls.first().unwrap_or(&id.to_string()))
             }
             Some(member) if !member.name.is_empty() => member.name.clone(),
@@ -126,62 +118,67 @@ impl Roster {
         }
     }
 
-    /// Collects the evidence from which the members of a new cluster are decided: the old members, which of them vote,
-    /// which are known to have run (`heard`), and which were added within a WAL, so that it would show their start
-    /// (`watched`). The raft log determines the voters, unless the data was completely reassembled from damaged copies.
+    /// Collects the evidence from which the members of a new cluster are decided: the old members,
+    /// which of them vote, and which are known to have run.
     pub(crate) fn stored(&self, gathered: &Gathered<'_>, checked: &Checked) -> Stored {
-        // Each damaged log shows the voters only up to its first hole.
-        let is_joined =
-            checked.recovery.as_ref().is_some_and(|it| it.is_joined() && it.holes.is_empty());
-        let conf =
-            gathered.survey.quorum.as_ref().filter(|_| !is_joined).map(|quorum| &quorum.conf);
-        let raft_voters = conf.iter().flat_map(|conf| &conf.voters).map(|id| MemberId(*id));
-        let raft_voters = self.sorted(raft_voters.filter(|id| self.member(*id).is_some()));
-        let state = gathered.chosen().and_then(|one| one.state.as_ref());
-        let db_members = state.iter().flat_map(|state| &state.members).map(|member| member.id);
-        let ids =
-            raft_voters.iter().copied().chain(db_members.filter(|id| !raft_voters.contains(id)));
+        let raft_voters = self.voters_in_raft_log(gathered, checked);
+        let db_members = gathered
+            .chosen_state()
+            .into_iter()
+            .flat_map(|state| &state.members)
+            .map(|member| member.id);
+        let only_in_db = db_members.filter(|id| !raft_voters.contains(id));
+        let ids = raft_voters.iter().copied().chain(only_in_db);
         let members = ids.filter_map(|id| self.member(id).cloned()).collect();
-        let mut stored = Stored::of_db(members, &checked.meta);
+
+        let mut evidence = Stored::of_db(members, &checked.meta);
         if !raft_voters.is_empty() {
-            stored.voters = Some(raft_voters.iter().map(|id| id.0).collect());
+            evidence.voters = Some(raft_voters.iter().map(|id| id.0).collect());
         }
-        stored.heard.extend(gathered.facts.iter().filter_map(|one| one.member));
-        for log in gathered.facts.iter().filter_map(|one| one.log.as_ref()) {
-            let proposed = |id: &&MemberId| log.proposers.contains_key(&(id.0 as u16));
-            stored.heard.extend(raft_voters.iter().filter(proposed));
-            let Some(before) = log.change.as_ref().map(|change| &change.before) else { continue };
-            let is_added = |id: &&u64| !before.voters.contains(id) && !before.learners.contains(id);
-            stored.watched.extend(log.conf.voters.iter().filter(is_added).map(|id| MemberId(*id)));
+        evidence.heard.extend(gathered.facts.iter().filter_map(|input| input.member));
+        for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
+            add_evidence_from_wal(&mut evidence, wal, &raft_voters);
         }
-        stored
+        evidence
     }
 
-    /// Decides which members a recovered cluster has. Returns the names and URLs to use in its commands, and the ids of
-    /// those members.
-    pub(crate) fn of_new_cluster(
-        gathered: &Gathered<'_>,
-        checked: &Checked,
-    ) -> (Self, Vec<MemberId>) {
+    fn voters_in_raft_log(&self, gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberId> {
+        let Some(quorum) = gathered.quorum() else { return Vec::new() };
+        // Each damaged log shows the voters only up to its first hole.
+        let is_reassembled_from_damaged_copies = checked
+            .recovery
+            .as_ref()
+            .is_some_and(|recovery| recovery.is_joined() && recovery.holes.is_empty());
+        if is_reassembled_from_damaged_copies {
+            return Vec::new();
+        }
+
+        self.sorted_by_name(member_ids(&quorum.conf.voters).filter(|id| self.member(*id).is_some()))
+    }
+
+    /// Decides which members a recovered cluster has. Returns the names and URLs to use in its
+    /// commands, and the ids of those members.
+    pub(crate) fn of_new_cluster(gathered: &Gathered<'_>, checked: &Checked) -> NewClusterMembers {
         let mut roster = Self::new(gathered);
-        let decided = roster.stored(gathered, checked).decided();
-        let ids: Vec<MemberId> = decided.members.iter().map(|member| member.id).collect();
+        let new_membership = roster.stored(gathered, checked).decided();
+        let voters: Vec<MemberId> = new_membership.members.iter().map(|member| member.id).collect();
+
         // A former member must not take the name of its successor.
-        let is_taken = |name: &str| decided.members.iter().any(|member| member.name == name);
-        roster.members.retain(|id, member| ids.contains(id) || !is_taken(&member.name));
-        (roster.names, roster.shared) = distinct(&roster.members);
-        (roster, ids)
+        let is_name_taken =
+            |name: &str| new_membership.members.iter().any(|member| member.name == name);
+        roster.members.retain(|id, member| voters.contains(id) || !is_name_taken(&member.name));
+        (roster.names, roster.duplicate_names) = distinct(&roster.members);
+        NewClusterMembers { roster, voters }
     }
 
-    /// Sorts ids by the displayed name.
-    pub(super) fn sorted(&self, ids: impl IntoIterator<Item = MemberId>) -> Vec<MemberId> {
+    pub(super) fn sorted_by_name(&self, ids: impl IntoIterator<Item = MemberId>) -> Vec<MemberId> {
         let mut ids: Vec<MemberId> = ids.into_iter().collect();
         ids.shared_sort_by_key(|id| (self.display_name(*id), *id));
         ids
     }
 
-    /// Returns the value of `--initial-cluster` for the members `ids`. Members without a known peer URL are skipped. If
-    /// none remains, returns etcd's default.
+    /// Returns the value of `--initial-cluster` for the members `ids`. Members without a known peer
+    /// URL are skipped. If none remains, returns etcd's default.
     pub(super) fn initial_cluster(&self, ids: &[MemberId]) -> String {
         let mut pairs: Vec<String> = Vec::new();
         for id in ids {
@@ -193,23 +190,86 @@ impl Roster {
     }
 }
 
-/// Returns `members` without the former members whose name a current member has. An old backup still lists them, and they
-/// would make the name of their successor look ambiguous.
-fn without_replaced(
+fn merge_members_of_dbs(gathered: &Gathered<'_>) -> BTreeMap<MemberId, Member> {
+    let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
+    let chosen = gathered.chosen().into_iter();
+    for state in chosen.chain(gathered.facts).filter_map(|input| input.state.as_ref()) {
+        for member in &state.members {
+            let merged_member = members.entry(member.id).or_insert_with(|| member.clone());
+            // A db only contains a member's name and client URLs after the member has started.
+            if merged_member.name.is_empty() {
+                merged_member.name.clone_from(&member.name);
+            }
+            if merged_member.client_urls.is_empty() {
+                merged_member.client_urls.clone_from(&member.client_urls);
+            }
+            if merged_member.peer_urls.is_empty() {
+                merged_member.peer_urls.clone_from(&member.peer_urls);
+            }
+        }
+    }
+    members
+}
+
+fn drop_unusable_name_and_urls(member: &mut Member) {
+    if !is_usable(&member.name) {
+        member.name.clear();
+    }
+    member.peer_urls.retain(|url| url.len() <= MAX_URL_BYTES);
+    member.client_urls.retain(|url| url.len() <= MAX_URL_BYTES);
+}
+
+/// Each member's command line contains all members. A command that is too long cannot be run and
+/// would only use memory.
+fn drop_urls_exceeding_argument_limit(members: &mut BTreeMap<MemberId, Member>) {
+    let initial_cluster_length =
+        |member: &Member| joined_length(&member.peer_urls, member.name.len() + 1);
+    let has_too_many_members = members.len() > MAX_MEMBERS;
+    let does_initial_cluster_fit = !has_too_many_members
+        && members.values().map(initial_cluster_length).sum::<usize>() <= MAX_ARGUMENT_BYTES;
+    for member in members.values_mut() {
+        if !does_initial_cluster_fit {
+            member.peer_urls.clear();
+        }
+        if joined_length(&member.client_urls, 0) > MAX_ARGUMENT_BYTES {
+            member.client_urls.clear();
+        }
+    }
+}
+
+/// Adds the voters that `wal` shows to have run, and those that it shows being added, so that it
+/// would also show their start.
+fn add_evidence_from_wal(evidence: &mut Stored, wal: &LogFacts, voters: &[MemberId]) {
+    let has_proposed_entry = |id: &&MemberId| wal.proposers.contains_key(&(id.0 as u16));
+    evidence.heard.extend(voters.iter().filter(has_proposed_entry));
+
+    let Some(last_change) = &wal.change else { return };
+    let old_membership = &last_change.before;
+    let is_newly_added = |id: &MemberId| {
+        !old_membership.voters.contains(&id.0) && !old_membership.learners.contains(&id.0)
+    };
+    evidence.watched.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
+}
+
+/// Returns `members` without the former members whose name a current member has. An old backup
+/// still lists them, and they would make the name of their successor look ambiguous.
+fn without_replaced_members(
     gathered: &Gathered<'_>,
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {
-    let conf = gathered.conf();
-    let current_ids = set_of(conf.voters.iter().chain(&conf.learners).map(|id| MemberId(*id)));
+    let membership = gathered.membership();
+    let current_ids =
+        set_of(membership.voters.iter().chain(&membership.learners).map(|id| MemberId(*id)));
     let current_names = set_of(current_ids.iter().filter_map(|id| Some(&members.get(id)?.name)));
+
     let kept = members
         .values()
         .filter(|member| current_ids.contains(&member.id) || !current_names.contains(&member.name));
     kept.map(|member| (member.id, member.clone())).collect_map()
 }
 
-/// Returns the length in bytes of `urls` as one argument, in which each has a prefix of `prefix_length` bytes and a
-/// trailing comma.
+/// Returns the length in bytes of `urls` as one argument, in which each has a prefix of
+/// `prefix_length` bytes and a trailing comma.
 fn joined_length(urls: &[String], prefix_length: usize) -> usize {
     urls.iter().map(|url| url.len() + prefix_length + 1).sum()
 }

@@ -1,127 +1,171 @@
-//! Words what lies beside an input's own files: from the ledger if there is one, and otherwise from the inventory.
+//! Words what lies beside an input's own files: from the ledger if there is one, and otherwise from
+//! the inventory.
 
 use std::path::Path;
 
+use super::context::is_startable;
 use crate::{
-    base::finding::{self, Code, Finding, Place, Severity},
-    base::progress::Interrupted,
-    base::shell,
-    input::member::{Opened, Stray, StrayKind},
-    recovery::diagnose::cluster::{
-        choice::best_state::Recovery,
-        comparison::{facts::Facts, inputs::Inputs},
+    base::{
+        finding::{self, Code, Finding, Place, Severity},
+        progress::Interrupted,
+        shell,
     },
-    recovery::diagnose::leftovers,
-    recovery::ledger::{LedgerLine, LedgerStatus, Origin},
+    input::member::{Opened, Stray, StrayKind},
+    recovery::{
+        diagnose::{
+            cluster::{
+                choice::best_state::Recovery,
+                comparison::{facts::Facts, inputs::Inputs},
+            },
+            leftovers,
+        },
+        input_index::InputIndex,
+        ledger::{LedgerLine, LedgerStatus, Origin},
+    },
 };
 
-/// Returns a copy of the `facts` of the input at `input_index`, with findings about leftover files that etcd does not read.
-/// With a `recovery`, its report on each file (`ledger`) overrides earlier warnings, and harmless files get a note. Files
-/// with missing writes are reported in `loss_findings`. Without a `recovery`, the files are only described.
+/// Returns a copy of the `facts` of the input at `input_index`, with findings about leftover files
+/// that etcd does not read. With a `recovery`, its report on each file (`ledger`) overrides earlier
+/// warnings, and harmless files get a note. Files with missing writes are reported in
+/// `loss_findings`. Without a `recovery`, the files are only described.
 pub(crate) fn with_notes(
     inputs: &Inputs<'_>,
-    (input_index, facts): (usize, &Facts),
+    input_index: InputIndex,
+    facts: &Facts,
     recovery: Option<&Recovery>,
 ) -> Result<Facts, Interrupted> {
     let mut facts = facts.clone();
-    let (Some(opened), Ok(judged)) = (inputs.opened(input_index), &mut facts.judged) else {
-        return Ok(facts);
-    };
-    match recovery {
-        None => {
-            judged.findings.extend(leftovers::unjudged(opened, &facts.strays, inputs.progress)?)
+    let can_start = is_startable(&facts);
+    let Some(opened) = inputs.opened(input_index) else { return Ok(facts) };
+    let Ok(diagnosis) = &mut facts.judged else { return Ok(facts) };
+    let findings = &mut diagnosis.findings;
+    let needed_files = &mut facts.strays;
+
+    if let Some(recovery) = recovery {
+        let reports = Vec::from_iter(
+            recovery.ledger.iter().filter(|report| report.place == input_index.as_usize()),
+        );
+        revise_backup_warnings(findings, recovery, &reports);
+        for file in needed_files.extract_if(.., |file| has_no_missing_writes(file, recovery)) {
+            let (_, obsolete_warning) = leftovers::needed(opened, &file);
+            findings.retain(|finding| *finding != obsolete_warning);
         }
-        Some(recovery) => {
-            let lines =
-                Vec::from_iter(recovery.ledger.iter().filter(|line| line.place == input_index));
-            if lines.iter().any(|line| line.is_open() && line.origin == Origin::Unapplied) {
-                judged.findings.retain(|it| !reports_unapplied_part(it));
-            }
-            // These warnings come from revisions and keys alone. The ledger has the last word.
-            if recovery.is_whole() {
-                let histories =
-                    judged.findings.iter_mut().filter(|it| it.code == Code::ArchiveHistory);
-                histories.for_each(|it| it.severity = Severity::Note);
-            }
-            let is_settled = |stray: &mut Stray| {
-                let stray_reports =
-                    recovery.ledger.iter().filter(|line| Path::new(&line.path) == stray.path);
-                stray_reports.map(LedgerLine::is_open).max() == Some(false)
-                    && !matches!(stray.kind, StrayKind::Log { .. })
-            };
-            for stray in facts.strays.extract_if(.., is_settled) {
-                let warning = leftovers::needed(opened, &stray).1;
-                judged.findings.retain(|it| *it != warning);
-            }
-            // Until all is well, any file may turn out to be needed.
-            let may_remove =
-                recovery.is_whole() && facts.starts.is_some() && facts.strays.is_empty();
-            for file_reports in lines.chunk_by(|one, next| one.path == next.path) {
-                let is_reported_elsewhere = |line: &&LedgerLine| {
-                    line.is_open()
-                        || line.cause.deserves_note()
-                        || facts.strays.iter().any(|it| it.path == Path::new(&line.path))
-                };
-                if let Some(line) =
-                    file_reports.first().filter(|_| !file_reports.iter().any(is_reported_elsewhere))
-                {
-                    judged.findings.extend(leftover_file_note(
-                        opened,
-                        line,
-                        may_remove && is_needless(line, &lines),
-                    ));
-                }
-            }
-        }
+
+        // Until all is well, any file may turn out to be needed.
+        let may_suggest_removal = recovery.is_whole() && can_start && needed_files.is_empty();
+        findings.extend(harmless_file_notes(opened, &reports, needed_files, may_suggest_removal));
+    } else {
+        findings.extend(leftovers::unjudged(opened, needed_files, inputs.progress)?);
     }
-    finding::sort(&mut judged.findings);
+
+    finding::sort(findings);
     Ok(facts)
 }
 
-/// Returns whether `finding` says that part of an archive or of a chain of incremental backups was not applied. The caller
-/// drops such findings when the recovery reports the missing writes itself.
+fn revise_backup_warnings(
+    findings: &mut Vec<Finding>,
+    recovery: &Recovery,
+    reports: &[&LedgerLine],
+) {
+    let recovery_reports_unapplied_part =
+        reports.iter().any(|report| report.is_open() && report.origin == Origin::Unapplied);
+    if recovery_reports_unapplied_part {
+        findings.retain(|finding| !reports_unapplied_part(finding));
+    }
+
+    // These warnings come from revisions and keys alone. The ledger has the last word.
+    if recovery.is_whole() {
+        for finding in findings.iter_mut().filter(|finding| finding.code == Code::ArchiveHistory) {
+            finding.severity = Severity::Note;
+        }
+    }
+}
+
+fn has_no_missing_writes(unused_file: &Stray, recovery: &Recovery) -> bool {
+    let reports =
+        || recovery.ledger.iter().filter(|report| Path::new(&report.path) == unused_file.path);
+    let was_compared = reports().next().is_some();
+    let is_wal_segment = matches!(unused_file.kind, StrayKind::Log { .. });
+    was_compared && !is_wal_segment && !reports().any(LedgerLine::is_open)
+}
+
+fn harmless_file_notes(
+    opened: &Opened,
+    reports: &[&LedgerLine],
+    needed_files: &[Stray],
+    may_suggest_removal: bool,
+) -> Vec<Finding> {
+    let is_reported_elsewhere = |report: &&LedgerLine| {
+        report.is_open()
+            || report.cause.deserves_note()
+            || needed_files.iter().any(|file| file.path == Path::new(&report.path))
+    };
+
+    let mut notes = Vec::new();
+    for reports_of_file in reports.chunk_by(|report, next| report.path == next.path) {
+        if let Some(report) = reports_of_file.first()
+            && !reports_of_file.iter().any(is_reported_elsewhere)
+        {
+            let is_removable = may_suggest_removal && can_delete_without_loss(report, reports);
+            notes.extend(leftover_file_note(opened, report, is_removable));
+        }
+    }
+    notes
+}
+
+/// Returns whether `finding` says that part of an archive or of a chain of incremental backups was
+/// not applied. The caller drops such findings when the recovery reports the missing writes itself.
 fn reports_unapplied_part(finding: &Finding) -> bool {
     matches!(finding.code, Code::ArchiveHistory | Code::DeltasLeftOut | Code::PartLeftOut)
 }
 
-/// Returns whether the file or directory that `line` reports on can be deleted without loss. Every report in `all` at or
-/// below its path must say that the recovered data has its writes (`Contained`), or that it holds no etcd data
-/// (`Companion`).
-fn is_needless(line: &LedgerLine, all: &[&LedgerLine]) -> bool {
-    let mut below = all.iter().filter(|it| Path::new(&it.path).starts_with(&line.path));
-    below.all(|it| matches!(it.status, LedgerStatus::Contained | LedgerStatus::Companion))
+/// Returns whether the file or directory that `file_report` reports on can be deleted without loss.
+/// Every report in `reports` at or below its path must say that the recovered data has its writes
+/// (`Contained`), or that it holds no etcd data (`Companion`).
+fn can_delete_without_loss(file_report: &LedgerLine, reports: &[&LedgerLine]) -> bool {
+    let mut reports_below =
+        reports.iter().filter(|report| Path::new(&report.path).starts_with(&file_report.path));
+    reports_below
+        .all(|report| matches!(report.status, LedgerStatus::Contained | LedgerStatus::Companion))
 }
 
-/// Returns a note on the leftover file that `line` reports on. If the recovery does not need the file (`is_needless`) and
-/// deleting it is safe, the note includes an `rm` command. Returns `None` for anything that is not a leftover in a data dir,
-/// such as a db received from a leader.
+/// Returns a note on the leftover file that `report` reports on. If the recovery does not need the
+/// file (`is_removable`) and deleting it is safe, the note includes an `rm` command. Returns `None`
+/// for anything that is not a leftover in a data dir, such as a db received from a leader.
 ///
-/// `opened` is the data dir, and `line` is the result of comparing the file with the recovered data. A `Companion` is a file
-/// without etcd data.
-fn leftover_file_note(opened: &Opened, line: &LedgerLine, is_needless: bool) -> Option<Finding> {
-    let path = Path::new(&line.path);
-    let is_inside = leftovers::is_among_own(opened, path);
-    let is_received = opened.files()?.received.iter().any(|(_, received)| received == path);
+/// `opened` is the data dir, and `report` is the result of comparing the file with the recovered
+/// data. A `Companion` is a file without etcd data.
+fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) -> Option<Finding> {
+    let path = Path::new(&report.path);
+    let is_among_member_files = leftovers::is_among_own(opened, path);
+    let is_db_from_leader = opened.files()?.received.iter().any(|(_, received)| received == path);
     // Certificates and settings beside `member` are not ours to judge.
-    if !matches!(line.origin, Origin::Stray | Origin::Unread)
-        || is_received
-        || (line.status == LedgerStatus::Companion && !is_inside)
+    if !matches!(report.origin, Origin::Stray | Origin::Unread)
+        || is_db_from_leader
+        || (report.status == LedgerStatus::Companion && !is_among_member_files)
     {
         return None;
     }
+
     let (code, mut message) = leftovers::described(opened, path);
-    message += &format!(" ({})", line.reason);
+    message += &format!(" ({})", report.reason);
+
     // A link leads out of the data dir, and an entry of an archive has no path.
-    let is_direct = || {
+    let exists_without_symlinks = || {
         path.exists()
-            && !path.ancestors().take_while(|it| *it != opened.top()).any(Path::is_symlink)
+            && !path
+                .ancestors()
+                .take_while(|ancestor| *ancestor != opened.top())
+                .any(Path::is_symlink)
     };
     // A server reads this log unless it gets the WAL dir that the caller gave.
-    let is_usual_log = opened.files().is_some_and(|it| {
-        it.wal_dir != it.member.join("wal") && path.starts_with(it.member.join("wal"))
+    let is_in_default_wal_dir = opened.files().is_some_and(|files| {
+        files.wal_dir != files.member.join("wal") && path.starts_with(files.member.join("wal"))
     });
-    if is_needless && !is_usual_log && is_inside && is_direct() {
-        message += &format!(". To remove it, run: {}", shell::line(["rm", "-r", "--", &line.path]));
+    if is_removable && !is_in_default_wal_dir && is_among_member_files && exists_without_symlinks()
+    {
+        message +=
+            &format!(". To remove it, run: {}", shell::line(["rm", "-r", "--", &report.path]));
     }
     Some(Finding::note(code, Place::File, message))
 }

@@ -2,12 +2,13 @@
 
 use std::path::PathBuf;
 
-use crate::{
-    recovery::diagnose::Way,
-    recovery::diagnose::cluster::comparison::{facts::Facts, given::Given},
+use crate::recovery::diagnose::{
+    Way,
+    cluster::comparison::{facts::Facts, given::Given},
 };
 
-/// A task of the front end, which is part of a [`Step`](super::step::Step). The front end writes it as a command.
+/// A task of the front end, which is part of a [`Step`](super::step::Step). The front end writes it
+/// as a command.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Task {
@@ -15,7 +16,8 @@ pub enum Task {
     Doctor {
         /// The data dirs and files.
         paths: Vec<PathBuf>,
-        /// The directories of the logs, one for each data dir in `paths`, or none if each log is in its data dir.
+        /// The directories of the logs, one for each data dir in `paths`, or none if each log is in
+        /// its data dir.
         wal_dirs: Vec<PathBuf>,
     },
     /// Show where two inputs differ.
@@ -62,7 +64,8 @@ pub enum Task {
         restored_with_bump: Option<Option<u64>>,
         /// The quota of the servers, if the caller gave one.
         quota_bytes: Option<u64>,
-        /// The user and the group that own the old data dir, if the new ones would have another owner.
+        /// The user and the group that own the old data dir, if the new ones would have another
+        /// owner.
         owner: Option<(u32, u32)>,
         /// The directory for the data dirs of all members, or the snapshot.
         output: PathBuf,
@@ -72,18 +75,23 @@ pub enum Task {
         salvage: bool,
         /// The settings of the node to recover for. They take the place of `output`.
         manifest: Option<PathBuf>,
-        /// Whether to make this node a cluster of its own with the state, in place of writing `output`.
+        /// Whether to make this node a cluster of its own with the state, in place of writing
+        /// `output`.
         apply: bool,
         /// With `apply`: whether there are other voters, which an earlier step has stopped.
         others_stopped: bool,
-        /// Whether the release that is to start may refuse the state, unless that is written for it.
+        /// Whether the release that is to start may refuse the state, unless that is written for
+        /// it.
         may_be_refused: bool,
-        /// Whether this repeats a recovery that may have written its outputs already, so that it needs new names for them.
+        /// Whether this repeats a recovery that may have written its outputs already, so that it
+        /// needs new names for them.
         is_repeated: bool,
     },
-    /// Repeat the diagnosis, and list all manual steps. Only `Answer::next_for_copy` contains this task.
+    /// Repeat the diagnosis, and list all manual steps. Only `Answer::next_for_copy` contains this
+    /// task.
     ListManualSteps,
-    /// Create the data dirs of all members of a new cluster from a snapshot. No step contains it: see [`Task::Recover`].
+    /// Create the data dirs of all members of a new cluster from a snapshot. No step contains it:
+    /// see [`Task::Recover`].
     Restore {
         /// The snapshot.
         snapshot: PathBuf,
@@ -91,12 +99,15 @@ pub enum Task {
         cluster: String,
         /// The value of etcd's flag `--initial-cluster`.
         initial_cluster: String,
-        /// How much to raise the revision. All revisions up to the raised one are marked as compacted.
+        /// How much to raise the revision. All revisions up to the raised one are marked as
+        /// compacted.
         bump: u64,
-        /// Whether to clear the alarms and leave out free pages, so that the new cluster accepts writes.
+        /// Whether to clear the alarms and leave out free pages, so that the new cluster accepts
+        /// writes.
         clear_space: bool,
     },
-    /// Save a snapshot of the running member that etcdctl's variables name. The step sets them before this command.
+    /// Save a snapshot of the running member that etcdctl's variables name. The step sets them
+    /// before this command.
     #[non_exhaustive]
     SaveRunning {
         /// The snapshot to write.
@@ -122,25 +133,45 @@ pub enum NodeAction {
     Stop,
     /// Start it on its own data.
     Start,
-    /// Make it a new member of the running cluster: the one at this client URL, or else the one that its files name.
+    /// Make it a new member of the running cluster: the one at this client URL, or else the one
+    /// that its files name.
     Rejoin(Option<String>),
 }
 
+impl Task {
+    pub(super) fn diagnose_alone(path: impl Into<PathBuf>) -> Self {
+        Self::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() }
+    }
+
+    pub(super) fn save_data_dir(data_dir: &Facts, recovery_method: Way, output: PathBuf) -> Self {
+        Self::Save {
+            input: data_dir.path.clone(),
+            is_file: false,
+            wal_dir: data_dir.given_wal_dir.clone(),
+            way: recovery_method,
+            output,
+        }
+    }
+}
+
 impl Given {
-    /// Returns `task` with the paths that the user typed in place of the inputs found in them, if it diagnoses or recovers
-    /// all inputs. A suggested command thus names a backup folder again, not just the one backup taken from it. Additional
-    /// paths are kept, and other tasks are unchanged.
-    pub(super) fn with_own_paths(&self, task: &Task, facts: &[Facts]) -> Task {
+    /// Returns `task` with the paths that the user typed in place of the inputs found in them, if
+    /// it diagnoses or recovers all inputs. A suggested command thus names a backup folder again,
+    /// not just the one backup taken from it. Additional paths are kept, and other tasks are
+    /// unchanged.
+    pub(super) fn with_user_paths(&self, task: &Task, inputs: &[Facts]) -> Task {
         let mut task = task.clone();
-        let is_input = |path: &std::path::Path| facts.iter().any(|one| one.path == path);
-        let user_paths = self.paths(facts);
+        let is_input = |path: &std::path::Path| inputs.iter().any(|input| input.path == path);
+        let user_paths = self.paths(inputs);
+
         if let Task::Doctor { paths, wal_dirs } | Task::Recover { paths, wal_dirs, .. } = &mut task
-            && facts.iter().all(|one| paths.contains(&one.path))
+            && inputs.iter().all(|input| paths.contains(&input.path))
         {
             paths.retain(|path| !is_input(path));
-            paths.splice(0..0, user_paths.iter().map(|it| it.path.clone()));
+            paths.splice(0..0, user_paths.iter().map(|argument| argument.path.clone()));
             if self.source.is_some() {
-                *wal_dirs = user_paths.into_iter().filter_map(|it| it.wal_dir).collect();
+                *wal_dirs =
+                    user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }
         }
         task

@@ -1,13 +1,14 @@
 //! Describes how each backup differs from a state. The ledger has decided what that means.
 
-use super::proposal::Proposal;
+use super::proposal::RecoveryProposal;
 use crate::{
-    keyspace::mvcc::Error,
+    keyspace::mvcc::{Error, KeySpace},
     recovery::diagnose::cluster::comparison::{
         contents::{Differing, Held},
-        inputs::{Inputs, space},
+        inputs::{Inputs, open_key_space},
     },
     recovery::diagnose::compare,
+    recovery::input_index::InputIndex,
     recovery::ledger::{LedgerStatus, Origin, Part, Reason},
 };
 
@@ -29,64 +30,101 @@ pub struct FileStanding {
 }
 
 impl FileStanding {
-    /// Whether the snapshot file and the chosen state have one history, so that their revisions show which is newer.
+    /// Whether the snapshot file and the chosen state have one history, so that their revisions
+    /// show which is newer.
     pub fn has_same_history(&self) -> bool {
         self.differing.is_none() && !self.unrelated
     }
 
-    /// Whether the snapshot file and the members may each have writes that the other lacks. `agreeing` is the number of members with the
-    /// same contents.
+    /// Whether the snapshot file and the members may each have writes that the other lacks.
+    /// `agreeing_members` is the number of members with the same contents.
     ///
-    /// A difference at a common revision counts, unless it looks like damage and at least two members agree. Without one, the file must
-    /// have later revisions, and nothing must show that it continues the members' history.
-    pub fn contradicts(&self, agreeing: usize) -> bool {
+    /// A difference at a common revision counts, unless it looks like damage and at least two
+    /// members agree. Without one, the file must have later revisions, and nothing must show that
+    /// it continues the members' history.
+    pub fn contradicts(&self, agreeing_members: usize) -> bool {
         match &self.differing {
-            Some(differing) => agreeing < 2 || !differing.difference.may_be_damage(),
+            Some(differing) => agreeing_members < 2 || !differing.difference.may_be_damage(),
             None => self.unrelated && self.ahead.is_some(),
         }
     }
 }
 
-/// Describes how each backup among the `inputs` differs from the state of `proposal`: which of the two has later revisions,
-/// and where common revisions differ. A backup that is this state, or that its cluster was restored from, is left out.
-///
-/// A proposal is a state that could be recovered. Its `ledger` has a line for each db, WAL or other file of the inputs,
-/// which is open if the state may lack writes of that file. A forked line means that the two have conflicting writes.
+/// A backup that is the proposed state, or that its cluster was restored from, is left out.
 pub(crate) fn compare_backups_with(
     inputs: &Inputs<'_>,
-    proposal: &Proposal,
+    proposal: &RecoveryProposal,
 ) -> Result<Vec<FileStanding>, Error> {
-    let (mut standings, chosen) = (Vec::new(), proposal.candidate.place());
-    let Some(state) = proposal.candidate.opened(inputs).map(space).transpose()?.flatten() else {
-        return Ok(standings);
-    };
-    let is_restored =
-        |place: usize| proposal.candidate.origin.is_some() && place == proposal.candidate.base;
-    for (place, _, opened) in
-        inputs.backups().filter(|(place, ..)| *place != chosen && !is_restored(*place))
-    {
-        let Some(file) = space(opened)? else { continue };
-        let (file_revision, state_revision) = (file.current_revision(), state.current_revision());
-        let ahead = (file_revision > state_revision && !proposal.has_all_writes_of(place))
-            .then(|| Held::behind(&file, state_revision))
-            .transpose()?;
-        let behind = (state_revision > file_revision)
-            .then(|| Held::behind(&state, file_revision))
-            .transpose()?;
-        let mut db_lines = proposal.ledger.lines.iter().filter(|line| {
-            line.place == place && line.origin == Origin::Input && line.kind != Part::Log
-        });
-        // Comparing the records is slow, so it is only done if the ledger has found a possible loss or damage in this backup's db.
-        let line = db_lines
-            .next()
-            .filter(|line| line.is_open() || line.cause == Reason::DiffersOnlyByDamage);
-        let difference =
-            if line.is_some() { compare(&state, &file, inputs.progress)? } else { None };
-        let differing =
-            difference.map(|difference| Differing { one: chosen, other: place, difference });
-        let unrelated =
-            line.is_some_and(|line| line.is_forked() || line.status == LedgerStatus::Unknown);
-        standings.push(FileStanding { place, beside: chosen, ahead, behind, differing, unrelated });
+    let candidate = &proposal.candidate;
+    let Some(opened) = candidate.opened(inputs) else { return Ok(Vec::new()) };
+    let Some(proposed_keys) = open_key_space(opened)? else { return Ok(Vec::new()) };
+
+    let mut standings = Vec::new();
+    for backup in inputs.usable_backups() {
+        let is_proposed_state = backup.index == candidate.input_with_last_entry();
+        let is_restore_source =
+            candidate.restore_origin.is_some() && backup.index == candidate.db_input;
+        if is_proposed_state || is_restore_source {
+            continue;
+        }
+
+        if let Some(backup_keys) = open_key_space(backup.opened)? {
+            standings.push(compare_backup(
+                inputs,
+                proposal,
+                &proposed_keys,
+                backup.index,
+                &backup_keys,
+            )?);
+        }
     }
+
     Ok(standings)
+}
+
+fn compare_backup(
+    inputs: &Inputs<'_>,
+    proposal: &RecoveryProposal,
+    proposed_keys: &KeySpace<'_>,
+    backup: InputIndex,
+    backup_keys: &KeySpace<'_>,
+) -> Result<FileStanding, Error> {
+    let proposed_input = proposal.candidate.input_with_last_entry();
+    let mut standing = FileStanding {
+        place: backup.as_usize(),
+        beside: proposed_input.as_usize(),
+        ahead: None,
+        behind: None,
+        differing: None,
+        unrelated: false,
+    };
+
+    let backup_revision = backup_keys.current_revision();
+    let proposed_revision = proposed_keys.current_revision();
+    if backup_revision > proposed_revision && !proposal.has_all_writes_of(backup) {
+        let writes_only_in_backup = Held::behind(backup_keys, proposed_revision)?;
+        standing.ahead = Some(writes_only_in_backup);
+    } else if proposed_revision > backup_revision {
+        let writes_since_backup = Held::behind(proposed_keys, backup_revision)?;
+        standing.behind = Some(writes_since_backup);
+    }
+
+    // Comparing the records is slow, so it is only done if the ledger has found a possible loss or
+    // damage in this backup's db.
+    let db_line = proposal
+        .ledger_lines_of(backup)
+        .find(|line| line.origin == Origin::Input && line.kind != Part::Log);
+    if let Some(line) = db_line
+        && (line.is_open() || line.cause == Reason::DiffersOnlyByDamage)
+    {
+        let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
+        standing.differing = difference.map(|difference| Differing {
+            one: proposed_input.as_usize(),
+            other: backup.as_usize(),
+            difference,
+        });
+        standing.unrelated = line.is_forked() || line.status == LedgerStatus::Unknown;
+    }
+
+    Ok(standing)
 }

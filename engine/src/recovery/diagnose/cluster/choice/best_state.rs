@@ -5,6 +5,7 @@ use serde::Serialize;
 use crate::{
     base::finding::{self, Finding},
     keyspace::mvcc::KeyName,
+    recovery::input_index::InputIndex,
     recovery::join::Taken,
     recovery::ledger::{LedgerLine, LedgerStatus},
     recovery::start_command,
@@ -62,7 +63,8 @@ pub struct Recovery {
     pub revision: i64,
     /// Number of its live keys.
     pub keys: Option<u64>,
-    /// If it is a backup with the log of a cluster that was restored from it: the bump of that restore, if that is known.
+    /// If it is a backup with the log of a cluster that was restored from it: the bump of that
+    /// restore, if that is known.
     pub restored_with_bump: Option<u64>,
     /// The damage that it does not have, because a log gives the right data.
     #[serde(serialize_with = "finding::alone")]
@@ -75,7 +77,8 @@ pub struct Recovery {
     pub taken: Vec<Taken>,
     /// Number of its records that every db had lost, and the logs gave.
     pub records_from_logs: u64,
-    /// What it lacks because no input has an intact copy. With any of these, the cluster may never have had this state.
+    /// What it lacks because no input has an intact copy. With any of these, the cluster may never
+    /// have had this state.
     #[serde(serialize_with = "finding::alone")]
     pub holes: Vec<Finding>,
     /// If it is joined: all keys that `holes` and `unsettled` count.
@@ -83,7 +86,8 @@ pub struct Recovery {
     pub doubtful_keys: Vec<KeyName>,
     /// The writes that an input holds and the state lacks.
     pub left_out: Vec<LeftOut>,
-    /// A line for each part of each input. It has those of `left_out`, and also the parts of which nothing is known.
+    /// A line for each part of each input. It has those of `left_out`, and also the parts of which
+    /// nothing is known.
     pub ledger: Vec<LedgerLine>,
     /// The voters with their names and peer URLs, as `name=url,…`.
     pub initial_cluster: String,
@@ -100,7 +104,8 @@ pub struct Recovery {
 }
 
 impl Recovery {
-    /// Whether the recovered state is proven to have every write of every input, and has no missing or possibly damaged data.
+    /// Whether the recovered state is proven to have every write of every input, and has no missing
+    /// or possibly damaged data.
     pub fn is_whole(&self) -> bool {
         self.left_out.is_empty()
             && self.unsettled.is_empty()
@@ -108,7 +113,8 @@ impl Recovery {
             && !self.ledger.iter().any(LedgerLine::is_open)
     }
 
-    /// Whether the recovered state is pieced together from the intact pages and WAL entries of damaged inputs.
+    /// Whether the recovered state is pieced together from the intact pages and WAL entries of
+    /// damaged inputs.
     pub fn is_joined(&self) -> bool {
         self.proposed_by == Rule::JoinedCopies
     }
@@ -118,13 +124,14 @@ impl Recovery {
         matches!(self.proposed_by, Rule::NewerBackup | Rule::NewestBackup)
     }
 
-    /// Whether the recovered state is built by replaying the WAL of a restored cluster on the backup that it was restored
-    /// from.
+    /// Whether the recovered state is built by replaying the WAL of a restored cluster on the
+    /// backup that it was restored from.
     pub(crate) fn is_restored_log(&self) -> bool {
         self.proposed_by == Rule::RestoredLog
     }
 
-    /// Whether the recovered db is far enough below `--quota-backend-bytes` for etcd to accept writes.
+    /// Whether the recovered db is far enough below `--quota-backend-bytes` for etcd to accept
+    /// writes.
     pub fn fits_quota(&self) -> bool {
         start_command::fits_quota(self.db_bytes, self.quota_bytes)
     }
@@ -143,13 +150,15 @@ pub struct Choice {
     pub keys: Option<u64>,
     /// What it has of all inputs, and what it would lose.
     pub ledger: Vec<LedgerLine>,
-    /// The input with its db, that with its last entry, and those of `paths`.
+    /// The input with its db.
     #[serde(skip)]
-    pub(crate) base: usize,
+    pub(crate) base: InputIndex,
+    /// The input with its last entry.
     #[serde(skip)]
-    pub(crate) place: usize,
+    pub(crate) place: InputIndex,
+    /// The inputs of `paths`.
     #[serde(skip)]
-    pub(crate) places: Vec<usize>,
+    pub(crate) places: Vec<InputIndex>,
 }
 
 /// Writes that an input holds and the best state lacks.
@@ -163,7 +172,8 @@ pub struct LeftOut {
     pub entries: Option<(u64, u64)>,
     /// First and last revision, if they are in a db.
     pub revisions: Option<(i64, i64)>,
-    /// Their number, or `None` if they cannot be read. A log also holds writes that the server refused.
+    /// Their number, or `None` if they cannot be read. A log also holds writes that the server
+    /// refused.
     pub writes: Option<u64>,
     /// Number of keys that would have another value with them.
     pub keys_written: u64,
@@ -172,8 +182,8 @@ pub struct LeftOut {
 }
 
 impl LeftOut {
-    /// Describes the writes of one input file that the recovered state is proven to lack. `line` is the result of comparing
-    /// that file with the state. Returns `None` if it proves no loss.
+    /// Describes the writes of one input file that the recovered state is proven to lack. `line` is
+    /// the result of comparing that file with the state. Returns `None` if it proves no loss.
     pub(crate) fn of(line: &LedgerLine) -> Option<Self> {
         (line.status == LedgerStatus::LeftOut).then(|| Self {
             held_by: line.path.clone(),

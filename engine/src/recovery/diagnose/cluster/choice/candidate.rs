@@ -1,6 +1,6 @@
 //! Builds a state: a db, and each log that continues it.
 
-use std::path::Path;
+use std::{cmp::Reverse, path::Path};
 
 use super::best_state::Rule;
 use crate::{
@@ -16,41 +16,44 @@ use crate::{
     keyspace::schema::Store,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
-        examined::state,
         facts::{Facts, StateFacts},
-        inputs::{Inputs, space},
+        inputs::{Inputs, OpenedInput, open_key_space},
         pair::Pair,
-        states::States,
+        read_facts::read_state_facts,
+        repaired_members::RepairedMembers,
     },
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, compare},
+    recovery::input_index::{InputIndex, PerInput},
     recovery::join::Mending,
     recovery::ledger::AppliedLog,
 };
 
-/// A state, and how it was built.
-pub(crate) struct Candidate {
+/// A state that could be recovered, and how it was built.
+pub(crate) struct RecoveryCandidate {
     /// The input whose db it begins with.
-    pub base: usize,
-    /// The logs that were applied to another db than their own, in order.
+    pub db_input: InputIndex,
+    /// The WALs that were applied to another db than their own, in order.
     pub applied_logs: Vec<AppliedLog>,
-    /// Whether the first of them continues the base's own log.
-    pub after_own: bool,
-    /// The state and its facts, unless they are those of `base` as it was examined.
-    pub built: Option<(Opened, Facts)>,
-    /// Number of entries that were applied to the db.
-    pub applied: u64,
-    /// What the first log continues, if a restore created it.
-    pub origin: Option<Origin>,
-    /// The damage that the state does not have.
-    pub repairs: Vec<Finding>,
-    /// The damage that it still has.
-    pub unsettled: Vec<Finding>,
-    /// Set if it is joined from several copies. `base` then only stands for it.
-    pub mending: Option<Mending>,
+    pub is_own_wal_applied_first: bool,
+    /// `None` if the state is that of `db_input` as it was examined.
+    pub built: Option<BuiltState>,
+    pub applied_entry_count: u64,
+    /// What the first WAL continues, if a restore created it.
+    pub restore_origin: Option<Origin>,
+    pub repaired_damage: Vec<Finding>,
+    pub remaining_damage: Vec<Finding>,
+    /// Set if it is joined from several copies. `db_input` then only stands for it.
+    pub join_report: Option<Mending>,
+}
+
+/// The result of a replay, a repair or a join.
+pub(crate) struct BuiltState {
+    pub opened: Opened,
+    pub facts: Facts,
 }
 
 /// The findings about a db that no longer matter if the log takes its place.
-const REPLACED: [Code; 7] = [
+const DB_DAMAGE_CODES: [Code; 7] = [
     Code::DbBlank,
     Code::DbDamaged,
     Code::DbMissing,
@@ -60,320 +63,387 @@ const REPLACED: [Code; 7] = [
     Code::ValueChanged,
 ];
 
-impl Candidate {
-    /// Creates a candidate for recovery from the input with the index `place` as it is: no other input's WAL is applied, no
-    /// db is rebuilt, and no damage is recorded. `applied` counts the raft entries that were replayed when the input was
-    /// opened.
-    pub fn of(inputs: &Inputs<'_>, place: usize) -> Self {
+impl RecoveryCandidate {
+    pub fn from_unchanged_input(inputs: &Inputs<'_>, input: InputIndex) -> Self {
         Self {
-            base: place,
+            db_input: input,
             applied_logs: Vec::new(),
-            after_own: false,
+            is_own_wal_applied_first: false,
             built: None,
-            applied: inputs.opened(place).and_then(Opened::entries_applied).unwrap_or_default(),
-            origin: None,
-            repairs: Vec::new(),
-            unsettled: Vec::new(),
-            mending: None,
+            applied_entry_count: inputs
+                .opened(input)
+                .and_then(Opened::entries_applied)
+                .unwrap_or_default(),
+            restore_origin: None,
+            repaired_damage: Vec::new(),
+            remaining_damage: Vec::new(),
+            join_report: None,
         }
     }
 
-    /// The index of the input in which this state ends: the one whose WAL was applied last, or else the one with its db.
-    pub fn place(&self) -> usize {
-        self.applied_logs.last().map_or(self.base, |last| last.place)
+    pub fn wal_inputs(&self) -> impl DoubleEndedIterator<Item = InputIndex> {
+        self.applied_logs.iter().map(|log| InputIndex::new(log.place))
     }
 
-    /// Classifies this state by how it was built, for the report. A plain backup is `NewerBackup` if some member has data too, and
-    /// `NewestBackup` otherwise.
-    pub fn rule(&self, inputs: &Inputs<'_>) -> Rule {
-        let is_member_with_data =
-            |input: &Facts| !input.is_file && input.usable().is_some_and(|it| it.revision > 1);
-        let is_member = self
-            .opened(inputs)
-            .is_some_and(|it| it.located().member.is_some() || it.report().is_some());
-        if self.mending.is_some() {
+    pub fn input_with_last_entry(&self) -> InputIndex {
+        self.wal_inputs().next_back().unwrap_or(self.db_input)
+    }
+
+    pub fn classify_by_origin(&self, inputs: &Inputs<'_>) -> Rule {
+        let is_member = self.opened(inputs).is_some_and(|opened| {
+            let is_data_dir = opened.located().member.is_some();
+            let is_wal_replayed = opened.report().is_some();
+            is_data_dir || is_wal_replayed
+        });
+
+        if self.join_report.is_some() {
             Rule::JoinedCopies
-        } else if self.origin.is_some() {
+        } else if self.restore_origin.is_some() {
             Rule::RestoredLog
         } else if !self.applied_logs.is_empty() {
             Rule::ContinuedLog
         } else if is_member {
             Rule::NewestMember
-        } else if inputs.facts.iter().any(is_member_with_data) {
+        } else if inputs.facts.iter().any(Facts::is_member_with_data) {
             Rule::NewerBackup
         } else {
             Rule::NewestBackup
         }
     }
 
-    /// If another input's WAL was applied to this state's db, returns the indexes of the inputs with that db and with the
-    /// last such WAL.
-    ///
-    /// `after_own` says that the db's own WAL was applied before the other input's.
-    pub fn pair(&self) -> Option<Pair> {
-        self.applied_logs.last().map(|last| Pair {
-            log: last.place,
-            db: self.base,
-            after_own: self.after_own,
+    /// Returns `None` if no other input's WAL was applied to the db.
+    pub fn db_and_last_wal(&self) -> Option<Pair> {
+        let last_wal_input = self.wal_inputs().next_back()?;
+        Some(Pair {
+            log: last_wal_input.as_usize(),
+            db: self.db_input.as_usize(),
+            after_own: self.is_own_wal_applied_first,
         })
     }
 
-    /// The data of this state: the db that was built for it, or else that of its unchanged base input.
     pub fn opened<'s>(&'s self, inputs: &Inputs<'s>) -> Option<&'s Opened> {
-        self.built.as_ref().map(|(opened, _)| opened).or(inputs.opened(self.base))
-    }
-
-    /// The facts about this state: those of the db that was built for it, or else those of its unchanged base input.
-    pub fn facts<'s>(&'s self, inputs: &'s Inputs<'_>) -> Option<&'s Facts> {
-        self.built.as_ref().map(|(_, facts)| facts).or(inputs.facts.get(self.base))
-    }
-
-    /// The best state that the input with the index `place` gives on its own. That is its db as repaired from its WAL, if `states` has one;
-    /// or its db alone, if the WAL cannot be used; or else the input as it was examined. If the replay did not start from the db file, the
-    /// damage in that file is listed as repaired.
-    pub fn of_input(
-        inputs: &Inputs<'_>,
-        states: &mut States,
-        place: usize,
-    ) -> Result<Self, AgainstError> {
-        let mut candidate = Self::of(inputs, place);
-        let (Some(facts), Some(examined)) = (inputs.facts.get(place), inputs.opened(place)) else {
-            return Ok(candidate);
-        };
-        let opened = match (states.take(place), facts.ways()) {
-            (Some(repaired), _) => {
-                (candidate.repairs, candidate.unsettled) = (repaired.repairs, repaired.unsettled);
-                let state = Some(state_of(&repaired.opened, inputs)?);
-                Some((repaired.opened, Facts { state, ..facts.clone() }))
-            }
-            (None, [Way::NoWal]) => {
-                let without_wal = Options { no_wal: true, ..inputs.given.reading.for_file() };
-                Some((member::open(&facts.path, &without_wal, inputs.progress)?, facts.clone()))
-            }
-            (None, _) => None,
-        };
-        let report = opened.as_ref().map_or(examined, |(opened, _)| opened).report();
-        if report.is_some_and(|report| report.base != Base::Db) {
-            let is_db_damage = |finding: &&Finding| {
-                finding.severity == Severity::Damage && REPLACED.contains(&finding.code)
-            };
-            candidate.repairs.extend(facts.findings().iter().filter(is_db_damage).cloned());
+        match &self.built {
+            Some(built) => Some(&built.opened),
+            None => inputs.opened(self.db_input),
         }
-        (candidate.applied, candidate.built) =
-            (report.map_or(candidate.applied, |report| report.applied), opened);
+    }
+
+    pub fn facts<'s>(&'s self, inputs: &'s Inputs<'_>) -> Option<&'s Facts> {
+        match &self.built {
+            Some(built) => Some(&built.facts),
+            None => inputs.facts.for_input(self.db_input),
+        }
+    }
+
+    pub fn state_facts<'s>(&'s self, inputs: &'s Inputs<'_>) -> Option<&'s StateFacts> {
+        self.facts(inputs)?.state.as_ref()
+    }
+
+    pub fn is_member_with_data(&self, inputs: &Inputs<'_>) -> bool {
+        self.facts(inputs).is_some_and(Facts::is_member_with_data)
+    }
+
+    /// The best state that `input` gives on its own. That is its db as repaired from its WAL; or
+    /// its db alone, if the WAL cannot be used; or else the input as it was examined.
+    pub fn from_single_input(
+        inputs: &Inputs<'_>,
+        repaired_members: &mut RepairedMembers,
+        input: InputIndex,
+    ) -> Result<Self, AgainstError> {
+        let mut candidate = Self::from_unchanged_input(inputs, input);
+        let Some(facts) = inputs.facts.for_input(input) else { return Ok(candidate) };
+        let Some(unchanged) = inputs.opened(input) else { return Ok(candidate) };
+
+        if let Some(repaired) = repaired_members.remove(input) {
+            let state = Some(summarize_built_db(&repaired.opened, inputs)?);
+            candidate.repaired_damage = repaired.repairs;
+            candidate.remaining_damage = repaired.unsettled;
+            candidate.built = Some(BuiltState {
+                opened: repaired.opened,
+                facts: Facts { state, ..facts.clone() },
+            });
+        } else if facts.ways() == [Way::NoWal] {
+            let without_wal = Options { no_wal: true, ..inputs.given.reading.for_file() };
+            let opened = member::open(&facts.path, &without_wal, inputs.progress)?;
+            candidate.built = Some(BuiltState { opened, facts: facts.clone() });
+        }
+
+        let opened = candidate.built.as_ref().map_or(unchanged, |built| &built.opened);
+        if let Some(replay) = opened.report() {
+            candidate.applied_entry_count = replay.applied;
+
+            let is_db_file_replaced = replay.base != Base::Db;
+            if is_db_file_replaced {
+                let db_damage = facts.findings().iter().filter(|finding| {
+                    finding.severity == Severity::Damage && DB_DAMAGE_CODES.contains(&finding.code)
+                });
+                candidate.repaired_damage.extend(db_damage.cloned());
+            }
+        }
+
         Ok(candidate)
     }
 
-    /// Applies the WAL of the input `pair.log`, which cannot be recovered alone, to the db of the input `pair.db`. A member's own WAL is
-    /// applied first only with `pair.after_own`.
-    ///
-    /// Returns `None` if the WAL does not continue that db, or if the db is known to be wrong: it contradicts its own WAL, or `contents`
-    /// shows that other members have the right data.
-    pub fn of_pair(
+    /// Returns `None` if the WAL does not continue the db, or if the db is known to be wrong.
+    pub fn from_db_and_other_wal(
         inputs: &Inputs<'_>,
         pair: Pair,
         contents: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let is_compared = contents.groups.iter().flatten().any(|place| *place == pair.db);
-        let is_outvoted =
-            is_compared && contents.right().is_some_and(|right| !right.contains(&pair.db));
-        let db = inputs.facts.get(pair.db).filter(|db| !db.differs_from_log() && !is_outvoted);
-        let (Some(db), Some(wal_dir)) = (db, wal_dir(inputs, pair.log)) else { return Ok(None) };
-        let candidate = Self::of(inputs, pair.db);
-        if db.is_file || pair.after_own {
-            return candidate.continued(inputs, pair.log);
+        let db_input = pair.db_input();
+        let wal_input = pair.wal_input();
+        let Some(db_facts) = inputs.facts.for_input(db_input) else { return Ok(None) };
+        let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
+        if db_facts.differs_from_log() || contents.is_in_wrong_group(db_input) {
+            return Ok(None);
         }
-        let options = Options { wal_dir: Some(wal_dir.to_owned()), ..inputs.options(pair.db) };
-        let opened = member::open(&db.path, &options, inputs.progress)?;
-        Self { applied: 0, ..candidate }.with_log(inputs, pair.log, opened)
+
+        let mut candidate = Self::from_unchanged_input(inputs, db_input);
+        let applies_own_wal_first = pair.after_own;
+        if db_facts.is_file || applies_own_wal_first {
+            return candidate.apply_later_entries_of(inputs, wal_input);
+        }
+
+        let with_other_wal =
+            Options { wal_dir: Some(wal_dir.to_owned()), ..inputs.reopen_options(db_input) };
+        let replayed = member::open(&db_facts.path, &with_other_wal, inputs.progress)?;
+        candidate.applied_entry_count = 0;
+        candidate.adopt_wal_replay(inputs, wal_input, replayed)
     }
 
-    /// The member with the index `place` was created by a snapshot restore. Finds the restored backup among the `inputs`, and applies the
-    /// member's WAL to it. Backups with equal contents count as one.
+    /// The member of `wal_input` was created by a snapshot restore. Finds the restored backup among
+    /// the `inputs`, and applies the member's WAL to it. Backups with equal contents count as one.
     ///
-    /// The inner error says why the backup or the revision bump cannot be determined. Returns `None` if there is no backup, or if the WAL
-    /// cannot be applied.
-    pub fn of_restore(
+    /// The inner error says why the backup or the revision bump cannot be determined. Returns
+    /// `None` if there is no backup, or if the WAL cannot be applied.
+    pub fn from_backup_and_restored_wal(
         inputs: &Inputs<'_>,
-        place: usize,
+        wal_input: InputIndex,
     ) -> Result<Option<Result<Self, Unsure>>, AgainstError> {
-        let (Some(raft), Some(wal_dir)) =
-            (inputs.opened(place).and_then(Opened::raft_files), wal_dir(inputs, place))
+        let Some(raft_files) = inputs.opened(wal_input).and_then(Opened::raft_files) else {
+            return Ok(None);
+        };
+        let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
+        let wal = raft_files.log();
+
+        let backups = distinct_backups_newest_first(inputs)?;
+        let backup_dbs: Vec<_> =
+            backups.iter().filter_map(|backup| backup.opened.database().ok()).collect();
+        let origin = match restored::origin(&backup_dbs, &wal, inputs.given.bump(), inputs.progress)
+        {
+            Ok(Ok(origin)) => origin,
+            Ok(Err(ambiguity)) if !backup_dbs.is_empty() => return Ok(Some(Err(ambiguity))),
+            Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
+            // The ledger counts the entries of a WAL that cannot be applied.
+            Ok(Err(_)) | Err(_) => return Ok(None),
+        };
+
+        let Some(backup) = backups.get(origin.backup) else { return Ok(None) };
+        let options = inputs.reopen_options(backup.index);
+        let Some(replayed) =
+            backup.opened.restored(wal_dir, origin.start, &options, inputs.progress)?
         else {
             return Ok(None);
         };
-        let log = raft.log();
-        let mut backups: Vec<(usize, &Opened)> = Vec::new();
-        let mut all = Vec::from_iter(inputs.backups());
-        all.shared_sort_by_key(|(_, facts, _)| {
-            (std::cmp::Reverse(facts.usable().map(|it| it.contained)), &facts.path)
-        });
-        for (backup_place, _, opened) in all {
-            let mut is_new = true;
-            for (_, known) in &backups {
-                is_new &= !are_equal(known, opened, inputs)?;
-            }
-            if is_new {
-                backups.push((backup_place, opened));
-            }
-        }
-        let dbs: Vec<_> = backups.iter().filter_map(|(_, opened)| opened.database().ok()).collect();
-        let origin = match restored::origin(&dbs, &log, inputs.given.bump(), inputs.progress) {
-            Ok(Ok(origin)) => origin,
-            Ok(Err(unsure)) if !dbs.is_empty() => return Ok(Some(Err(unsure))),
-            Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
-            // The ledger counts the entries of a log that cannot be applied.
-            Ok(Err(_)) | Err(_) => return Ok(None),
+
+        let candidate = Self {
+            restore_origin: Some(origin),
+            ..Self::from_unchanged_input(inputs, backup.index)
         };
-        let Some((base, backup)) = backups.get(origin.backup) else { return Ok(None) };
-        let opened =
-            backup.restored(wal_dir, origin.start, &inputs.options(*base), inputs.progress)?;
-        let candidate = Self { origin: Some(origin), ..Self::of(inputs, *base) };
-        Ok(opened
-            .map(|opened| candidate.with_log(inputs, place, opened))
-            .transpose()?
-            .flatten()
-            .map(Ok))
+        Ok(candidate.adopt_wal_replay(inputs, wal_input, replayed)?.map(Ok))
     }
 
-    /// Returns a new candidate: this state, with the later entries of the input with the index `place` applied to it. That
-    /// input is a member with a WAL, or a continuous archive.
+    /// Returns a new candidate. `input` is a member with a WAL, or a continuous archive.
     ///
-    /// Returns `None` if its entries do not continue this state, if this state already ends in that input, or if this state
-    /// is ambiguous because its own db and WAL disagree.
-    ///
-    /// A continuous archive is a backup that also stores the later raft entries. `ways()` lists the methods of recovering a
-    /// state, so more than one means that it is ambiguous.
-    pub fn continued(
+    /// Returns `None` if its entries do not continue this state, if this state already ends in that
+    /// input, or if this state's own db and WAL disagree.
+    pub fn apply_later_entries_of(
         &self,
         inputs: &Inputs<'_>,
-        place: usize,
+        input: InputIndex,
     ) -> Result<Option<Self>, AgainstError> {
-        let (Some(opened), Some(own_facts), Some(log_facts), Some(log_input)) = (
-            self.opened(inputs),
-            self.facts(inputs),
-            inputs.facts.get(place),
-            inputs.opened(place),
-        ) else {
-            return Ok(None);
-        };
-        if place == self.place() || own_facts.ways().len() > 1 {
+        let Some(opened) = self.opened(inputs) else { return Ok(None) };
+        let Some(facts) = self.facts(inputs) else { return Ok(None) };
+        let Some(state) = &facts.state else { return Ok(None) };
+        if input == self.input_with_last_entry() || facts.has_ambiguous_state() {
             return Ok(None);
         }
-        let Some(state) = &own_facts.state else {
-            return Ok(None);
-        };
-        let mut candidate = Self {
+
+        let ends_with_own_wal = self.applied_logs.is_empty() && !facts.is_file;
+        let extended = Self {
             applied_logs: self.applied_logs.clone(),
-            after_own: self.after_own || (self.applied_logs.is_empty() && !own_facts.is_file),
+            is_own_wal_applied_first: self.is_own_wal_applied_first || ends_with_own_wal,
             built: None,
-            repairs: self.repairs.clone(),
-            unsettled: self.unsettled.clone(),
-            mending: None,
+            repaired_damage: self.repaired_damage.clone(),
+            remaining_damage: self.remaining_damage.clone(),
+            join_report: None,
             ..*self
         };
-        let (options, applied_index) = (inputs.options(place), state.contained);
-        if let Some(wal_dir) = wal_dir(inputs, place) {
-            let longer = opened.extended(wal_dir, &options, inputs.progress)?;
-            return candidate.with_log(inputs, place, longer);
+
+        match wal_dir_of(inputs, input) {
+            Some(wal_dir) => {
+                let replayed =
+                    opened.extended(wal_dir, &inputs.reopen_options(input), inputs.progress)?;
+                extended.adopt_wal_replay(inputs, input, replayed)
+            }
+            // Without a WAL dir, only a continuous archive has entries.
+            None => extended.apply_archived_entries(inputs, input, opened, state),
         }
-        // Without a WAL dir, only a continuous archive has entries.
-        let log = log_input.run_log(true, &options)?;
-        let longer =
-            log.map(|log| log.applied_to(opened, applied_index, inputs.progress)).transpose()?;
-        let Some(longer) = longer.flatten() else { return Ok(None) };
-        let new_state = state_of(&longer, inputs)?;
-        candidate.applied += new_state.contained.saturating_sub(applied_index);
-        candidate.applied_logs.push(AppliedLog {
-            place,
-            index_before: applied_index,
-            revision_before: state.revision,
-            last_index: new_state.contained,
+    }
+
+    fn apply_archived_entries(
+        mut self,
+        inputs: &Inputs<'_>,
+        archive_input: InputIndex,
+        db_before: &Opened,
+        state_before: &StateFacts,
+    ) -> Result<Option<Self>, AgainstError> {
+        let Some(archive_facts) = inputs.facts.for_input(archive_input) else { return Ok(None) };
+        let Some(archive) = inputs.opened(archive_input) else { return Ok(None) };
+        let options = inputs.reopen_options(archive_input);
+        let with_applied_entries = true;
+        let Some(archived_wal) = archive.run_log(with_applied_entries, &options)? else {
+            return Ok(None);
+        };
+
+        let index_before = state_before.contained;
+        let Some(replayed) = archived_wal.applied_to(db_before, index_before, inputs.progress)?
+        else {
+            return Ok(None);
+        };
+        drop(archived_wal);
+
+        let state_after = summarize_built_db(&replayed, inputs)?;
+        let last_index = state_after.contained;
+        self.applied_entry_count += last_index.saturating_sub(index_before);
+        self.applied_logs.push(AppliedLog {
+            place: archive_input.as_usize(),
+            index_before,
+            revision_before: state_before.revision,
+            last_index,
         });
-        let judged = Diagnosis {
+
+        let diagnosis = Diagnosis {
             verdict: Verdict::Recoverable,
             findings: Vec::new(),
             ways: vec![Way::Plain],
         };
-        candidate.built = Some((
-            longer,
-            Facts { state: Some(new_state), judged: Ok(judged), ..log_facts.clone() },
-        ));
-        Ok(Some(candidate))
+        let facts =
+            Facts { state: Some(state_after), judged: Ok(diagnosis), ..archive_facts.clone() };
+        self.built = Some(BuiltState { opened: replayed, facts });
+
+        Ok(Some(self))
     }
 
-    /// `opened` is the result of replaying the WAL of the input with the index `place` on this candidate's db. Makes it the
-    /// candidate's state, and records that replay. If the WAL breaks off at damage, the state is marked as having a loss.
+    /// `replayed` is the result of replaying the WAL of `wal_input` on this candidate's db. Makes
+    /// it the candidate's state.
     ///
-    /// Returns `None` if the replay did not start from that db, applied nothing, or stopped before the end of the WAL.
-    ///
-    /// Damage is `bridged` if it cost no entry. `ways` records how to repeat the replay, and `after_own` says that the db's
-    /// own WAL comes first.
-    fn with_log(
+    /// Returns `None` if the replay did not start from that db, applied nothing, or stopped before
+    /// the end of the WAL.
+    fn adopt_wal_replay(
         mut self,
         inputs: &Inputs<'_>,
-        place: usize,
-        opened: Opened,
+        wal_input: InputIndex,
+        replayed: Opened,
     ) -> Result<Option<Self>, AgainstError> {
-        opened.check()?;
-        let (Some(report), Some(log_facts), Some(db_facts), Some(wal_dir)) = (
-            opened.report(),
-            inputs.facts.get(place),
-            inputs.facts.get(self.base),
-            wal_dir(inputs, place),
-        ) else {
-            return Ok(None);
-        };
-        let last_index = log_facts.log.as_ref().map_or(u64::MAX, |log| log.last().index);
+        replayed.check()?;
+        let Some(replay) = replayed.report() else { return Ok(None) };
+        let Some(wal_facts) = inputs.facts.for_input(wal_input) else { return Ok(None) };
+        let Some(db_facts) = inputs.facts.for_input(self.db_input) else { return Ok(None) };
+        let Some(wal_dir) = wal_dir_of(inputs, wal_input) else { return Ok(None) };
+
         // A member stops at the entry that removes it.
-        if report.base != Base::Db
-            || report.applied == 0
-            || (report.applied_to() < last_index && report.removed_self.is_none())
-        {
+        let last_wal_index = wal_facts.log.as_ref().map_or(u64::MAX, |log| log.last().index);
+        let stopped_early = replay.applied_to() < last_wal_index && replay.removed_self.is_none();
+        let continued_db = replay.base == Base::Db && replay.applied > 0;
+        if !continued_db || stopped_early {
             return Ok(None);
         }
-        let last_intact_index =
-            report.broken.as_ref().filter(|broken| !broken.bridged).map(|broken| broken.good_to);
+
+        let damage_that_lost_entries = replay.broken.as_ref().filter(|damage| !damage.bridged);
+        let last_intact_index = damage_that_lost_entries.map(|damage| damage.good_to);
         let verdict = if last_intact_index.is_some() {
             Verdict::RecoverableWithLoss
         } else {
             Verdict::Recoverable
         };
-        let ways = vec![Way::LogOf {
+        let recovery_method = Way::LogOf {
             wal_dir: wal_dir.to_owned(),
-            after_own: self.after_own,
+            after_own: self.is_own_wal_applied_first,
             to: last_intact_index,
-        }];
+        };
         let facts = Facts {
             path: db_facts.path.clone(),
             given_wal_dir: db_facts.given_wal_dir.clone(),
-            state: Some(state_of(&opened, inputs)?),
-            judged: Ok(Diagnosis { verdict, findings: log_facts.findings().to_vec(), ways }),
-            ..log_facts.clone()
+            state: Some(summarize_built_db(&replayed, inputs)?),
+            judged: Ok(Diagnosis {
+                verdict,
+                findings: wal_facts.findings().to_vec(),
+                ways: vec![recovery_method],
+            }),
+            ..wal_facts.clone()
         };
-        self.applied += report.applied;
-        self.applied_logs.extend(AppliedLog::of(place, &opened));
-        self.built = Some((opened, facts));
+
+        self.applied_entry_count += replay.applied;
+        self.applied_logs.extend(AppliedLog::of(wal_input.as_usize(), &replayed));
+        self.built = Some(BuiltState { opened: replayed, facts });
+
         Ok(Some(self))
     }
 }
 
-/// The WAL directory of the input with the index `place`, or `None` if that is no member.
-fn wal_dir<'i>(inputs: &Inputs<'i>, place: usize) -> Option<&'i Path> {
-    Some(&inputs.opened(place)?.files()?.wal_dir)
+/// Returns `None` if `input` is no member.
+fn wal_dir_of<'i>(inputs: &Inputs<'i>, input: InputIndex) -> Option<&'i Path> {
+    Some(&inputs.opened(input)?.files()?.wal_dir)
 }
 
-/// Summarizes the db in `opened`, which a replay or repair has produced: its revision, raft index, members and number of
-/// live keys. The empty `Clock` skips the estimate of when its revisions were written.
-fn state_of(opened: &Opened, inputs: &Inputs<'_>) -> Result<StateFacts, mvcc::Error> {
-    let view = space(opened)?.map(|space| View::at(&space, None, inputs.progress)).transpose()?;
-    let keys = view.map(|view| view.keys(b"").len() as u64);
-    state(&Store::new(opened.database()?), opened, keys, &Clock::default())
+fn summarize_built_db(opened: &Opened, inputs: &Inputs<'_>) -> Result<StateFacts, mvcc::Error> {
+    let live_key_count = match open_key_space(opened)? {
+        Some(key_space) => {
+            Some(View::at(&key_space, None, inputs.progress)?.keys(b"").len() as u64)
+        }
+        None => None,
+    };
+
+    let no_revision_times = Clock::default();
+    read_state_facts(&Store::new(opened.database()?), opened, live_key_count, &no_revision_times)
 }
 
-/// Whether two backups have the same revision and the same keys.
-fn are_equal(one: &Opened, other: &Opened, inputs: &Inputs<'_>) -> Result<bool, mvcc::Error> {
-    let (Some(one), Some(other)) = (space(one)?, space(other)?) else { return Ok(false) };
-    Ok(one.current_revision() == other.current_revision()
-        && compare(&one, &other, inputs.progress)?.is_none())
+fn distinct_backups_newest_first<'f, 'i>(
+    inputs: &'f Inputs<'i>,
+) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
+    let mut backups = Vec::from_iter(inputs.usable_backups());
+    backups.shared_sort_by_key(|backup| {
+        let applied_index = backup.facts.usable().map(|state| state.contained);
+        (Reverse(applied_index), &backup.facts.path)
+    });
+
+    let mut distinct_backups: Vec<OpenedInput<'_, '_>> = Vec::new();
+    for backup in backups {
+        let mut is_duplicate = false;
+        for kept in &distinct_backups {
+            is_duplicate |= have_same_revision_and_keys(kept.opened, backup.opened, inputs)?;
+        }
+        if !is_duplicate {
+            distinct_backups.push(backup);
+        }
+    }
+
+    Ok(distinct_backups)
+}
+
+fn have_same_revision_and_keys(
+    a: &Opened,
+    b: &Opened,
+    inputs: &Inputs<'_>,
+) -> Result<bool, mvcc::Error> {
+    let (Some(keys_a), Some(keys_b)) = (open_key_space(a)?, open_key_space(b)?) else {
+        return Ok(false);
+    };
+    if keys_a.current_revision() != keys_b.current_revision() {
+        return Ok(false);
+    }
+
+    let difference = compare(&keys_a, &keys_b, inputs.progress)?;
+    Ok(difference.is_none())
 }

@@ -1,114 +1,199 @@
 //! A proposed state, as the ledger has judged it.
 
-use super::candidate::Candidate;
+use super::candidate::RecoveryCandidate;
 use crate::{
     formats::pb::wire::EntryRef,
+    input::member::Opened,
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::inputs::Inputs,
-    recovery::ledger::{self, Ledger},
+    recovery::input_index::InputIndex,
+    recovery::ledger::{self, Ledger, LedgerLine, LedgerStatus, Origin, Part, Reason},
 };
 
-/// A state with its ledger.
-pub(crate) struct Proposal {
-    pub candidate: Candidate,
+/// A state that could be recovered, and what that would lose.
+pub(crate) struct RecoveryProposal {
+    pub candidate: RecoveryCandidate,
+    /// Says for each db, WAL or other file of the inputs whether the state has its writes.
     pub ledger: Ledger,
-    /// Whether its own db and log disagree.
-    pub is_doubtful: bool,
+    /// Whether damage remains, or its own db and WAL give different states.
+    pub has_suspected_damage: bool,
 }
 
-impl Proposal {
-    /// Evaluates `candidate`, a state that could be recovered, by checking for each file of the `inputs` whether the state
-    /// has its writes. Returns the candidate with that report, or `None` if it cannot be read or combines a db and a WAL of
-    /// different histories.
-    pub fn judged(inputs: &Inputs<'_>, candidate: Candidate) -> Result<Option<Self>, AgainstError> {
-        Self::judged_with_entries(inputs, candidate, None)
+/// Higher is newer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct StateRecency {
+    pub revision: i64,
+    pub applied_index: u64,
+}
+
+/// How much a state lacks of one input; lower is better. Scores are compared by the db first.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct LossScore {
+    db_only: usize,
+    all_files: usize,
+}
+
+const POSSIBLE_LOSS_WEIGHT: usize = 1;
+const PROVEN_LOSS_WEIGHT: usize = 2;
+
+impl RecoveryProposal {
+    /// Returns `None` if `candidate` cannot be read, or combines a db and a WAL of different
+    /// histories.
+    pub fn evaluate(
+        inputs: &Inputs<'_>,
+        candidate: RecoveryCandidate,
+    ) -> Result<Option<Self>, AgainstError> {
+        Self::evaluate_with_joined_entries(inputs, candidate, None)
     }
 
-    /// Evaluates `candidate`, a state that could be recovered, and returns it with a `Ledger`, which says for each file of
-    /// the `inputs` whether the state has its writes. If the state was pieced together from damaged inputs, `joined` has the
-    /// WAL entries that it claims to contain. Returns `None` if it cannot be read, or combines a db and a WAL of different
-    /// histories (`is_misjoined`).
-    ///
-    /// The result is marked as doubtful if damage remains (`unsettled`), or if its db and its WAL give different states.
-    pub fn judged_with_entries(
+    /// If the state was joined from damaged inputs, `joined_entries` are the WAL entries that it
+    /// claims to contain.
+    pub fn evaluate_with_joined_entries(
         inputs: &Inputs<'_>,
-        mut candidate: Candidate,
-        joined: Option<&[EntryRef<'_>]>,
+        mut candidate: RecoveryCandidate,
+        joined_entries: Option<&[EntryRef<'_>]>,
     ) -> Result<Option<Self>, AgainstError> {
-        let (Some(opened), Some(facts)) = (candidate.opened(inputs), candidate.facts(inputs))
-        else {
+        let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
+        let Some(facts) = candidate.facts(inputs) else { return Ok(None) };
+        let is_ambiguous = facts.has_ambiguous_state();
+
+        let ledger = build_ledger(inputs, &candidate, opened, joined_entries)?;
+        let mixes_histories = ledger.is_misjoined;
+        if mixes_histories {
             return Ok(None);
-        };
-        // The WAL of a restored cluster continues the backup that was restored. The candidate's db is taken to be that backup
-        // if the user gave the restore's revision bump, or if the cluster id proves that an earlier recovery produced it.
-        let is_restore_confirmed =
-            inputs.given.restored_with_bump.is_some() || inputs.given.is_source_proven();
-        let state = ledger::State {
-            opened,
-            base: candidate.base,
-            applied_logs: &candidate.applied_logs,
-            is_vouched: is_restore_confirmed,
-            joined,
-        };
-        let ledger = Ledger::of(
-            &state,
-            &inputs.for_ledger(),
-            &inputs.given.reading.for_file(),
-            inputs.progress,
-        );
-        // If the files changed, an error may only be a consequence of that.
-        opened.check()?;
-        let mut ledger = ledger.map_err(|error| match error {
-            ledger::Error::Open(error) => AgainstError::Open(error),
-            ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
-        })?;
-        // `source` is set if that backup was rebuilt by repeating the earlier recovery. Carry over what that recovery left out,
-        // and the highest revision in its inputs, which the next revision bump must exceed.
-        if let Some(source) = &inputs.given.source {
-            ledger.lines.extend_from_slice(&source.ledger);
-            ledger.highest = ledger.highest.max(source.highest);
         }
-        let has_two_states = facts.ways().len() > 1;
-        for disagreement in inputs
-            .disagreements
-            .iter()
-            .filter(|pair| pair.new == candidate.base || joined.is_some())
-        {
-            // An older db disagrees with the candidate's db. Add that finding only if the ledger takes the older db as contained in the same
-            // raft log. Otherwise the ledger reports it already, or it has another history.
-            let is_unreported = ledger.lines.iter().any(|line| {
-                line.place == disagreement.old
-                    && line.kind != ledger::Part::Log
-                    && line.shares_log_entries()
-                    && !line.is_open()
-                    && line.cause != ledger::Reason::DiffersOnlyByDamage
-            });
-            if is_unreported && !candidate.unsettled.contains(&disagreement.finding) {
-                candidate.unsettled.push(disagreement.finding.clone());
+
+        for disagreement in &inputs.disagreements {
+            let affects_candidate =
+                disagreement.newer_input == candidate.db_input || joined_entries.is_some();
+            // If the older db is not contained, the ledger reports it already, or it has another
+            // history.
+            if affects_candidate
+                && is_db_contained_in_same_raft_log(&ledger, disagreement.older_input)
+                && !candidate.remaining_damage.contains(&disagreement.finding)
+            {
+                candidate.remaining_damage.push(disagreement.finding.clone());
             }
         }
-        let is_doubtful = !candidate.unsettled.is_empty() || has_two_states;
-        Ok((!ledger.is_misjoined).then_some(Self { candidate, ledger, is_doubtful }))
+
+        let has_suspected_damage = !candidate.remaining_damage.is_empty() || is_ambiguous;
+        Ok(Some(Self { candidate, ledger, has_suspected_damage }))
     }
 
-    /// Whether this state was joined from damaged inputs, and lacks data of which none of them has an intact copy.
+    /// Whether this state was joined from damaged inputs, and lacks data of which none of them has
+    /// an intact copy.
     pub fn has_holes(&self) -> bool {
-        self.candidate.mending.as_ref().is_some_and(|it| !it.holes.is_empty())
+        self.candidate.join_report.as_ref().is_some_and(|report| !report.holes.is_empty())
     }
 
-    /// The revision of this state and the raft index of its last entry, by which proposals are ordered.
-    pub fn position(&self, inputs: &Inputs<'_>) -> Option<(i64, u64)> {
-        self.candidate.facts(inputs)?.state.as_ref().map(|it| (it.revision, it.contained))
+    pub(super) fn recency(&self, inputs: &Inputs<'_>) -> Option<StateRecency> {
+        let state = self.candidate.state_facts(inputs)?;
+        Some(StateRecency { revision: state.revision, applied_index: state.contained })
     }
 
-    /// Whether this state has every write of every input, and no suspected damage or missing data, so that no other can be better.
-    pub fn is_clean(&self) -> bool {
-        !self.is_doubtful && !self.has_holes() && self.ledger.open().next().is_none()
+    /// If so, no other state can be better.
+    pub fn is_complete_and_intact(&self) -> bool {
+        !self.has_suspected_damage && !self.has_holes() && self.possible_losses().next().is_none()
     }
 
-    /// Whether this state has every acknowledged write of the input with the index `place`. `ledger.open()` lists the input
-    /// files with writes that the state lacks or may lack.
-    pub fn has_all_writes_of(&self, place: usize) -> bool {
-        self.ledger.open().all(|line| line.place != place)
+    pub fn ledger_lines_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
+        self.ledger.lines.iter().filter(move |line| input_of(line) == input)
     }
+
+    /// The files with acknowledged writes that the state lacks or may lack.
+    pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
+        self.ledger.open()
+    }
+
+    pub fn possible_losses_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
+        self.possible_losses().filter(move |line| input_of(line) == input)
+    }
+
+    pub fn has_all_writes_of(&self, input: InputIndex) -> bool {
+        self.possible_losses_of(input).next().is_none()
+    }
+
+    pub(super) fn loss_score(&self, input: InputIndex) -> LossScore {
+        let mut score = LossScore::default();
+        for loss in self.possible_losses_of(input) {
+            let weight = if loss.status == LedgerStatus::LeftOut {
+                PROVEN_LOSS_WEIGHT
+            } else {
+                POSSIBLE_LOSS_WEIGHT
+            };
+            score.all_files += weight;
+
+            let is_in_db = loss.origin == Origin::Input
+                && matches!(loss.kind, Part::Db | Part::DbAndLog | Part::History);
+            if is_in_db {
+                score.db_only += weight;
+            }
+        }
+
+        if self.has_suspected_damage && self.candidate.db_input == input {
+            score.all_files += POSSIBLE_LOSS_WEIGHT;
+        }
+
+        score
+    }
+
+    /// Whether this state certainly loses writes of some input of which `other` loses less.
+    pub fn loses_writes_kept_by(&self, other: &Self) -> bool {
+        let proven_losses =
+            self.possible_losses().filter(|line| line.status == LedgerStatus::LeftOut);
+        proven_losses.map(input_of).any(|input| self.loss_score(input) > other.loss_score(input))
+    }
+}
+
+pub(super) fn input_of(line: &LedgerLine) -> InputIndex {
+    InputIndex::new(line.place)
+}
+
+fn build_ledger(
+    inputs: &Inputs<'_>,
+    candidate: &RecoveryCandidate,
+    opened: &Opened,
+    joined_entries: Option<&[EntryRef<'_>]>,
+) -> Result<Ledger, AgainstError> {
+    // The WAL of a restored cluster continues the backup that was restored. The candidate's db is
+    // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
+    // proves that an earlier recovery produced it.
+    let is_restore_confirmed =
+        inputs.given.restored_with_bump.is_some() || inputs.given.is_source_proven();
+    let state = ledger::State {
+        opened,
+        base: candidate.db_input.as_usize(),
+        applied_logs: &candidate.applied_logs,
+        is_vouched: is_restore_confirmed,
+        joined: joined_entries,
+    };
+    let read_options = inputs.given.reading.for_file();
+    let ledger_result =
+        Ledger::of(&state, &inputs.to_ledger_inputs(), &read_options, inputs.progress);
+
+    // If the files changed, an error may only be a consequence of that.
+    opened.check()?;
+    let mut ledger = ledger_result.map_err(|error| match error {
+        ledger::Error::Open(error) => AgainstError::Open(error),
+        ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
+    })?;
+
+    // The backup may have been rebuilt by repeating an earlier recovery. Carry over what that left
+    // out, and the highest revision in its inputs, which the next revision bump must exceed.
+    if let Some(earlier_recovery) = &inputs.given.source {
+        ledger.lines.extend_from_slice(&earlier_recovery.ledger);
+        ledger.highest = ledger.highest.max(earlier_recovery.highest);
+    }
+
+    Ok(ledger)
+}
+
+fn is_db_contained_in_same_raft_log(ledger: &Ledger, input: InputIndex) -> bool {
+    let mut db_lines =
+        ledger.lines.iter().filter(|line| input_of(line) == input && line.kind != Part::Log);
+
+    db_lines.any(|line| {
+        let reports_loss_or_damage = line.is_open() || line.cause == Reason::DiffersOnlyByDamage;
+        line.shares_log_entries() && !reports_loss_or_damage
+    })
 }

@@ -2,289 +2,359 @@
 
 use std::cmp::Reverse;
 
-use super::{candidate::Candidate, joined_candidates, proposal::Proposal};
+use super::{
+    candidate::RecoveryCandidate,
+    joined_candidates::{SuspectedInputs, find_overwritten_values, join_damaged_inputs},
+    proposal::{RecoveryProposal, StateRecency, input_of},
+};
 use crate::{
     base::collections::SharedSort,
     input::replay::restored::Unsure,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
-        facts::Facts,
+        facts::{Facts, LogFacts},
         inputs::Inputs,
-        states::States,
-        survey::{Kinship, Survey},
+        repaired_members::RepairedMembers,
+        survey::Survey,
     },
-    recovery::{diagnose::AgainstError, ledger::Origin},
+    recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::Origin},
 };
 
-type Rule = fn(&mut Proposals<'_>) -> Result<(), AgainstError>;
+type ProposalRule = fn(&mut ProposalSearch<'_>) -> Result<(), AgainstError>;
 
-/// The likeliest come first. Every log that continues a proposed state gives one more.
-const RULES: [Rule; 4] = [newest_logs, other_inputs, restored_logs, joined_copies];
+/// The likeliest come first. Every WAL that continues a proposed state gives one more.
+const RULES: [ProposalRule; 4] = [
+    propose_newest_wal_of_each_history,
+    propose_each_input_alone,
+    propose_backups_with_restored_wals,
+    propose_joined_copies,
+];
 
-/// The search.
-pub(crate) struct Proposals<'p> {
+pub(crate) struct ProposalSearch<'p> {
     inputs: &'p Inputs<'p>,
     survey: &'p Survey,
     contents: &'p Contents,
-    states: States,
+    repaired_members: RepairedMembers,
     /// The inputs from members that are known to be wrong. No state begins with one of them.
-    outvoted: &'p [usize],
-    pub all: Vec<Proposal>,
+    excluded_inputs: &'p [InputIndex],
+    pub proposals: Vec<RecoveryProposal>,
     /// The newest joined state, if it has holes and no other state reaches as far.
-    pub salvage: Option<Proposal>,
-    /// A restored log that cannot be applied, and why.
-    pub unsure: Option<(usize, Unsure)>,
+    pub salvage: Option<RecoveryProposal>,
+    /// The first that was found.
+    pub ambiguous_restore: Option<AmbiguousRestore>,
 }
 
-impl<'p> Proposals<'p> {
-    /// Collects the states that could be recovered from the `inputs`. It tries each of the `RULES` in turn, until a state lacks nothing.
-    ///
-    /// `survey` compares the members' WALs, and `contents` their dbs. `states` has the dbs that were repaired from their WALs, and
-    /// `outvoted` the indexes of the inputs that are known to have wrong data.
-    pub fn of(
+/// The WAL of a restored cluster, whose backup or revision bump cannot be determined.
+#[derive(Clone, Copy)]
+pub(crate) struct AmbiguousRestore {
+    pub wal_input: InputIndex,
+    pub cause: Unsure,
+}
+
+impl<'p> ProposalSearch<'p> {
+    pub fn run(
         inputs: &'p Inputs<'p>,
         survey: &'p Survey,
         contents: &'p Contents,
-        states: States,
-        outvoted: &'p [usize],
+        repaired_members: RepairedMembers,
+        excluded_inputs: &'p [InputIndex],
     ) -> Result<Self, AgainstError> {
-        let mut proposals = Self {
+        let mut search = Self {
             inputs,
             survey,
             contents,
-            states,
-            outvoted,
-            all: Vec::new(),
+            repaired_members,
+            excluded_inputs,
+            proposals: Vec::new(),
             salvage: None,
-            unsure: None,
+            ambiguous_restore: None,
         };
+
         let rules = RULES.as_slice();
         #[cfg(test)]
-        let rules = if sabotage::IS_ON.get() { &[sabotage::oldest_input as Rule] } else { rules };
-        for rule in rules {
-            if !proposals.is_done() {
-                rule(&mut proposals)?;
+        let rules = if sabotage::IS_ON.get() {
+            &[sabotage::propose_oldest_input as ProposalRule]
+        } else {
+            rules
+        };
+
+        for apply_rule in rules {
+            if search.has_found_complete_state() {
+                break;
             }
+            apply_rule(&mut search)?;
         }
-        Ok(proposals)
+
+        Ok(search)
     }
 
-    /// Whether the search can stop, because the last proposed state is undamaged and has every write of every input.
-    fn is_done(&self) -> bool {
-        self.all.last().is_some_and(Proposal::is_clean)
+    fn has_found_complete_state(&self) -> bool {
+        self.proposals.last().is_some_and(RecoveryProposal::is_complete_and_intact)
     }
 
-    /// Adds `candidate` to the proposals. Then it applies further WALs as long as one continues the result, and adds each of those states
-    /// too. Returns `false`, and adds nothing, if its db is known to be wrong, or if no cluster ever had that state.
-    fn offer(&mut self, mut candidate: Candidate) -> Result<bool, AgainstError> {
-        if self.outvoted.contains(&candidate.base) {
+    /// Adds `candidate` to the proposals. Then it applies further WALs as long as one continues the
+    /// result, and adds each of those states too. Returns `false`, and adds nothing, if its db is
+    /// known to be wrong, or if no cluster ever had that state.
+    fn try_propose(&mut self, mut candidate: RecoveryCandidate) -> Result<bool, AgainstError> {
+        if self.excluded_inputs.contains(&candidate.db_input) {
             return Ok(false);
         }
-        candidate.unsettled.extend(joined_candidates::overwritten_values(self.inputs, &candidate)?);
-        let Some(mut last) = Proposal::judged(self.inputs, candidate)? else { return Ok(false) };
-        while let Some(longer) = self.with_next_wal(&last)? {
-            self.all.push(std::mem::replace(&mut last, longer));
+
+        candidate.remaining_damage.extend(find_overwritten_values(self.inputs, &candidate)?);
+        let Some(mut proposal) = RecoveryProposal::evaluate(self.inputs, candidate)? else {
+            return Ok(false);
+        };
+
+        while let Some(extended) = self.extend_with_next_wal(&proposal)? {
+            self.proposals.push(proposal);
+            proposal = extended;
         }
-        self.all.push(last);
+        self.proposals.push(proposal);
+
         Ok(true)
     }
 
-    /// Extends `proposal` by the WAL of an input with entries that it lacks, and that has not diverged from it. WALs that
-    /// share entries with its raft log are tried first, and among them the one that goes furthest. Returns `None` if none
-    /// can be applied.
-    ///
-    /// A proposal is a state that could be recovered. Its `ledger` has a line for each db, WAL or other file of the inputs,
-    /// which is open if the state may lack writes of that file.
-    fn with_next_wal(&self, proposal: &Proposal) -> Result<Option<Proposal>, AgainstError> {
-        let possible_losses =
-            proposal.ledger.open().filter(|line| !line.is_forked() && line.origin == Origin::Input);
-        let mut logs = Vec::from_iter(possible_losses.filter_map(|line| {
-            Some((!line.shares_log_entries(), Reverse(line.entries?.1), &line.path, line.place))
-        }));
-        logs.sort_unstable();
-        for (.., place) in logs {
-            if let Some(candidate) = proposal.candidate.continued(self.inputs, place)?
-                && let Some(longer) = Proposal::judged(self.inputs, candidate)?
+    /// WALs that share entries with the proposal's raft log are tried first, and among them the one
+    /// that goes furthest. Returns `None` if none can be applied.
+    fn extend_with_next_wal(
+        &self,
+        proposal: &RecoveryProposal,
+    ) -> Result<Option<RecoveryProposal>, AgainstError> {
+        let mut wals_with_missing_entries =
+            Vec::from_iter(proposal.possible_losses().filter(|line| {
+                line.entries.is_some() && !line.is_forked() && line.origin == Origin::Input
+            }));
+        wals_with_missing_entries.shared_sort_by_key(|&wal| {
+            let last_index = wal.entries.map(|(_, last_index)| last_index);
+            (Reverse(wal.shares_log_entries()), Reverse(last_index), &wal.path, input_of(wal))
+        });
+
+        for wal in wals_with_missing_entries {
+            if let Some(candidate) =
+                proposal.candidate.apply_later_entries_of(self.inputs, input_of(wal))?
+                && let Some(extended) = RecoveryProposal::evaluate(self.inputs, candidate)?
             {
-                return Ok(Some(longer));
+                return Ok(Some(extended));
             }
         }
+
         Ok(None)
     }
 
-    /// Proposes the state that the input with the index `place` gives on its own. It does nothing if the search is over, if that state was
-    /// proposed before, or if a proposal without suspected damage has all its writes.
-    fn offer_input(&mut self, place: usize) -> Result<(), AgainstError> {
-        let is_same_state = |proposal: &Proposal| {
-            proposal.candidate.base == place && proposal.candidate.applied_logs.is_empty()
+    fn propose_input_alone(&mut self, input: InputIndex) -> Result<(), AgainstError> {
+        let makes_input_redundant = |proposal: &RecoveryProposal| {
+            let is_same_state =
+                proposal.candidate.db_input == input && proposal.candidate.applied_logs.is_empty();
+            is_same_state || (proposal.has_all_writes_of(input) && !proposal.has_suspected_damage)
         };
-        let covers_input = |proposal: &Proposal| {
-            is_same_state(proposal) || (proposal.has_all_writes_of(place) && !proposal.is_doubtful)
-        };
-        if !self.is_done() && !self.all.iter().any(covers_input) {
-            let candidate = Candidate::of_input(self.inputs, &mut self.states, place)?;
-            self.offer(candidate)?;
+        if self.has_found_complete_state() || self.proposals.iter().any(makes_input_redundant) {
+            return Ok(());
         }
+
+        let candidate =
+            RecoveryCandidate::from_single_input(self.inputs, &mut self.repaired_members, input)?;
+        self.try_propose(candidate)?;
         Ok(())
     }
 
-    /// The indexes of the inputs from which a state can be saved, by descending revision and raft index. Ties are broken by path, so that
-    /// the order of the arguments decides nothing.
-    fn usable(&self) -> Vec<usize> {
-        let usable = self
-            .inputs
-            .all()
-            .filter_map(|(place, facts, _)| Some((facts.usable()?, &facts.path, place)));
-        let mut usable = Vec::from_iter(usable);
-        usable.shared_sort_by_key(|(state, path, _)| {
-            (Reverse((state.revision, state.contained)), *path)
-        });
-        usable.into_iter().map(|(.., place)| place).collect()
-    }
-}
-
-/// For each cluster or history among the inputs, proposes the state with the most advanced WAL, as a raft election would choose it. If that
-/// WAL has no usable db, it is applied to the first db of another input that fits. The best member that can be recovered alone is proposed
-/// after that.
-fn newest_logs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    let inputs = proposals.inputs;
-    let survey_of_group = |group: &Vec<usize>| {
-        let facts = inputs.only(|place| group.contains(&place));
-        (Survey::new(&facts), facts)
-    };
-    let histories: Vec<(Survey, Vec<Facts>)> = match &proposals.survey.kinship {
-        Kinship::One => vec![(proposals.survey.clone(), inputs.facts.clone())],
-        Kinship::Clusters(clusters) => {
-            clusters.iter().map(|(_, group)| survey_of_group(group)).collect()
-        }
-        Kinship::Histories { groups, .. } => groups.iter().map(survey_of_group).collect(),
-    };
-    for (survey, facts) in histories {
-        for pair in survey.pairs(&facts) {
-            if proposals.is_done() {
+    /// Proposes the state with the most advanced WAL of one history, as a raft election would
+    /// choose it. If that WAL has no usable db, it is applied to the first db of another input that
+    /// fits. The best member that can be recovered alone is proposed after that.
+    fn propose_newest_wal(&mut self, survey: &Survey, facts: &[Facts]) -> Result<(), AgainstError> {
+        for db_and_wal in survey.pairs(facts) {
+            if self.has_found_complete_state() {
                 return Ok(());
             }
-            if let Some(candidate) = Candidate::of_pair(inputs, pair, proposals.contents)?
-                && proposals.offer(candidate)?
+
+            let candidate =
+                RecoveryCandidate::from_db_and_other_wal(self.inputs, db_and_wal, self.contents)?;
+            if let Some(candidate) = candidate
+                && self.try_propose(candidate)?
             {
                 break;
             }
         }
-        if let Some(place) = survey.chosen {
-            proposals.offer_input(place)?;
+
+        if let Some(best_member) = survey.chosen_input() {
+            self.propose_input_alone(best_member)?;
         }
+
+        Ok(())
     }
+}
+
+/// Ties are broken by path, so that the order of the arguments decides nothing.
+fn usable_inputs_newest_first(inputs: &Inputs<'_>) -> Vec<InputIndex> {
+    let mut usable =
+        Vec::from_iter(inputs.all_opened().filter(|input| input.facts.usable().is_some()));
+    usable.shared_sort_by_key(|input| {
+        let recency = input
+            .facts
+            .usable()
+            .map(|state| StateRecency { revision: state.revision, applied_index: state.contained });
+        (Reverse(recency), &input.facts.path)
+    });
+
+    usable.iter().map(|input| input.index).collect()
+}
+
+fn propose_newest_wal_of_each_history(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
+    let ProposalSearch { inputs, survey, .. } = *search;
+    if survey.has_single_history() {
+        return search.propose_newest_wal(survey, &inputs.facts);
+    }
+
+    for history in survey.kinship.inputs_by_history() {
+        if search.has_found_complete_state() {
+            break;
+        }
+
+        let facts = inputs.facts_of_selected_dirs(|dir| history.contains(&dir));
+        search.propose_newest_wal(&Survey::new(&facts), &facts)?;
+    }
+
     Ok(())
 }
 
-/// Proposes each usable backup and member on its own, the newest first, unless an earlier proposal has all its writes.
-fn other_inputs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    proposals.usable().into_iter().try_for_each(|place| proposals.offer_input(place))
+fn propose_each_input_alone(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
+    for input in usable_inputs_newest_first(search.inputs) {
+        search.propose_input_alone(input)?;
+    }
+
+    Ok(())
 }
 
-/// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored backup with that WAL
-/// applied. The most advanced WAL comes first. A WAL is skipped if a proposal has all its writes, or is in the same raft
-/// log. The first WAL whose backup cannot be determined is noted in `unsure`.
-///
-/// A proposal is a state that could be recovered. Its `ledger` has a line for each db, WAL or other file of the inputs,
-/// which is open if the state may lack writes of that file.
-fn restored_logs(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    let restored = proposals.inputs.all().filter_map(|(place, input, _)| {
-        let log = input.log.as_ref()?;
-        let needs_backup = log.restored.is_some() && (input.has_lost_db() || input.is_file);
-        if !needs_backup {
-            return None;
-        }
-        Some((Reverse(log.last()), &input.path, place))
-    });
-    let mut logs = Vec::from_iter(restored);
-    logs.sort_unstable();
-    for (.., place) in logs {
-        let accounts_for_wal = |proposal: &Proposal| {
-            proposal.has_all_writes_of(place)
-                || proposal.ledger.lines.iter().any(|line| {
-                    line.place == place
-                        && line.origin == Origin::Input
-                        && line.shares_log_entries()
-                        && line.entries.is_some()
-                })
+/// For each WAL that begins with a snapshot restore and has no db of its own, proposes the restored
+/// backup with that WAL applied.
+fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
+    for wal_input in restored_wals_without_db(search.inputs) {
+        let accounts_for_wal = |proposal: &RecoveryProposal| {
+            let is_in_same_raft_log = proposal.ledger_lines_of(wal_input).any(|line| {
+                line.origin == Origin::Input && line.shares_log_entries() && line.entries.is_some()
+            });
+            is_in_same_raft_log || proposal.has_all_writes_of(wal_input)
         };
-        if proposals.is_done() || proposals.all.iter().any(accounts_for_wal) {
+        if search.has_found_complete_state() || search.proposals.iter().any(accounts_for_wal) {
             continue;
         }
-        match Candidate::of_restore(proposals.inputs, place)? {
-            Some(Ok(candidate)) => drop(proposals.offer(candidate)?),
-            Some(Err(unsure)) => proposals.unsure = proposals.unsure.or(Some((place, unsure))),
+
+        match RecoveryCandidate::from_backup_and_restored_wal(search.inputs, wal_input)? {
+            Some(Ok(candidate)) => {
+                search.try_propose(candidate)?;
+            }
+            Some(Err(cause)) => {
+                search.ambiguous_restore.get_or_insert(AmbiguousRestore { wal_input, cause });
+            }
             None => {}
         }
     }
+
     Ok(())
 }
 
-/// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. Such a state is only kept if it
-/// has keys, and either lacks nothing or ranks above all others. One that still has missing data is kept apart as `salvage`,
-/// which the user must ask for.
-///
-/// `outvoted` lists the inputs that are known to have wrong data. `ledger.open()` lists the input files with writes that a
-/// state may lack.
-fn joined_copies(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
-    let inputs = proposals.inputs;
+/// The most advanced WAL comes first.
+fn restored_wals_without_db(inputs: &Inputs<'_>) -> Vec<InputIndex> {
+    let mut wal_inputs = Vec::from_iter(inputs.all_opened().filter(|input| {
+        let begins_with_restore =
+            input.facts.log.as_ref().is_some_and(|log| log.restored.is_some());
+        begins_with_restore && (input.facts.has_lost_db() || input.facts.is_file)
+    }));
+
+    wal_inputs.shared_sort_by_key(|input| {
+        let last_entry = input.facts.log.as_ref().map(LogFacts::last);
+        (Reverse(last_entry), &input.facts.path, input.index)
+    });
+
+    wal_inputs.iter().map(|input| input.index).collect()
+}
+
+/// Proposes states that are joined from the intact pages and WAL entries of damaged inputs. One
+/// that still has missing data is kept apart as `salvage`, which the user must ask for.
+fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstError> {
+    let inputs = search.inputs;
+
     // The right members have an intact state, and a join could add records of the wrong ones to it.
-    if !proposals.outvoted.is_empty() && proposals.all.iter().any(|proposal| !proposal.is_doubtful)
-    {
+    let has_intact_proposal =
+        search.proposals.iter().any(|proposal| !proposal.has_suspected_damage);
+    if has_intact_proposal && !search.excluded_inputs.is_empty() {
         return Ok(());
     }
-    let may_be_damaged = |proposal: &Proposal| {
-        proposal.is_doubtful
-            || proposal.ledger.open().any(|line| line.cause.suggests_damaged_state())
-    };
-    let suspects_all =
-        proposals.contents.groups.len() > 1 || proposals.all.iter().any(may_be_damaged);
-    let mut joined = joined_candidates::proposals(inputs, suspects_all)?;
-    joined
-        .shared_sort_by_key(|proposal| (proposal.has_holes(), Reverse(proposal.position(inputs))));
-    for proposal in joined {
-        let mut others = proposals.all.iter().chain(&proposals.salvage);
-        let rank = |ranked: &Proposal| {
-            (
-                ranked.position(inputs),
-                !ranked.has_holes(),
-                !may_be_damaged(ranked),
-                Reverse(ranked.ledger.open().count()),
-            )
-        };
-        let ranks_highest = others.all(|other| rank(other) < rank(&proposal));
-        let has_keys = proposal.position(inputs).is_some_and(|(revision, _)| revision > 1);
-        let is_improvement = has_keys && (ranks_highest || proposal.is_clean());
-        if proposals.is_done() || !is_improvement {
+
+    let may_have_hidden_damage =
+        search.contents.has_differing_groups() || search.proposals.iter().any(may_be_damaged);
+    let suspected_inputs =
+        if may_have_hidden_damage { SuspectedInputs::All } else { SuspectedInputs::VisiblyDamaged };
+    let mut joined_proposals = join_damaged_inputs(inputs, suspected_inputs)?;
+    joined_proposals
+        .shared_sort_by_key(|joined| (joined.has_holes(), Reverse(joined.recency(inputs))));
+
+    for joined in joined_proposals {
+        let mut earlier_proposals = search.proposals.iter().chain(&search.salvage);
+        let ranks_highest = earlier_proposals
+            .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, &joined));
+        let has_keys = joined.recency(inputs).is_some_and(|recency| recency.revision > 1);
+        let is_improvement = has_keys && (ranks_highest || joined.is_complete_and_intact());
+        if search.has_found_complete_state() || !is_improvement {
             continue;
         }
-        if proposal.has_holes() {
-            proposals.salvage = Some(proposal);
+
+        if joined.has_holes() {
+            search.salvage = Some(joined);
         } else {
-            proposals.all.push(proposal);
+            search.proposals.push(joined);
         }
     }
+
     Ok(())
+}
+
+fn may_be_damaged(proposal: &RecoveryProposal) -> bool {
+    proposal.has_suspected_damage
+        || proposal.possible_losses().any(|line| line.cause.suggests_damaged_state())
+}
+
+/// Higher is better, and earlier fields matter more.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ProposalRank {
+    recency: Option<StateRecency>,
+    has_no_holes: bool,
+    looks_intact: bool,
+    possible_loss_count: Reverse<usize>,
+}
+
+fn rank_proposal(inputs: &Inputs<'_>, proposal: &RecoveryProposal) -> ProposalRank {
+    ProposalRank {
+        recency: proposal.recency(inputs),
+        has_no_holes: !proposal.has_holes(),
+        looks_intact: !may_be_damaged(proposal),
+        possible_loss_count: Reverse(proposal.possible_losses().count()),
+    }
 }
 
 #[cfg(test)]
 pub(crate) mod sabotage {
     use std::cell::Cell;
 
-    use super::{AgainstError, Candidate, Proposal, Proposals};
+    use super::{
+        AgainstError, ProposalSearch, RecoveryCandidate, RecoveryProposal,
+        usable_inputs_newest_first,
+    };
 
     thread_local! {
         pub static IS_ON: Cell<bool> = const { Cell::new(false) };
     }
 
-    /// A deliberately bad rule for tests: it proposes to recover only the oldest usable input, so that a test can check that
-    /// the missing writes are reported.
-    pub(crate) fn oldest_input(proposals: &mut Proposals<'_>) -> Result<(), AgainstError> {
-        if let Some(place) = proposals.usable().pop() {
-            let candidate = Candidate::of_input(proposals.inputs, &mut proposals.states, place)?;
-            proposals.all.extend(Proposal::judged(proposals.inputs, candidate)?);
+    /// A deliberately bad rule, so that a test can check that the missing writes are reported.
+    pub(crate) fn propose_oldest_input(
+        search: &mut ProposalSearch<'_>,
+    ) -> Result<(), AgainstError> {
+        let inputs = search.inputs;
+        if let Some(oldest) = usable_inputs_newest_first(inputs).pop() {
+            let candidate =
+                RecoveryCandidate::from_single_input(inputs, &mut search.repaired_members, oldest)?;
+            search.proposals.extend(RecoveryProposal::evaluate(inputs, candidate)?);
         }
+
         Ok(())
     }
 }

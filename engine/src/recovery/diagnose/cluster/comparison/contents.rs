@@ -10,8 +10,10 @@ use crate::{
     base::collections::SharedSort,
     base::progress::Progress,
     formats::{bolt::Bucket, pb::requestpb::KeyWrite, wal::Log},
+    input::member::Opened,
     keyspace::mvcc::{Error, KeySpace, Record, View, is_readable},
     keyspace::schema::{Revision, Store},
+    recovery::input_index::InputIndex,
 };
 
 /// Maximum number of keys to list.
@@ -20,8 +22,8 @@ const MAX_LISTED_KEYS: usize = 20;
 /// Groups of paths with equal contents.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Contents {
-    /// The paths with equal contents, by index. The largest group comes first. A path that agrees with several groups is in
-    /// none.
+    /// The paths with equal contents, by index. The largest group comes first. A path that agrees
+    /// with several groups is in none.
     pub groups: Vec<Vec<usize>>,
     /// The differences between the groups.
     pub differences: Vec<Differing>,
@@ -54,61 +56,84 @@ pub struct Content<'a> {
 }
 
 /// The result of comparing two inputs.
-pub(crate) enum Likeness {
+pub(crate) enum DataComparison {
     Equal,
     Different(Difference),
     /// They need not be equal, for example because a restore may lie between them.
     Unknown,
 }
 
-impl Content<'_> {
+impl Differing {
+    pub(super) fn inputs(&self) -> [InputIndex; 2] {
+        [self.one, self.other].map(InputIndex::new)
+    }
+}
+
+impl<'a> Content<'a> {
+    /// Returns `None` if `opened` has no database.
+    pub(super) fn open(
+        input: InputIndex,
+        opened: &'a Opened,
+        applied_index: Option<u64>,
+    ) -> Result<Option<Self>, Error> {
+        let Ok(db) = opened.database() else { return Ok(None) };
+        let store = Store::new(db);
+        let key_space = KeySpace::open(&store)?;
+
+        Ok(Some(Self { place: input.as_usize(), applied: applied_index, store, space: key_space }))
+    }
+
+    pub(super) fn input(&self) -> InputIndex {
+        InputIndex::new(self.place)
+    }
+
     /// Compares this member's data with that of `newer`, whose revision is at least as high.
     ///
-    /// A member that merely lags behind is `Equal`. The two are `Different` if they disagree at a revision that both have, if
-    /// `newer` has more extra revisions than extra raft entries, or if their other buckets differ at the same applied index.
-    pub(crate) fn likeness(
+    /// A member that merely lags behind is `Equal`. The two are `Different` if they disagree at a
+    /// revision that both have, if `newer` has more extra revisions than extra raft entries, or if
+    /// their other buckets differ at the same applied index.
+    pub(super) fn compare_with_newer(
         &self,
         newer: &Content<'_>,
         progress: &dyn Progress,
-    ) -> Result<Likeness, Error> {
+    ) -> Result<DataComparison, Error> {
         if let Some(difference) = compare(&newer.space, &self.space, progress)? {
-            return Ok(Likeness::Different(difference));
+            return Ok(DataComparison::Different(difference));
         }
-        let Some((own_index, other_index)) = self.applied.zip(newer.applied) else {
-            return Ok(Likeness::Equal);
-        };
+
+        let Some(older_raft_index) = self.applied else { return Ok(DataComparison::Equal) };
+        let Some(newer_raft_index) = newer.applied else { return Ok(DataComparison::Equal) };
+
         // An entry makes at most one revision.
-        let revision = newer.space.current_revision();
-        if revision.abs_diff(self.space.current_revision()) > other_index.saturating_sub(own_index)
-        {
-            return self.lacks_revisions_of(newer).map(Likeness::Different);
+        let newer_revision = newer.space.current_revision();
+        let extra_revisions = newer_revision.abs_diff(self.space.current_revision());
+        let extra_entries = newer_raft_index.saturating_sub(older_raft_index);
+        if extra_revisions > extra_entries {
+            return self.describe_missing_revisions(newer).map(DataComparison::Different);
         }
-        if own_index != other_index {
-            return Ok(Likeness::Equal);
+        if older_raft_index != newer_raft_index {
+            return Ok(DataComparison::Equal);
         }
+
         // After the same entry, members also have the same leases, users and roles.
-        let keys = records::differing(&self.store, &newer.store)?;
-        if keys.is_empty() {
-            return Ok(Likeness::Equal);
-        }
-        Ok(Likeness::Different(Difference {
-            first_revision: None,
-            compared_to: revision,
-            keys_at: revision,
-            count: keys.len() as u64,
-            keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(),
-            other_revisions: true,
-        }))
+        let differing_keys = records::differing(&self.store, &newer.store)?;
+        Ok(difference_in_keys(differing_keys, newer_revision)
+            .map_or(DataComparison::Equal, DataComparison::Different))
     }
 
-    /// Describes the revisions that `newer` has beyond this db's current revision as a difference, with the keys that they
-    /// change. The caller has found that replication lag does not explain them.
-    pub(crate) fn lacks_revisions_of(&self, newer: &Content<'_>) -> Result<Difference, Error> {
-        let (own_revision, newer_revision) =
-            (self.space.current_revision(), newer.space.current_revision());
-        let missing_writes = Held::behind(&newer.space, own_revision)?;
+    /// Describes the revisions that `newer` has beyond this db's current revision as a difference,
+    /// with the keys that they change. The caller has found that replication lag does not explain
+    /// them.
+    pub(super) fn describe_missing_revisions(
+        &self,
+        newer: &Content<'_>,
+    ) -> Result<Difference, Error> {
+        let older_revision = self.space.current_revision();
+        let newer_revision = newer.space.current_revision();
+        let missing_writes = Held::behind(&newer.space, older_revision)?;
+
         Ok(Difference {
-            first_revision: Some(own_revision.saturating_add(1)),
+            first_revision: Some(older_revision.saturating_add(1)),
             compared_to: newer_revision,
             keys_at: newer_revision,
             keys: missing_writes.keys,
@@ -119,105 +144,198 @@ impl Content<'_> {
 }
 
 impl Contents {
-    /// Compares the data of several members, and groups those that agree. More than one group means that they have diverged.
+    /// Compares the data of several members, and groups those that agree. More than one group means
+    /// that they have diverged.
     ///
     /// # Errors
     /// If a page or record is damaged.
-    pub fn compare(spaces: &[Content<'_>], progress: &dyn Progress) -> Result<Self, Error> {
-        Self::group(&newest_first(spaces), |first, other| other.likeness(first, progress))
+    pub fn compare(inputs: &[Content<'_>], progress: &dyn Progress) -> Result<Self, Error> {
+        Self::group_by_equal_data(&newest_first(inputs), |newer, older| {
+            older.compare_with_newer(newer, progress)
+        })
     }
 
-    /// Sorts the inputs in `spaces` into groups that hold the same data, the largest group first, and records the differences.
-    ///
-    /// Each input is compared with the first of every group. It joins a group if it equals only that one, and starts a new
-    /// group if it equals none and differs from at least one. Otherwise it is left out. `likeness` gets its two arguments in
-    /// the order of `spaces`.
-    pub(crate) fn group<'a>(
-        spaces: &[&Content<'a>],
-        likeness: impl Fn(&Content<'a>, &Content<'a>) -> Result<Likeness, Error>,
+    /// Each input is compared with the first of every group. It joins a group if it equals only
+    /// that one, and starts a new group if it equals none and differs from at least one. Otherwise
+    /// it is left out. `compare_data` gets its two arguments in the order of `inputs`.
+    pub(super) fn group_by_equal_data<'a>(
+        inputs: &[&Content<'a>],
+        compare_data: impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
     ) -> Result<Self, Error> {
-        let mut groups: Vec<Vec<&Content<'_>>> = Vec::new();
+        let mut groups: Vec<EqualDataGroup<'_, 'a>> = Vec::new();
         let mut differences = Vec::new();
-        for space in spaces {
-            let (mut equal_groups, earlier_difference_count) = (Vec::new(), differences.len());
-            for (number, group) in groups.iter().enumerate() {
-                let Some(first) = group.first() else { continue };
-                match likeness(first, space)? {
-                    Likeness::Equal => equal_groups.push(number),
-                    Likeness::Different(difference) => {
-                        let (one, other) = (first.place, space.place);
-                        differences.push(Differing { one, other, difference });
+
+        for &input in inputs {
+            let mut may_start_group = groups.is_empty();
+            let mut equal_groups = Vec::new();
+            for group in &mut groups {
+                match compare_data(group.representative, input)? {
+                    DataComparison::Equal => equal_groups.push(group),
+                    DataComparison::Different(difference) => {
+                        may_start_group = true;
+                        differences.push(Differing {
+                            one: group.representative.place,
+                            other: input.place,
+                            difference,
+                        });
                     }
-                    Likeness::Unknown => {}
+                    DataComparison::Unknown => {}
                 }
             }
-            match equal_groups.as_slice() {
-                [] if groups.is_empty() || differences.len() > earlier_difference_count => {
-                    // An input that agrees with the new group too does not show which group is right.
+
+            match equal_groups.as_mut_slice() {
+                [] if may_start_group => {
                     for group in &mut groups {
-                        let mut kept = Vec::from_iter(group.first().copied());
-                        for other in group.iter().skip(1) {
-                            if !matches!(likeness(other, space)?, Likeness::Equal) {
-                                kept.push(*other);
-                            }
-                        }
-                        *group = kept;
+                        group.remove_inputs_equal_to(input, &compare_data)?;
                     }
-                    groups.push(vec![space]);
+                    groups.push(EqualDataGroup { representative: input, other_inputs: Vec::new() });
                 }
-                [only] => groups.get_mut(*only).into_iter().for_each(|group| group.push(space)),
+                [only_equal_group] => only_equal_group.other_inputs.push(input),
                 // It is unrelated, or it ends before the others differ.
                 _ => {}
             }
         }
-        let mut groups: Vec<Vec<usize>> = groups
-            .into_iter()
-            .map(|group| group.into_iter().map(|one| one.place).collect())
-            .collect();
+
+        let mut groups = Vec::from_iter(groups.iter().map(EqualDataGroup::input_positions));
         groups.shared_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
         Ok(Self { groups, differences, changed: Vec::new() })
     }
 
-    /// The indexes of the inputs whose data is taken to be correct: the group with more than half of the grouped inputs, or
-    /// else the only group with a db that its own WAL does not contradict. Returns `None` if neither rule selects a group.
+    pub(super) fn input_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
+        self.groups.iter().map(|group| group.iter().copied().map(InputIndex::new).collect())
+    }
+
+    pub(crate) fn has_differing_groups(&self) -> bool {
+        self.groups.len() > 1
+    }
+
+    pub(crate) fn is_in_any_group(&self, input: InputIndex) -> bool {
+        self.group_number_of(input).is_some()
+    }
+
+    pub(crate) fn is_in_wrong_group(&self, input: InputIndex) -> bool {
+        self.is_in_any_group(input)
+            && self
+                .right()
+                .is_some_and(|correct_inputs| !correct_inputs.contains(&input.as_usize()))
+    }
+
+    fn group_number_of(&self, input: InputIndex) -> Option<usize> {
+        self.groups.iter().position(|group| group.contains(&input.as_usize()))
+    }
+
+    pub(crate) fn mark_contradicted_by_wal(
+        &mut self,
+        inputs: impl IntoIterator<Item = InputIndex>,
+    ) {
+        self.changed.extend(inputs.into_iter().map(InputIndex::as_usize));
+    }
+
+    pub(super) fn is_contradicted_by_wal(&self, input: InputIndex) -> bool {
+        self.changed.contains(&input.as_usize())
+    }
+
+    /// The indexes of the inputs whose data is taken to be correct: the group with more than half
+    /// of the grouped inputs, or else the only group with a db that its own WAL does not
+    /// contradict. Returns `None` if neither rule selects a group.
     pub fn right(&self) -> Option<&[usize]> {
         if self.has_majority() {
-            return self.groups.first().map(Vec::as_slice);
+            let largest_group = self.groups.first()?;
+            return Some(largest_group);
         }
-        let is_contradicted_by_wal =
-            |group: &&Vec<usize>| group.iter().all(|place| self.changed.contains(place));
-        let mut plausible_groups =
-            self.groups.iter().filter(|group| !is_contradicted_by_wal(group));
-        let only = plausible_groups.next()?;
-        plausible_groups.next().is_none().then_some(only)
-    }
 
-    /// How the data of the inputs at the indexes `one` and `other` differs. The result comes from comparing one representative
-    /// of each input's group. Returns `None` if both are in one group, either is in none, or no difference was recorded.
-    pub fn between(&self, one: usize, other: usize) -> Option<&Difference> {
-        let group = |place: usize| self.groups.iter().position(|group| group.contains(&place));
-        let pair = [group(one)?, group(other)?];
-        let differing = self.differences.iter().find(|found| {
-            let found = [group(found.one), group(found.other)];
-            found == pair.map(Some) || found == [Some(pair[1]), Some(pair[0])]
+        let mut plausible_groups = self.groups.iter().filter(|group| {
+            group.iter().any(|&input| !self.is_contradicted_by_wal(InputIndex::new(input)))
         });
-        differing.map(|found| &found.difference)
+        let first_plausible_group = plausible_groups.next()?;
+        let is_only_plausible_group = plausible_groups.next().is_none();
+
+        is_only_plausible_group.then_some(first_plausible_group)
     }
 
-    /// Whether the largest group of inputs with equal data has more than half of all grouped inputs. This counts inputs, not
-    /// raft voters.
+    /// How the data of the inputs at the indexes `one` and `other` differs. The result comes from
+    /// comparing one representative of each input's group. Returns `None` if both are in one group,
+    /// either is in none, or no difference was recorded.
+    pub fn between(&self, one: usize, other: usize) -> Option<&Difference> {
+        self.difference_between(InputIndex::new(one), InputIndex::new(other))
+    }
+
+    pub(crate) fn difference_between(&self, a: InputIndex, b: InputIndex) -> Option<&Difference> {
+        let group_a = self.group_number_of(a)?;
+        let group_b = self.group_number_of(b)?;
+
+        let differing_pair = self.differences.iter().find(|pair| {
+            let groups = pair.inputs().map(|input| self.group_number_of(input));
+            groups == [Some(group_a), Some(group_b)] || groups == [Some(group_b), Some(group_a)]
+        })?;
+
+        Some(&differing_pair.difference)
+    }
+
+    /// Whether the largest group of inputs with equal data has more than half of all grouped
+    /// inputs. This counts inputs, not raft voters.
     pub fn has_majority(&self) -> bool {
         let input_count: usize = self.groups.iter().map(Vec::len).sum();
         self.groups.first().is_some_and(|largest| largest.len() * 2 > input_count)
     }
 }
 
-/// Orders the inputs by descending revision, and equal ones by their index. The first input of a group represents it in
-/// comparisons, and an older state would hide differences in later revisions.
-pub(crate) fn newest_first<'s, 'a>(spaces: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
-    let mut spaces: Vec<_> = spaces.iter().collect();
-    spaces.shared_sort_by_key(|one| (Reverse(one.space.current_revision()), one.place));
-    spaces
+/// Orders the inputs by descending revision, and equal ones by their index. The first input of a
+/// group represents it in comparisons, and an older state would hide differences in later
+/// revisions.
+pub(super) fn newest_first<'s, 'a>(inputs: &'s [Content<'a>]) -> Vec<&'s Content<'a>> {
+    let mut sorted = Vec::from_iter(inputs);
+    sorted
+        .shared_sort_by_key(|content| (Reverse(content.space.current_revision()), content.input()));
+    sorted
+}
+
+struct EqualDataGroup<'s, 'a> {
+    representative: &'s Content<'a>,
+    other_inputs: Vec<&'s Content<'a>>,
+}
+
+impl<'a> EqualDataGroup<'_, 'a> {
+    /// An input that agrees with another group too does not show which group is right.
+    fn remove_inputs_equal_to(
+        &mut self,
+        outsider: &Content<'a>,
+        compare_data: &impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
+    ) -> Result<(), Error> {
+        for input in std::mem::take(&mut self.other_inputs) {
+            if !matches!(compare_data(input, outsider)?, DataComparison::Equal) {
+                self.other_inputs.push(input);
+            }
+        }
+
+        Ok(())
+    }
+
+    fn input_positions(&self) -> Vec<usize> {
+        std::iter::once(&self.representative)
+            .chain(&self.other_inputs)
+            .map(|content| content.place)
+            .collect()
+    }
+}
+
+/// A difference whose first revision is unknown.
+pub(super) fn difference_in_keys(
+    differing_keys: Vec<Vec<u8>>,
+    revision: i64,
+) -> Option<Difference> {
+    if differing_keys.is_empty() {
+        return None;
+    }
+
+    Some(Difference {
+        first_revision: None,
+        compared_to: revision,
+        keys_at: revision,
+        count: differing_keys.len() as u64,
+        keys: differing_keys.into_iter().take(MAX_LISTED_KEYS).collect(),
+        other_revisions: true,
+    })
 }
 
 /// Data that one path has and another one lacks.
@@ -232,30 +350,35 @@ pub struct Held {
 }
 
 impl Held {
-    /// Summarizes, for a report, writes that one input has and another lacks. They span `entry_count` raft entries or
-    /// revisions, and change `keys`. All keys are counted, but at most `MAX_LISTED_KEYS` are listed.
-    fn of(entry_count: u64, keys: BTreeSet<Vec<u8>>) -> Self {
+    /// Summarizes, for a report, writes that one input has and another lacks. They span
+    /// `entry_count` raft entries or revisions, and change `keys`. All keys are counted, but at
+    /// most `MAX_LISTED_KEYS` are listed.
+    fn summarize(entry_count: u64, keys: BTreeSet<Vec<u8>>) -> Self {
         let count = keys.len() as u64;
         Self { entries: entry_count, keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(), count }
     }
 
-    /// Summarizes what is lost without the WAL entries `from..=to`: the keys that they put or delete. For a deleted range, only
-    /// its first key is listed.
+    /// Summarizes what is lost without the WAL entries in the inclusive `index_range`: the keys
+    /// that they put or delete. For a deleted range, only its first key is listed.
     ///
-    /// `lacking` is the key space of a member without these entries. A key is left out if it already has its final value there.
-    /// Returns `None` if the entries write keys and all of them are left out.
+    /// `lacking_member` is the key space of a member without these entries. A key is left out if it
+    /// already has its final value there. Returns `None` if the entries write keys and all of them
+    /// are left out.
     ///
     /// # Errors
-    /// If a record of `lacking` is damaged.
+    /// If a record of `lacking_member` is damaged.
     pub fn in_log(
         log: &Log<'_>,
-        (from, to): (u64, u64),
-        lacking: Option<&View<'_>>,
+        index_range: (u64, u64),
+        lacking_member: Option<&View<'_>>,
     ) -> Result<Option<Self>, Error> {
+        let (first_index, last_index) = index_range;
         let mut final_values = BTreeMap::new();
         let mut entry_indexes = BTreeSet::new();
         let log_entries = log.effective();
-        for logged in log_entries.iter().filter(|logged| (from..=to).contains(&logged.entry.index))
+        for logged in log_entries
+            .iter()
+            .filter(|logged| (first_index..=last_index).contains(&logged.entry.index))
         {
             entry_indexes.insert(logged.entry.index);
             if let Some(request) = logged.request() {
@@ -265,39 +388,53 @@ impl Held {
                 }));
             }
         }
-        let mut keys = BTreeSet::new();
-        let has_written = !final_values.is_empty();
-        for (key, value) in final_values {
-            let found = lacking.map(|view| view.get(&key)).transpose()?;
-            let is_equal = found
-                .is_some_and(|record| record.map(|record| record.kv.value) == value.as_deref());
-            if !is_equal {
-                keys.insert(key);
+
+        let has_writes = !final_values.is_empty();
+        let mut changed_keys = BTreeSet::new();
+        for (key, final_value) in final_values {
+            let already_has_value = match lacking_member {
+                Some(view) => {
+                    view.get(&key)?.map(|record| record.kv.value) == final_value.as_deref()
+                }
+                None => false,
+            };
+            if !already_has_value {
+                changed_keys.insert(key);
             }
         }
-        let held = Self::of(entry_indexes.len() as u64, keys);
-        Ok((held.count > 0 || !has_written).then_some(held))
+
+        let are_all_writes_redundant = has_writes && changed_keys.is_empty();
+        if are_all_writes_redundant {
+            return Ok(None);
+        }
+
+        Ok(Some(Self::summarize(entry_indexes.len() as u64, changed_keys)))
     }
 
-    /// Summarizes the changes in `space` after `revision`, which a db at that revision lacks: the number of revisions, and the
-    /// keys that they put or delete.
+    /// Summarizes the changes in `key_space` after `after_revision`, which a db at that revision
+    /// lacks: the number of revisions, and the keys that they put or delete.
     ///
     /// # Errors
     /// If a page or record is damaged.
-    pub fn behind(space: &KeySpace<'_>, revision: i64) -> Result<Self, Error> {
-        let start = Revision { main: revision.max(0).saturating_add(1), sub: 0 }.encode();
-        let (mut keys, mut main_revisions) = (BTreeSet::new(), BTreeSet::new());
-        for item in space.bucket().map(Bucket::items).into_iter().flatten() {
+    pub fn behind(key_space: &KeySpace<'_>, after_revision: i64) -> Result<Self, Error> {
+        let first_record_key =
+            Revision { main: after_revision.max(0).saturating_add(1), sub: 0 }.encode();
+        let mut changed_keys = BTreeSet::new();
+        let mut later_revisions = BTreeSet::new();
+
+        for item in key_space.bucket().map(Bucket::items).into_iter().flatten() {
             let item = item?;
-            if item.key < start.as_slice() {
+            if item.key < first_record_key.as_slice() {
                 continue;
             }
+
             let record = Record::decode(&item)?;
-            main_revisions.insert(record.key.revision.main);
+            later_revisions.insert(record.key.revision.main);
             if is_readable(record.kv.key) {
-                keys.insert(record.kv.key.to_vec());
+                changed_keys.insert(record.kv.key.to_vec());
             }
         }
-        Ok(Self::of(main_revisions.len() as u64, keys))
+
+        Ok(Self::summarize(later_revisions.len() as u64, changed_keys))
     }
 }

@@ -1,168 +1,219 @@
-//! Checks each db against the replay of the logs on the next older db. Two ways to one state must agree.
+//! Checks each db against the replay of the logs on the next older db. Two ways to one state must
+//! agree.
 //!
-//! If a disk loses the write of a page, the db can still pass every check of its own. A db that only lacks records of the replay
-//! counts as damaged from here on, so that its log continues the older db. Any other difference is a doubt.
+//! If a disk loses the write of a page, the db can still pass every check of its own. A db that
+//! only lacks records of the replay counts as damaged from here on, so that its log continues the
+//! older db. Any other difference is reported as possible data loss.
 
 use std::collections::BTreeMap;
 
 use super::{
     divergence::Divergence,
-    inputs::{Disagreement, Inputs},
-    route::{Conflict, compare},
+    inputs::{DbDisagreement, Inputs},
+    replay_check::{DamagedDb, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
 };
 use crate::{
+    base::collections::SharedSort,
     base::finding::{self, Code, Finding, Place},
     recovery::diagnose::{AgainstError, Verdict, Way},
+    recovery::input_index::{InputIndex, PerInput},
 };
 
 /// Maximum number of older dbs that one db is replayed from.
-const BASES: usize = 3;
+const MAX_DISAGREEMENTS_PER_DB: usize = 3;
 
-/// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an older db. Marks them as
-/// damaged in `inputs.facts`, and returns their input indexes. A difference that cannot be blamed on one db goes into
-/// `inputs.disagreements` instead.
-pub(crate) fn cross_check(
+/// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an
+/// older db. Marks them as damaged in `inputs.facts`, and returns their input indexes. A difference
+/// that cannot be blamed on one db goes into `inputs.disagreements` instead.
+pub(crate) fn mark_dbs_with_lost_writes(
     inputs: &mut Inputs<'_>,
     divergence: Option<&Divergence>,
-) -> Result<Vec<usize>, AgainstError> {
-    // Deltas add revisions without their entries. A complete log has replaced a db that differs from it.
-    let usable = inputs.all().filter(|(_, one, opened)| {
-        !opened.has_applied_deltas() && one.ways().first() != Some(&Way::FromWal)
-    });
-    // Among equals, a backup comes first: it has a checksum.
-    let mut order = Vec::from_iter(usable.filter_map(|(place, one, _)| {
-        let state = one.usable()?;
-        Some((state.contained, !one.is_file, &one.path, place))
-    }));
-    order.sort_unstable();
-    let order = Vec::from_iter(order.into_iter().map(|(.., place)| place));
-    let mut search = Search { inputs, divergence, damaged: BTreeMap::new(), doubts: Vec::new() };
-    for (at, new) in order.iter().enumerate() {
-        let (older, later) = order.split_at(at);
-        search.check(*new, older.iter().rev().chain(later.iter().skip(1)).copied())?;
+) -> Result<Vec<InputIndex>, AgainstError> {
+    let oldest_first = checkable_inputs_oldest_first(inputs);
+    let mut search = LostWriteSearch {
+        inputs,
+        divergence,
+        damaged_dbs: BTreeMap::new(),
+        disagreements: Vec::new(),
+    };
+    for (position, &input) in oldest_first.iter().enumerate() {
+        let older_inputs = oldest_first.iter().take(position).rev();
+        let later_inputs = oldest_first.iter().skip(position + 1);
+        search.check_db(input, older_inputs.chain(later_inputs).copied())?;
     }
-    let Search { damaged, mut doubts, .. } = search;
+
+    let LostWriteSearch { damaged_dbs, mut disagreements, .. } = search;
     let mut damaged_inputs = Vec::new();
-    for (place, conflict) in &damaged {
-        // Two members do not lose the same records. The backup may have inherited a stale page instead.
-        let member = |place: &usize| inputs.facts.get(*place).and_then(|one| one.member);
-        let is_shared = damaged.iter().any(|(other, other_conflict)| {
-            member(place).zip(member(other)).is_some_and(|(one, other)| one != other)
-                && (&other_conflict.mismatch.keys, &other_conflict.mismatch.others)
-                    == (&conflict.mismatch.keys, &conflict.mismatch.others)
-        });
-        if conflict.trusts_backup && is_shared {
-            doubts.push(unresolved_disagreement(inputs, conflict));
+    for (&input, conflict) in &damaged_dbs {
+        // Two members do not lose the same records. The backup may have inherited a stale page
+        // instead.
+        let may_backup_be_wrong = conflict.damaged_db == DamagedDb::NewerIfBackupIsRight
+            && has_other_member_same_mismatch(inputs, &damaged_dbs, input, conflict);
+        if may_backup_be_wrong {
+            disagreements.push(describe_disagreement(inputs, conflict));
         } else {
-            mark_damaged(inputs, *place, conflict);
-            damaged_inputs.push(*place);
+            mark_db_as_damaged(inputs, input, conflict);
+            damaged_inputs.push(input);
         }
     }
-    doubts.retain(|it| inputs.facts.get(it.old).is_some_and(|old| old.state.is_some()));
-    inputs.disagreements = doubts;
+
+    let has_readable_db =
+        |input| inputs.facts.for_input(input).is_some_and(|facts| facts.state.is_some());
+    disagreements.retain(|disagreement| has_readable_db(disagreement.older_input));
+    inputs.disagreements = disagreements;
+
     Ok(damaged_inputs)
 }
 
-struct Search<'s> {
-    inputs: &'s Inputs<'s>,
-    divergence: Option<&'s Divergence>,
-    damaged: BTreeMap<usize, Conflict>,
-    doubts: Vec<Disagreement>,
+fn checkable_inputs_oldest_first(inputs: &Inputs<'_>) -> Vec<InputIndex> {
+    // Deltas add revisions without their entries. A complete WAL has replaced a db that differs
+    // from it.
+    let mut checkable = Vec::from_iter(inputs.all_opened().filter(|input| {
+        let is_rebuilt_from_wal = input.facts.ways().first() == Some(&Way::FromWal);
+        input.facts.usable().is_some() && !input.opened.has_applied_deltas() && !is_rebuilt_from_wal
+    }));
+
+    // Among equals, a backup comes first: it has a checksum.
+    checkable.shared_sort_by_key(|input| {
+        let applied_index = input.facts.usable().map(|state| state.contained);
+        let is_data_dir = !input.facts.is_file;
+        (applied_index, is_data_dir, &input.facts.path, input.index)
+    });
+
+    checkable.iter().map(|input| input.index).collect()
 }
 
-impl Search<'_> {
-    /// Returns whether the db of input `old` can serve as the reference for checking input `new`. It cannot if it is
-    /// damaged, contradicts its own WAL, or has diverged in a way that would make a correct `new` appear to have lost
-    /// writes.
-    fn is_reliable_replay_base(&self, old: usize, new: usize) -> bool {
+fn has_other_member_same_mismatch(
+    inputs: &Inputs<'_>,
+    damaged_dbs: &BTreeMap<InputIndex, ReplayConflict>,
+    input: InputIndex,
+    conflict: &ReplayConflict,
+) -> bool {
+    let member_of = |input| inputs.facts.for_input(input).and_then(|facts| facts.member);
+    let Some(member) = member_of(input) else { return false };
+
+    damaged_dbs.iter().any(|(&other_input, other_conflict)| {
+        let is_other_member = member_of(other_input).is_some_and(|other| other != member);
+        is_other_member
+            && other_conflict.mismatch.keys == conflict.mismatch.keys
+            && other_conflict.mismatch.others == conflict.mismatch.others
+    })
+}
+
+struct LostWriteSearch<'s> {
+    inputs: &'s Inputs<'s>,
+    divergence: Option<&'s Divergence>,
+    damaged_dbs: BTreeMap<InputIndex, ReplayConflict>,
+    disagreements: Vec<DbDisagreement>,
+}
+
+impl LostWriteSearch<'_> {
+    fn is_reliable_replay_base(&self, base: InputIndex, checked_input: InputIndex) -> bool {
         let facts = &self.inputs.facts;
-        !self.damaged.contains_key(&old)
-            && facts.get(old).is_some_and(|one| !one.differs_from_log())
-            && !self.divergence.is_some_and(|found| found.is_misleading_base(facts, old, new))
+        let agrees_with_own_wal =
+            facts.for_input(base).is_some_and(|base| !base.differs_from_log());
+        if self.damaged_dbs.contains_key(&base) || !agrees_with_own_wal {
+            return false;
+        }
+
+        !self.divergence.is_some_and(|divergence| {
+            divergence.is_misleading_replay_base(facts, base, checked_input)
+        })
     }
 
-    /// Checks the db of the input at index `new` for lost writes: replaying the WAL on the db of one of the inputs `others`
-    /// should give the same data. A db that is to blame for a difference goes into `self.damaged`, and a difference with no
-    /// culprit into `self.doubts`.
-    ///
-    /// Stops at a match, when `new` proves damaged, or at the limit of `BASES` unexplained differences. After a match, `new`
-    /// has just the unexplained differences of the db that it matches.
-    fn check(
+    /// Replaying the WAL on the db of one of the `replay_bases` should give the data of `input`.
+    /// After a match, `input` has just the unexplained differences of the db that it matches.
+    fn check_db(
         &mut self,
-        new: usize,
-        others: impl Iterator<Item = usize>,
+        input: InputIndex,
+        replay_bases: impl Iterator<Item = InputIndex>,
     ) -> Result<(), AgainstError> {
-        let mut doubts = Vec::new();
-        for old in others {
-            if self.damaged.contains_key(&new) || doubts.len() == BASES {
+        let mut disagreements = Vec::new();
+        for base in replay_bases {
+            if self.damaged_dbs.contains_key(&input)
+                || disagreements.len() == MAX_DISAGREEMENTS_PER_DB
+            {
                 break;
             }
-            if !self.is_reliable_replay_base(old, new) {
+            if !self.is_reliable_replay_base(base, input) {
                 continue;
             }
-            match compare(self.inputs, old, new)? {
-                None => {}
-                Some(Ok(())) => {
-                    let inherited = self.doubts.iter().filter(|it| it.new == old);
-                    doubts = inherited.map(|it| Disagreement { new, ..it.clone() }).collect();
+
+            match compare_by_wal_replay(self.inputs, base, input)? {
+                ReplayOutcome::Inconclusive => {}
+                ReplayOutcome::Matches => {
+                    disagreements = self
+                        .disagreements
+                        .iter()
+                        .filter(|earlier| earlier.newer_input == base)
+                        .map(|inherited| DbDisagreement { newer_input: input, ..inherited.clone() })
+                        .collect();
                     break;
                 }
-                Some(Err(found)) => match found.damaged {
-                    Some(place) => drop(self.damaged.insert(place, found)),
-                    None => doubts.push(unresolved_disagreement(self.inputs, &found)),
-                },
+                ReplayOutcome::Differs(conflict) => {
+                    if let Some(damaged_input) = conflict.damaged_input() {
+                        self.damaged_dbs.insert(damaged_input, conflict);
+                    } else {
+                        disagreements.push(describe_disagreement(self.inputs, &conflict));
+                    }
+                }
             }
         }
-        self.doubts.append(&mut doubts);
+
+        self.disagreements.append(&mut disagreements);
         Ok(())
     }
 }
 
-/// Returns the report that a db differs from the WAL replay on an older db, for when neither of the two can be blamed.
-fn unresolved_disagreement(inputs: &Inputs<'_>, conflict: &Conflict) -> Disagreement {
-    let Conflict { old, new, mismatch, .. } = conflict;
-    let cause = match mismatch.ambiguous {
-        Some(index) => format!(
-            "etcd can apply entry {index} in more than one way, but replaying the WAL does not confirm that this entry caused the difference"
+/// Returns the report that a db differs from the WAL replay on an older db, for when neither of the
+/// two can be blamed.
+fn describe_disagreement(inputs: &Inputs<'_>, conflict: &ReplayConflict) -> DbDisagreement {
+    let ReplayConflict { older_input, newer_input, .. } = *conflict;
+    let cause = match conflict.mismatch.ambiguous {
+        Some(raft_index) => format!(
+            "etcd can apply entry {raft_index} in more than one way, but replaying the WAL does \
+             not confirm that this entry caused the difference"
         ),
         None => "etcdsnap cannot determine which of the two dbs is damaged".to_owned(),
     };
     let message = format!(
         "{} differs from {} (with the later WAL entries applied) in {}. {cause}",
-        inputs.path(*new),
-        inputs.path(*old),
-        mismatch.in_words()
-    );
-    Disagreement {
-        old: *old,
-        new: *new,
-        finding: Finding::damage(Code::NotSettled, Place::File, message),
-    }
-}
-
-/// Records that the db of the input at `input_index` has lost writes, as `conflict` shows. The db is then only good for
-/// salvage: it is not chosen for recovery, and no step starts etcd on it. The new finding replaces those that report
-/// symptoms of this loss.
-fn mark_damaged(inputs: &mut Inputs<'_>, input_index: usize, conflict: &Conflict) {
-    let other = match input_index == conflict.new {
-        true => format!("{} with the later WAL entries applied", inputs.path(conflict.old)),
-        false => inputs.path(conflict.new),
-    };
-    let message = format!(
-        "the db of {} has lost writes: it differs from {other} in {}",
-        inputs.path(input_index),
+        inputs.path(newer_input),
+        inputs.path(older_input),
         conflict.mismatch.in_words()
     );
-    let finding = Finding::damage(Code::WriteNotInDb, Place::File, message);
-    inputs.lost_writes.push(finding.clone());
-    let Some(input) = inputs.facts.get_mut(input_index) else { return };
-    (input.state, input.starts) = (None, None);
-    if let Ok(judged) = &mut input.judged {
-        (judged.verdict, judged.ways) = (Verdict::SalvageOnly, Vec::new());
-        judged.findings.retain(|it| {
-            !matches!(it.code, Code::WriteNotInDb | Code::LogDiffers | Code::DbBehind)
-        });
-        judged.findings.push(finding);
-        finding::sort(&mut judged.findings);
-    }
+
+    let finding = Finding::damage(Code::NotSettled, Place::File, message);
+    DbDisagreement { older_input, newer_input, finding }
+}
+
+/// The db is then only good for salvage: it is not chosen for recovery, and no step starts etcd on
+/// it.
+fn mark_db_as_damaged(inputs: &mut Inputs<'_>, input: InputIndex, conflict: &ReplayConflict) {
+    let reference_db = if input == conflict.newer_input {
+        format!("{} with the later WAL entries applied", inputs.path(conflict.older_input))
+    } else {
+        inputs.path(conflict.newer_input)
+    };
+    let message = format!(
+        "the db of {} has lost writes: it differs from {reference_db} in {}",
+        inputs.path(input),
+        conflict.mismatch.in_words()
+    );
+    let lost_writes = Finding::damage(Code::WriteNotInDb, Place::File, message);
+    inputs.lost_write_findings.push(lost_writes.clone());
+
+    let Some(facts) = inputs.facts.for_input_mut(input) else { return };
+    facts.state = None;
+    facts.starts = None;
+
+    let Ok(diagnosis) = &mut facts.judged else { return };
+    diagnosis.verdict = Verdict::SalvageOnly;
+    diagnosis.ways.clear();
+
+    let is_symptom_of_loss =
+        |code| matches!(code, Code::WriteNotInDb | Code::LogDiffers | Code::DbBehind);
+    diagnosis.findings.retain(|finding| !is_symptom_of_loss(finding.code));
+    diagnosis.findings.push(lost_writes);
+    finding::sort(&mut diagnosis.findings);
 }

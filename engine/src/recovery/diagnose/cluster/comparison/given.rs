@@ -54,37 +54,41 @@ pub(crate) struct RestoreSource {
     pub is_proven: bool,
     /// The bump, if the id shows that too.
     pub bump: Option<u64>,
-    /// What it has of its own inputs, and their highest revision.
+    /// What it has of its own inputs.
     pub ledger: Vec<LedgerLine>,
+    /// The highest revision in those inputs.
     pub highest: i64,
 }
 
 impl Given {
-    /// By how much the restore that created the members' WALs raised the revision (`--bump-revision`). A value that the cluster
-    /// id proves takes precedence over the one that the user stated. Returns `None` if neither is there.
+    /// By how much the restore that created the members' WALs raised the revision
+    /// (`--bump-revision`). A value that the cluster id proves takes precedence over the one that
+    /// the user stated. Returns `None` if neither is there.
     pub(crate) fn bump(&self) -> Option<u64> {
-        self.source.as_ref().and_then(|it| it.bump).or(self.restored_with_bump)
+        self.source.as_ref().and_then(|source| source.bump).or(self.restored_with_bump)
     }
 
-    /// Whether the members are proven to have been restored from `source`, a state that this tool may have recovered earlier,
-    /// so that their WALs continue it. The proof is a mark that a recovery leaves in the new cluster's id. False if the restore
-    /// is only assumed, or there is no such state.
+    /// Whether the members are proven to have been restored from `source`, a state that this tool
+    /// may have recovered earlier, so that their WALs continue it. The proof is a mark that a
+    /// recovery leaves in the new cluster's id. False if the restore is only assumed, or there is
+    /// no such state.
     pub(crate) fn is_source_proven(&self) -> bool {
-        self.source.as_ref().is_some_and(|it| it.is_proven)
+        self.source.as_ref().is_some_and(|source| source.is_proven)
     }
 
-    /// The paths as the user gave them, for repeating them in suggested commands. One of them, such as a folder, can stand for
-    /// several inputs. If none were recorded, each input in `facts` stands for itself.
+    /// The paths as the user gave them, for repeating them in suggested commands. One of them, such
+    /// as a folder, can stand for several inputs. If none were recorded, each input in `facts`
+    /// stands for itself.
     pub(crate) fn paths(&self, facts: &[Facts]) -> Vec<GivenPath> {
+        if !self.paths.is_empty() {
+            return self.paths.clone();
+        }
+
         let path_of_input = |input: &Facts| GivenPath {
             path: input.path.clone(),
             wal_dir: input.given_wal_dir.clone(),
             taken: vec![input.path.clone()],
         };
-        if self.paths.is_empty() {
-            facts.iter().map(path_of_input).collect()
-        } else {
-            self.paths.clone()
-        }
+        facts.iter().map(path_of_input).collect()
     }
 }

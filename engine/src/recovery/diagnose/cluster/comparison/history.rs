@@ -2,7 +2,8 @@
 
 use std::ops::RangeInclusive;
 
-use super::facts::{Conf, Facts, LogFacts, StateFacts};
+use super::facts::{Conf, Facts, LogFacts};
+use crate::recovery::input_index::{InputIndex, PerInput};
 
 /// The relation between two logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,160 +12,208 @@ pub enum Relation {
     Same {
         /// Index up to which their entries are equal.
         to: u64,
-        /// First index at which they are known to differ. From there on, the leader of a later term overruled the
-        /// entries of the less up-to-date log. Between the two indexes, one of the logs is incomplete.
+        /// First index at which they are known to differ. From there on, the leader of a later term
+        /// overruled the entries of the less up-to-date log. Between the two indexes, one of the
+        /// logs is incomplete.
         differ_from: Option<u64>,
     },
     /// They have different histories: different entries were committed in each.
     Split {
-        /// Lowest index at which they are known to differ. `None` if the logs have no index in common, and only the
-        /// revisions show the difference.
+        /// Lowest index at which they are known to differ. `None` if the logs have no index in
+        /// common, and only the revisions show the difference.
         at: Option<u64>,
     },
 }
 
-/// Compares the raft logs of two members: whether they belong to one history, and up to which index they agree.
+impl Relation {
+    /// Whether the logs have one history, and no known difference at or below `raft_index`.
+    pub(super) fn agrees_up_to(self, raft_index: u64) -> bool {
+        match self {
+            Self::Same { differ_from, .. } => {
+                differ_from.is_none_or(|first_difference| first_difference > raft_index)
+            }
+            Self::Split { .. } => false,
+        }
+    }
+}
+
+/// Compares the raft logs of two members: whether they belong to one history, and up to which index
+/// they agree.
 ///
-/// Uncommitted entries that a later leader replaced still give `Same`. `Split` means that raft cannot have produced both, as
-/// after a restore or `--force-new-cluster`. Returns `None` if either input has no log facts.
+/// Uncommitted entries that a later leader replaced still give `Same`. `Split` means that raft
+/// cannot have produced both, as after a restore or `--force-new-cluster`. Returns `None` if either
+/// input has no log facts.
 pub fn relate(a: &Facts, b: &Facts) -> Option<Relation> {
-    let (log_a, log_b) = (a.log.as_ref()?, b.log.as_ref()?);
-    if (log_a.from_db || log_b.from_db) && are_unrelated(&log_a.conf, &log_b.conf) {
-        return Some(Relation::Split { at: None });
+    let log_a = a.log.as_ref()?;
+    let log_b = b.log.as_ref()?;
+    let split_at_unknown_index = Relation::Split { at: None };
+
+    let is_either_wal_missing = log_a.from_db || log_b.from_db;
+    if is_either_wal_missing && have_disjoint_members(&log_a.conf, &log_b.conf) {
+        return Some(split_at_unknown_index);
     }
+
     let common_commit_index = log_a.committed(a.member).min(log_b.committed(b.member));
-    if let Some(at) = split_index(log_a, log_b, common_commit_index) {
-        return Some(Relation::Split { at: Some(at) });
-    }
-    let overlap = overlap(log_a, log_b);
-    if overlap.is_empty() {
-        // The entries that the longer log has dropped were committed, and so are those that the shorter one knows to be
-        // committed.
-        let same = revisions_fit_one_history(a.state.as_ref(), b.state.as_ref())
-            && may_share_origin(log_a, log_b);
-        return Some(match same {
-            true => Relation::Same { to: common_commit_index, differ_from: None },
-            false => Relation::Split { at: None },
-        });
+    if let Some(split_index) = find_split_index(log_a, log_b, common_commit_index) {
+        return Some(Relation::Split { at: Some(split_index) });
     }
     if !may_share_origin(log_a, log_b) {
-        return Some(Relation::Split { at: None });
+        return Some(split_at_unknown_index);
     }
-    let agrees = |index: &u64| terms_agree(log_a, log_b, *index);
-    let differs = |index: &u64| terms_differ(log_a, log_b, *index);
-    let (lowest, last) = (*overlap.start(), *overlap.end());
-    let indexes = recorded_indexes(log_a, log_b, overlap);
-    Some(match indexes.iter().copied().rev().find(agrees) {
-        Some(to) => {
-            let differ_from = indexes.into_iter().find(|index| *index > to && differs(index));
-            // A log may have lost entries that both know to be committed.
-            Relation::Same { to: to.max(common_commit_index), differ_from }
-        }
-        None if indexes.iter().any(differs) => {
-            Relation::Same { to: common_commit_index, differ_from: Some(lowest) }
-        }
-        // A db of 3.4 does not contain the term, and there is nothing else to compare.
-        None => Relation::Same { to: last, differ_from: None },
-    })
+
+    if !overlapping_indexes(log_a, log_b).is_empty() {
+        Some(relate_overlapping_logs(log_a, log_b, common_commit_index))
+    } else if revisions_fit_one_history(a, b) {
+        // The entries that the longer log has dropped were committed, and so are those that the
+        // shorter one knows to be committed.
+        Some(Relation::Same { to: common_commit_index, differ_from: None })
+    } else {
+        Some(split_at_unknown_index)
+    }
 }
 
-/// Whether both logs have an entry with the same index and term. By raft's log matching, they then agree up to that entry.
+pub(super) fn relate_inputs(facts: &[Facts], a: InputIndex, b: InputIndex) -> Option<Relation> {
+    relate(facts.for_input(a)?, facts.for_input(b)?)
+}
+
+/// Finds how far two logs of one history agree.
+fn relate_overlapping_logs(a: &LogFacts, b: &LogFacts, common_commit_index: u64) -> Relation {
+    let overlap = overlapping_indexes(a, b);
+    let indexes = recorded_indexes(a, b);
+
+    if let Some(last_agreeing_index) =
+        indexes.iter().copied().rfind(|&index| terms_agree(a, b, index))
+    {
+        let differ_from = indexes
+            .into_iter()
+            .find(|&index| index > last_agreeing_index && terms_differ(a, b, index));
+        // A log may have lost entries that both know to be committed.
+        return Relation::Same { to: last_agreeing_index.max(common_commit_index), differ_from };
+    }
+
+    if indexes.iter().any(|&index| terms_differ(a, b, index)) {
+        return Relation::Same { to: common_commit_index, differ_from: Some(*overlap.start()) };
+    }
+
+    // A db of 3.4 does not contain the term, and there is nothing else to compare.
+    Relation::Same { to: *overlap.end(), differ_from: None }
+}
+
+/// Whether both logs have an entry with the same index and term. By raft's log matching, they then
+/// agree up to that entry.
 pub fn share_entries(a: &LogFacts, b: &LogFacts) -> bool {
-    recorded_indexes(a, b, overlap(a, b)).into_iter().any(|index| terms_agree(a, b, index))
+    recorded_indexes(a, b).into_iter().any(|index| terms_agree(a, b, index))
 }
 
-/// The indexes that both logs cover.
-fn overlap(a: &LogFacts, b: &LogFacts) -> RangeInclusive<u64> {
+fn overlapping_indexes(a: &LogFacts, b: &LogFacts) -> RangeInclusive<u64> {
     a.lowest().max(b.lowest())..=a.tip().index.min(b.tip().index)
 }
 
-/// Whether both logs have the same term at `index`.
 fn terms_agree(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
     a.term_at(index).is_some_and(|term| b.term_at(index) == Some(term))
 }
 
-/// The raft indexes in `overlap` at which two logs are worth comparing, ascending: those at which either has a WAL entry, the
-/// raft snapshot that it starts from, or the last entry applied to its db.
-fn recorded_indexes(a: &LogFacts, b: &LogFacts, overlap: RangeInclusive<u64>) -> Vec<u64> {
+/// The raft indexes in both logs at which they are worth comparing, ascending: those at which
+/// either has a WAL entry, the raft snapshot that it starts from, or the last entry applied to its
+/// db.
+fn recorded_indexes(a: &LogFacts, b: &LogFacts) -> Vec<u64> {
+    let overlap = overlapping_indexes(a, b);
     let indexes_of = |log: &LogFacts| {
-        // `marks` has one element for each WAL entry, from the index `first` on.
-        let (first, end) = (log.first, log.first.saturating_add(log.marks.len() as u64));
-        let entries = first.max(*overlap.start())..end.min(overlap.end().saturating_add(1));
-        entries.chain([log.start.index, log.db.index])
+        let entry_count = log.marks.len() as u64;
+        let first_index = log.first.max(*overlap.start());
+        let end_index = log.first.saturating_add(entry_count).min(overlap.end().saturating_add(1));
+        (first_index..end_index).chain([log.start.index, log.db.index])
     };
     let mut indexes: Vec<u64> =
         indexes_of(a).chain(indexes_of(b)).filter(|index| overlap.contains(index)).collect();
+
     // The stable sort merges the two ascending runs in one pass.
     indexes.sort();
     indexes.dedup();
     indexes
 }
 
-/// Whether the two logs certainly have different terms at `index`. For a lost entry only a range of terms is known, so the
-/// ranges must not overlap. False if either log knows nothing about the index.
+/// Whether the two logs certainly have different terms at `index`. For a lost entry only a range of
+/// terms is known, so the ranges must not overlap. False if either log knows nothing about the
+/// index.
 fn terms_differ(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
-    let term_ranges = a.terms_at(index).zip(b.terms_at(index));
-    term_ranges.is_some_and(|((min_a, max_a), (min_b, max_b))| max_a < min_b || max_b < min_a)
+    let Some((min_term_a, max_term_a)) = a.terms_at(index) else { return false };
+    let Some((min_term_b, max_term_b)) = b.terms_at(index) else { return false };
+    max_term_a < min_term_b || max_term_b < min_term_a
 }
 
-/// Returns the first index at which two logs differ, if they differ in a way that raft rules out within one history.
+/// Returns the first index at which two logs differ, if they differ in a way that raft rules out
+/// within one history.
 ///
-/// There are three such ways: different terms at or below `commit_index`, different entries with the same index and term, and
-/// equal terms after an earlier difference. `None` means that the logs agree, or differ only in an uncommitted tail.
-fn split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64> {
-    let lowest = a.lowest().max(b.lowest());
-    let last = a.tip().index.min(b.tip().index);
+/// There are three such ways: different terms at or below `commit_index`, different entries with
+/// the same index and term, and equal terms after an earlier difference. `None` means that the logs
+/// agree, or differ only in an uncommitted tail.
+fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64> {
     let mut first_difference = None;
-    for index in recorded_indexes(a, b, lowest..=last) {
+    for index in recorded_indexes(a, b) {
         if terms_differ(a, b, index) {
             first_difference = first_difference.or(Some(index));
             if index <= commit_index {
                 return first_difference;
             }
-            continue;
-        }
-        if a.term_at(index).is_none() || a.term_at(index) != b.term_at(index) {
-            continue;
-        }
-        // A mark is an entry's term and a hash of its type and data.
-        match (a.mark(index), b.mark(index)) {
-            // A leader never appends two entries at the same index, and logs that agree at one index agree at all
-            // earlier ones.
-            (Some(one), Some(other)) if one != other => return first_difference.or(Some(index)),
-            _ if first_difference.is_some() => return first_difference,
-            _ => {}
+        } else if terms_agree(a, b, index) {
+            // Logs that agree at one index agree at all earlier ones.
+            if first_difference.is_some() {
+                return first_difference;
+            }
+
+            // A leader never appends two entries at the same index.
+            if let Some(entry_a) = a.mark(index)
+                && let Some(entry_b) = b.mark(index)
+                && entry_a != entry_b
+            {
+                return Some(index);
+            }
         }
     }
+
     None
 }
 
-/// Whether both logs can have the same beginning. A restore starts a new log, so they cannot if both reach back to entry 1 and
-/// disagree on whether, or at which index, a restore created them.
+/// Whether both logs can have the same beginning. A restore starts a new log, so they cannot if
+/// both reach back to entry 1 and disagree on whether, or at which index, a restore created them.
 fn may_share_origin(a: &LogFacts, b: &LogFacts) -> bool {
     !(a.is_complete() && b.is_complete() && a.restored != b.restored)
 }
 
-/// Whether two memberships have no member in common. Member ids are unique to a cluster.
-fn are_unrelated(a: &Conf, b: &Conf) -> bool {
-    let ids = |conf: &Conf| [conf.voters.as_slice(), &conf.learners].concat();
-    let (a, b) = (ids(a), ids(b));
-    !a.is_empty() && !b.is_empty() && !a.iter().any(|id| b.contains(id))
+/// Member ids are unique to a cluster. False if either membership is unknown.
+fn have_disjoint_members(a: &Conf, b: &Conf) -> bool {
+    let ids_a = a.sorted_member_ids();
+    let ids_b = b.sorted_member_ids();
+    !ids_a.is_empty() && !ids_b.is_empty() && !ids_a.iter().any(|id| ids_b.contains(id))
 }
 
-/// Whether the revisions of two members fit their raft indexes in one history: an entry creates at most one revision and never
-/// removes one. Only committed revisions are compared, because a later leader may have replaced the others. True if a state or
-/// its applied index is unknown.
-fn revisions_fit_one_history(a: Option<&StateFacts>, b: Option<&StateFacts>) -> bool {
-    let committed_index_and_revision = |state: Option<&StateFacts>| {
-        let (state, applied) = (state?, state?.applied?);
-        let revision = state.revision_committed.unwrap_or(state.revision);
-        Some((applied.saturating_sub(state.entries_uncommitted), revision))
-    };
-    let (Some(a), Some(b)) = (committed_index_and_revision(a), committed_index_and_revision(b))
-    else {
-        return true;
-    };
-    let ((index, revision), (later_index, later_revision)) = (a.min(b), a.max(b));
-    let entries_between = i64::try_from(later_index.saturating_sub(index)).unwrap_or(i64::MAX);
-    (revision..=revision.saturating_add(entries_between)).contains(&later_revision)
+/// Whether the revisions of two members fit their raft indexes in one history: an entry creates at
+/// most one revision and never removes one. Only committed revisions are compared, because a later
+/// leader may have replaced the others. True if a state or its applied index is unknown.
+fn revisions_fit_one_history(a: &Facts, b: &Facts) -> bool {
+    let Some(commit_a) = last_commit(a) else { return true };
+    let Some(commit_b) = last_commit(b) else { return true };
+    let earlier = commit_a.min(commit_b);
+    let later = commit_a.max(commit_b);
+
+    let entries_between = later.raft_index.saturating_sub(earlier.raft_index);
+    let max_new_revisions = i64::try_from(entries_between).unwrap_or(i64::MAX);
+    let possible_revisions = earlier.revision..=earlier.revision.saturating_add(max_new_revisions);
+
+    possible_revisions.contains(&later.revision)
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct CommitPoint {
+    raft_index: u64,
+    revision: i64,
+}
+
+fn last_commit(input: &Facts) -> Option<CommitPoint> {
+    let state = input.state.as_ref()?;
+    Some(CommitPoint {
+        raft_index: state.applied?.saturating_sub(state.entries_uncommitted),
+        revision: state.revision_committed.unwrap_or(state.revision),
+    })
 }

@@ -1,168 +1,194 @@
 //! The examined inputs together.
 
-use super::{
-    examined::Examined,
-    facts::{Conf, Facts},
-    given::Given,
-};
+use super::{examined::Examined, facts::Facts, given::Given};
 use crate::{
     base::finding::Finding,
-    base::ids::{ClusterId, MemberId},
+    base::ids::ClusterId,
     base::progress::Progress,
     input::member::{Opened, Options},
     keyspace::mvcc::{Error, KeySpace},
     keyspace::schema::Store,
+    keyspace::snapshot::Verification,
+    recovery::input_index::{InputIndex, PerInput},
     recovery::ledger,
 };
 
-/// The inputs. Everything else refers to one by its index, its place.
+/// The data dirs and backups of one recovery.
 pub(crate) struct Inputs<'i> {
     pub examined: &'i [Examined],
+    /// A copy of the facts in `examined`, with what the inputs show about each other.
     pub facts: Vec<Facts>,
     pub given: &'i Given,
     pub progress: &'i dyn Progress,
     /// One finding for each db that a replay shows to be damaged.
-    pub lost_writes: Vec<Finding>,
-    pub disagreements: Vec<Disagreement>,
+    pub lost_write_findings: Vec<Finding>,
+    pub disagreements: Vec<DbDisagreement>,
 }
 
-/// The logs do not lead from the db at `old` to that at `new`, and nothing shows which is wrong.
+#[derive(Clone, Copy)]
+pub(crate) struct OpenedInput<'f, 'i> {
+    pub index: InputIndex,
+    pub facts: &'f Facts,
+    pub opened: &'i Opened,
+}
+
+/// The WALs do not lead from the older db to the newer one, and nothing shows which is wrong.
 #[derive(Clone)]
-pub(crate) struct Disagreement {
-    pub old: usize,
-    pub new: usize,
+pub(crate) struct DbDisagreement {
+    pub older_input: InputIndex,
+    pub newer_input: InputIndex,
     pub finding: Finding,
 }
 
 impl<'i> Inputs<'i> {
-    /// Gathers the data dirs and backups, which were `examined` one by one, for comparison. Their facts are copied, so that
-    /// what one input shows about another can be added, beginning with missing cluster and member ids.
     pub fn new(examined: &'i [Examined], given: &'i Given, progress: &'i dyn Progress) -> Self {
-        let mut facts: Vec<Facts> = examined.iter().map(|one| one.facts.clone()).collect();
+        let mut facts: Vec<Facts> = examined.iter().map(|input| input.facts.clone()).collect();
         infer_missing_ids(&mut facts);
+
         Self {
             examined,
             facts,
             given,
             progress,
-            lost_writes: Vec::new(),
+            lost_write_findings: Vec::new(),
             disagreements: Vec::new(),
         }
     }
 
-    /// The opened data dir or backup at index `place`, or `None` if it could not be opened.
-    pub fn opened(&self, place: usize) -> Option<&'i Opened> {
-        self.examined.get(place)?.opened.as_ref()
+    pub fn indexes(&self) -> impl Iterator<Item = InputIndex> + use<> {
+        (0..self.facts.len()).map(InputIndex::new)
     }
 
-    /// The path of the input at index `place`, for messages. Empty if there is no such input.
-    pub fn path(&self, place: usize) -> String {
-        self.facts.get(place).map(|one| one.path.display().to_string()).unwrap_or_default()
+    /// Returns `None` if the input could not be opened.
+    pub fn opened(&self, input: InputIndex) -> Option<&'i Opened> {
+        self.examined.for_input(input)?.opened.as_ref()
     }
 
-    /// Copies the facts of all inputs, so that a subset of the data dirs can be compared. A dir whose index `keep` rejects is
+    /// The path for messages. Empty if there is no such input.
+    pub fn path(&self, input: InputIndex) -> String {
+        self.facts
+            .for_input(input)
+            .map(|facts| facts.path.display().to_string())
+            .unwrap_or_default()
+    }
+
+    /// Copies the facts, so that a subset of the data dirs can be compared. The other dirs are
     /// blanked rather than removed, so that the indexes stay valid. Backup files are always kept.
-    pub fn only(&self, keep: impl Fn(usize) -> bool) -> Vec<Facts> {
-        let masked = |(place, input): (usize, &Facts)| match keep(place) || input.is_file {
-            true => input.clone(),
-            false => Facts { member: None, cluster: None, log: None, state: None, ..input.clone() },
-        };
-        self.facts.iter().enumerate().map(masked).collect()
+    pub fn facts_of_selected_dirs(&self, is_selected: impl Fn(InputIndex) -> bool) -> Vec<Facts> {
+        let mut copies = Vec::new();
+        for (input, facts) in self.facts.with_input_indexes() {
+            if is_selected(input) || facts.is_file {
+                copies.push(facts.clone());
+            } else {
+                let blanked =
+                    Facts { member: None, cluster: None, log: None, state: None, ..facts.clone() };
+                copies.push(blanked);
+            }
+        }
+
+        copies
     }
 
-    /// Describes each input for the ledger, which checks whether a recovered state has everything that the inputs hold.
-    ///
-    /// An input is sound if its db is readable and no WAL replay contradicts it, or if it is the intact, empty db of a server
-    /// that started without data. Only `self.facts` has the results of replays across inputs.
-    pub fn for_ledger(&self) -> Vec<ledger::Input<'i>> {
-        let mut inputs = Vec::new();
-        for (place, Examined { opened, facts, verification, .. }) in
-            self.examined.iter().enumerate()
-        {
-            let has_intact_state = facts.state.is_some() && !self.facts[place].differs_from_log();
+    pub fn to_ledger_inputs(&self) -> Vec<ledger::Input<'i>> {
+        let mut ledger_inputs = Vec::new();
+        for (input, examined) in self.examined.with_input_indexes() {
+            let Examined { opened, facts, verification, .. } = examined;
+
+            // Only `self.facts` has the results of replays across inputs.
+            let is_contradicted_by_wal =
+                self.facts.for_input(input).is_some_and(Facts::differs_from_log);
+            let has_intact_state = facts.state.is_some() && !is_contradicted_by_wal;
             let is_intact_and_empty =
-                facts.is_emptied() && verification.as_ref().is_some_and(|it| it.is_usable());
-            let error = facts.judged.as_ref().err().map_or("", String::as_str);
-            inputs.push(ledger::Input {
+                facts.is_emptied() && verification.as_ref().is_some_and(Verification::is_usable);
+            let open_error = facts.judged.as_ref().err().map_or("", String::as_str);
+
+            ledger_inputs.push(ledger::Input {
                 path: &facts.path,
-                opened: opened.as_ref().ok_or(error),
+                opened: opened.as_ref().ok_or(open_error),
                 is_sound: has_intact_state || is_intact_and_empty,
-                siblings: self.given.siblings.get(place).map_or(&[], Vec::as_slice),
+                siblings: self.given.siblings.for_input(input).map_or(&[], Vec::as_slice),
             });
         }
-        inputs
+
+        ledger_inputs
     }
 
-    /// The index, the facts and the opened files of each input that could be opened.
-    pub fn all(&self) -> impl Iterator<Item = (usize, &Facts, &'i Opened)> {
-        let facts = self.facts.iter().enumerate();
-        facts.filter_map(|(place, one)| Some((place, one, self.opened(place)?)))
+    pub fn all_opened(&self) -> impl Iterator<Item = OpenedInput<'_, 'i>> {
+        self.facts.with_input_indexes().filter_map(|(index, facts)| {
+            Some(OpenedInput { index, facts, opened: self.opened(index)? })
+        })
     }
 
-    /// The inputs that are single files (snapshots or copies of a db) and intact enough to recover from, each with its index.
-    pub fn backups(&self) -> impl Iterator<Item = (usize, &Facts, &'i Opened)> {
-        self.all().filter(|(_, one, _)| one.is_file && one.usable().is_some())
+    /// The snapshots and copies of a db that are intact enough to recover from.
+    pub fn usable_backups(&self) -> impl Iterator<Item = OpenedInput<'_, 'i>> {
+        self.all_opened().filter(|input| input.facts.is_file && input.facts.usable().is_some())
     }
 
-    /// The options for opening the input at index `place` again: the user's settings for file access, without those for WAL
-    /// replay, and the separate WAL directory that the user gave for this input, if any.
-    pub fn options(&self, place: usize) -> Options {
-        let wal_dir = self.facts.get(place).and_then(|one| one.given_wal_dir.clone());
+    /// The user's settings for file access, without those for WAL replay, and the separate WAL
+    /// directory that the user gave for this input, if any.
+    pub fn reopen_options(&self, input: InputIndex) -> Options {
+        let wal_dir = self.facts.for_input(input).and_then(|facts| facts.given_wal_dir.clone());
         Options { wal_dir, ..self.given.reading.for_file() }
     }
 }
 
-/// The key space of `opened`, or `None` if it has no database.
-pub(crate) fn space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Error> {
+/// Returns `None` if `opened` has no database.
+pub(crate) fn open_key_space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Error> {
     let Ok(db) = opened.database() else { return Ok(None) };
     KeySpace::open(&Store::new(db)).map(Some)
 }
 
-/// Fills in the cluster id of each data dir that has lost its WAL metadata. Member ids are unique to a cluster, so the dir
-/// belongs to the cluster that has one of its voters.
+struct KnownCluster {
+    id: ClusterId,
+    member_ids: Vec<u64>,
+}
+
+impl KnownCluster {
+    fn from_facts(facts: &Facts) -> Option<Self> {
+        Some(Self { id: facts.cluster?, member_ids: facts.log.as_ref()?.conf.sorted_member_ids() })
+    }
+
+    fn has_any_member_of(&self, ids: &[u64]) -> bool {
+        self.member_ids.iter().any(|id| ids.contains(id))
+    }
+}
+
+/// Fills in the cluster id of each data dir that has lost its WAL metadata. Member ids are unique
+/// to a cluster, so the dir belongs to the cluster that has one of its voters.
 ///
-/// A dir that matches no known cluster is marked as a stranger, and its log and state are dropped. If just one dir matches, and
-/// just one of its voters has no dir, it also gets that voter's member id.
+/// If just one dir matches, and just one of its voters has no dir, it also gets that voter's member
+/// id.
 fn infer_missing_ids(facts: &mut [Facts]) {
-    let members_by_cluster = |facts: &[Facts]| {
-        let identified = facts.iter().filter(|input| input.cluster.is_some());
-        let conf = identified.filter_map(|input| Some((input.cluster?, &input.log.as_ref()?.conf)));
-        let with_member_ids = |(cluster, conf): (ClusterId, &Conf)| {
-            let ids = conf.voters.iter().chain(&conf.learners).copied().collect::<Vec<u64>>();
-            (cluster, ids)
-        };
-        conf.map(with_member_ids).collect::<Vec<(ClusterId, Vec<u64>)>>()
-    };
-    let known_clusters = members_by_cluster(facts);
+    let known_clusters = Vec::from_iter(facts.iter().filter_map(KnownCluster::from_facts));
     if known_clusters.is_empty() {
         return;
     }
-    let members_with_dir: Vec<u64> =
-        facts.iter().filter_map(|input| Some(input.member?.0)).collect();
+    let members_with_dir = Vec::from_iter(facts.iter().filter_map(|input| input.member));
+
     let mut matched_dirs = Vec::new();
-    for (place, input) in facts.iter_mut().enumerate() {
-        let Some(log) = input.log.as_ref().filter(|_| input.cluster.is_none()) else { continue };
-        let voters = &log.conf.voters;
-        let matching_cluster =
-            known_clusters.iter().find(|(_, ids)| ids.iter().any(|id| voters.contains(id)));
-        match matching_cluster {
-            Some((cluster, _)) => {
-                input.cluster = Some(*cluster);
-                let voters_without_dir =
-                    voters.iter().copied().filter(|id| !members_with_dir.contains(id));
-                matched_dirs.push((place, voters_without_dir.collect::<Vec<u64>>()));
+    for dir in facts.iter_mut().filter(|input| input.cluster.is_none()) {
+        let Some(log) = &dir.log else { continue };
+        match known_clusters.iter().find(|cluster| cluster.has_any_member_of(&log.conf.voters)) {
+            Some(cluster) => {
+                dir.cluster = Some(cluster.id);
+                matched_dirs.push(dir);
             }
             None => {
-                input.stranger = true;
-                (input.log, input.state) = (None, None);
+                dir.stranger = true;
+                dir.log = None;
+                dir.state = None;
             }
         }
     }
+
     // If there are several, they may belong to the same member.
-    if let [(place, voters_without_dir)] = matched_dirs.as_slice()
-        && let [voter] = voters_without_dir.as_slice()
-        && let Some(input) = facts.get_mut(*place)
+    if let [only_dir] = matched_dirs.as_mut_slice()
+        && let Some(log) = &only_dir.log
     {
-        input.member = Some(MemberId(*voter));
+        let voters_without_dir =
+            Vec::from_iter(log.conf.voter_ids().filter(|id| !members_with_dir.contains(id)));
+        if let [only_voter] = voters_without_dir.as_slice() {
+            only_dir.member = Some(*only_voter);
+        }
     }
 }

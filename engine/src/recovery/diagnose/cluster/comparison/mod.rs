@@ -1,8 +1,10 @@
 //! Collects the facts about each input, and compares the inputs with each other.
 //!
-//! `examined` reads the `facts` of one path. `survey` compares the logs: whether the paths belong together, who votes, which log is the
-//! most up-to-date, and which entries a later term overruled. `contents` compares the states that must be equal, `divergence` decides which
-//! of them are wrong, and `cross_check` replays the logs from each db to the next.
+//! `examined` reads the `facts` of one path. `survey` compares the logs: whether the paths belong
+//! together (`kinship`), whose WAL counts (`unreliable_dirs`), who votes (`quorum`), which log is
+//! the most up-to-date, and which entries a later term overruled. `contents` compares the states
+//! that must be equal, `divergence` decides which of them are wrong, and `cross_check` replays the
+//! logs from each db to the next.
 
 pub(super) mod contents;
 pub(super) mod cross_check;
@@ -13,11 +15,18 @@ mod foreign_base;
 pub(super) mod given;
 pub(super) mod history;
 pub(super) mod inputs;
+mod kinship;
 pub(super) mod launch;
+mod log_facts;
 pub(super) mod pair;
+mod quorum;
+pub(super) mod read_facts;
 pub(super) mod release;
-mod route;
+pub(super) mod repaired_members;
+mod replay_check;
+mod replay_route;
 mod snapshot_pair;
 mod snapshot_source;
-pub(super) mod states;
 pub(super) mod survey;
+mod unreliable_dirs;
+mod unshared_entries;

@@ -2,6 +2,8 @@
 
 use std::path::PathBuf;
 
+use crate::recovery::input_index::InputIndex;
+
 /// How to open a path again.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Again {
@@ -31,4 +33,14 @@ pub struct Pair {
     pub db: usize,
     /// Whether the log continues from the end of the db's own log.
     pub after_own: bool,
+}
+
+impl Pair {
+    pub(crate) fn wal_input(self) -> InputIndex {
+        InputIndex::new(self.log)
+    }
+
+    pub(crate) fn db_input(self) -> InputIndex {
+        InputIndex::new(self.db)
+    }
 }

@@ -1,11 +1,12 @@
 //! Decides whether a snapshot and another input come from members that have diverged.
 //!
-//! A snapshot has no WAL and no cluster id, and a restore with the old token keeps the member ids. So different data only
-//! shows divergence if both inputs list the same members, and share writes that no restore explains.
+//! A snapshot has no WAL and no cluster id, and a restore with the old token keeps the member ids.
+//! So different data only shows divergence if both inputs list the same members, and share writes
+//! that no restore explains.
 
 use std::collections::BTreeSet;
 
-use super::contents::{Content, Likeness};
+use super::contents::{Content, DataComparison, difference_in_keys};
 use crate::{
     base::{ids::MemberId, progress::Progress},
     keyspace::mvcc::{Error, KeySpace, Record, View},
@@ -13,196 +14,227 @@ use crate::{
     recovery::diagnose::{Difference, compare, records},
 };
 
-/// Maximum number of keys to list.
-const MAX_LISTED_KEYS: usize = 20;
 /// Maximum number of records at the end of a db that are searched for a write.
-const LAST_RECORDS: usize = 4096;
+const MAX_SEARCHED_RECORDS: usize = 4096;
 
 /// Where in its raft log an input was taken.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftPoint {
-    /// The consistent index. etcd 3.4 only stores it with a write, so it stays behind on a member whose transactions fail.
+    /// The consistent index. etcd 3.4 only stores it with a write, so it stays behind on a member
+    /// whose transactions fail.
     pub index: u64,
     /// The term of that entry, from etcd 3.5 on.
     pub term: Option<u64>,
     pub members: BTreeSet<MemberId>,
     /// The revision at which the log began, or a lower one. It is above 1 only after a restore.
-    pub first_revision: i64,
-    /// Whether the db has no free page, as after a rewrite by this library. The db of a server always has some.
+    pub min_start_revision: i64,
+    /// Whether the db has no free page, as after a rewrite by this library. The db of a server
+    /// always has some.
     pub is_rewritten: bool,
 }
 
 impl RaftPoint {
-    /// Whether two dbs can have been captured at about the same time. As a heuristic, their consistent indexes may differ by 64
-    /// entries plus a tenth of the lower index.
+    /// Whether two dbs can have been captured at about the same time. As a heuristic, their
+    /// consistent indexes may differ by 64 entries plus a tenth of the lower index.
     pub fn is_near(&self, other: &Self) -> bool {
         self.index.abs_diff(other.index) <= 64 + self.index.min(other.index) / 10
     }
 
-    /// Whether this db and `later`, whose index is not lower, can come from two members of one raft log at about the same time.
+    /// Whether this db and `later`, whose index is not lower, can come from two members of one raft
+    /// log at about the same time.
     ///
-    /// Both must list the same members, and at least two, since a single member cannot diverge. Without a term, as in etcd 3.4,
-    /// the index is unreliable too, so the members alone decide.
+    /// Both must list the same members, and at least two, since a single member cannot diverge.
+    /// Without a term, as in etcd 3.4, the index is unreliable too, so the members alone decide.
     fn may_share_log(&self, later: &Self) -> bool {
         if self.members != later.members || self.members.len() < 2 {
             return false;
         }
-        match self.term.zip(later.term) {
-            Some((own_term, later_term)) if self.index == later.index => own_term == later_term,
-            Some((own_term, later_term)) => own_term <= later_term && self.is_near(later),
-            None => true,
+        let Some(earlier_term) = self.term else { return true };
+        let Some(later_term) = later.term else { return true };
+
+        if self.index == later.index {
+            earlier_term == later_term
+        } else {
+            earlier_term <= later_term && self.is_near(later)
         }
     }
 }
 
 /// An input with its place in the raft log.
 #[derive(Clone, Copy)]
-pub(crate) struct Side<'s, 'a> {
+pub(crate) struct ComparedDb<'s, 'a> {
     pub content: &'s Content<'a>,
-    pub point: &'s RaftPoint,
+    pub raft: &'s RaftPoint,
 }
 
-/// Decides whether two inputs, of which at least one is a snapshot file, come from members that have diverged.
+/// Decides whether two inputs, of which at least one is a snapshot file, come from members that
+/// have diverged.
 ///
-/// `Equal` means that the raft entries between them can explain every difference, and `Different` that they followed one raft
-/// log and still differ. `Unknown` means that another cluster, a restore or a filtered copy may be the cause.
-pub(crate) fn likeness(
-    one: Side<'_, '_>,
-    other: Side<'_, '_>,
+/// `Equal` means that the raft entries between them can explain every difference, and `Different`
+/// that they followed one raft log and still differ. `Unknown` means that another cluster, a
+/// restore or a filtered copy may be the cause.
+pub(super) fn compare_without_wal(
+    a: ComparedDb<'_, '_>,
+    b: ComparedDb<'_, '_>,
     progress: &dyn Progress,
-) -> Result<Likeness, Error> {
-    let order = |side: &Side<'_, '_>| (side.point.index, side.content.space.current_revision());
-    let (earlier, later) = if order(&one) <= order(&other) { (one, other) } else { (other, one) };
-    if !earlier.point.may_share_log(later.point) || is_rewritten_copy(earlier, later) {
-        return Ok(Likeness::Unknown);
+) -> Result<DataComparison, Error> {
+    let recency = |db: ComparedDb<'_, '_>| (db.raft.index, db.content.space.current_revision());
+    let [earlier, later] = if recency(a) <= recency(b) { [a, b] } else { [b, a] };
+    if !earlier.raft.may_share_log(later.raft) || is_rewritten_copy(earlier, later) {
+        return Ok(DataComparison::Unknown);
     }
-    let Some(difference) = unexplained_difference(earlier, later, progress)? else {
-        return Ok(Likeness::Equal);
+
+    let Some(difference) = find_unexplained_difference(earlier, later, progress)? else {
+        return Ok(DataComparison::Equal);
     };
-    if differ_since_same_log(earlier, later, &difference, progress)? {
-        return Ok(Likeness::Different(difference));
+
+    if shared_raft_log_before_difference(earlier, later, &difference, progress)? {
+        Ok(DataComparison::Different(difference))
+    } else {
+        Ok(DataComparison::Unknown)
     }
-    Ok(Likeness::Unknown)
 }
 
-/// Whether this library made one of the two dbs from the other, possibly with only some keys or revisions, so that a difference
-/// does not show divergence. Such a copy keeps the consistent index and the bbolt transaction id.
-fn is_rewritten_copy(one: Side<'_, '_>, other: Side<'_, '_>) -> bool {
-    let txid = |side: Side<'_, '_>| side.content.store.db().meta().txid;
-    (one.point.is_rewritten || other.point.is_rewritten)
-        && one.point.index == other.point.index
-        && txid(one) == txid(other)
+/// Whether this library made one of the two dbs from the other, possibly with only some keys or
+/// revisions, so that a difference does not show divergence. Such a copy keeps the consistent index
+/// and the bbolt transaction id.
+fn is_rewritten_copy(a: ComparedDb<'_, '_>, b: ComparedDb<'_, '_>) -> bool {
+    let bolt_txid = |db: ComparedDb<'_, '_>| db.content.store.db().meta().txid;
+    let is_either_rewritten = a.raft.is_rewritten || b.raft.is_rewritten;
+    is_either_rewritten && a.raft.index == b.raft.index && bolt_txid(a) == bolt_txid(b)
 }
 
-/// Finds a difference between two dbs that the raft entries from `earlier` to `later` cannot explain, or returns `None`.
+/// Finds a difference between two dbs that the raft entries from `earlier` to `later` cannot
+/// explain, or returns `None`.
 ///
-/// It looks, in this order, for different keys at a shared revision, a revision that went back, and more new revisions than
-/// entries. At the same index it then compares the other buckets, unless there is no term (etcd 3.4), where the index is
-/// unreliable. If compaction left no shared revision, it compares the keys' create revisions.
-fn unexplained_difference(
-    earlier: Side<'_, '_>,
-    later: Side<'_, '_>,
+/// It looks, in this order, for different keys at a shared revision, a revision that went back, and
+/// more new revisions than entries. At the same index it then compares the other buckets, unless
+/// there is no term (etcd 3.4), where the index is unreliable. If compaction left no shared
+/// revision, it compares the keys' create revisions.
+fn find_unexplained_difference(
+    earlier: ComparedDb<'_, '_>,
+    later: ComparedDb<'_, '_>,
     progress: &dyn Progress,
 ) -> Result<Option<Difference>, Error> {
-    let (old, new) = (&earlier.content.space, &later.content.space);
-    if let Some(difference) = compare(old, new, progress)? {
+    let old_keys = &earlier.content.space;
+    let new_keys = &later.content.space;
+    if let Some(difference) = compare(old_keys, new_keys, progress)? {
         return Ok(Some(difference));
     }
-    let entries_between = later.point.index.saturating_sub(earlier.point.index);
-    if old.current_revision() > new.current_revision() {
-        return later.content.lacks_revisions_of(earlier.content).map(Some);
+
+    let revision_went_backwards = old_keys.current_revision() > new_keys.current_revision();
+    if revision_went_backwards {
+        return later.content.describe_missing_revisions(earlier.content).map(Some);
     }
-    if old.current_revision().abs_diff(new.current_revision()) > entries_between {
-        return earlier.content.lacks_revisions_of(later.content).map(Some);
+
+    let entries_between = later.raft.index.saturating_sub(earlier.raft.index);
+    let revisions_between = old_keys.current_revision().abs_diff(new_keys.current_revision());
+    if revisions_between > entries_between {
+        return earlier.content.describe_missing_revisions(later.content).map(Some);
     }
-    let mut keys = Vec::new();
-    if entries_between == 0 && earlier.point.term.is_some() {
-        keys = records::differing(&earlier.content.store, &later.content.store)?;
+
+    let is_index_reliable = earlier.raft.term.is_some();
+    let are_shared_revisions_compacted = new_keys.compact_revision() > old_keys.current_revision();
+    let mut differing_keys = Vec::new();
+    if entries_between == 0 && is_index_reliable {
+        differing_keys = records::differing(&earlier.content.store, &later.content.store)?;
         // A recovery writes its snapshot without the alarms.
-        keys.retain(|key| !key.starts_with(bucket::ALARM.as_bytes()));
-    } else if new.compact_revision() > old.current_revision() {
-        keys = keys_created_differently(old, new, progress)?;
+        differing_keys.retain(|key| !key.starts_with(bucket::ALARM.as_bytes()));
+    } else if are_shared_revisions_compacted {
+        differing_keys = keys_created_differently(old_keys, new_keys, progress)?;
     }
-    if keys.is_empty() {
-        return Ok(None);
-    }
-    Ok(Some(Difference {
-        first_revision: None,
-        compared_to: old.current_revision(),
-        keys_at: old.current_revision(),
-        count: keys.len() as u64,
-        keys: keys.into_iter().take(MAX_LISTED_KEYS).collect(),
-        other_revisions: true,
-    }))
+
+    Ok(difference_in_keys(differing_keys, old_keys.current_revision()))
 }
 
-/// The live keys of `new` that `old` must have too, going by their create revision, but that it lacks or created at another
-/// revision. This shows divergence even after `new` has compacted all revisions of `old`.
+/// The live keys of `new` that `old` must have too, going by their create revision, but that it
+/// lacks or created at another revision. This shows divergence even after `new` has compacted all
+/// revisions of `old`.
 fn keys_created_differently(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<Vec<Vec<u8>>, Error> {
-    let (old_view, new_view) = (View::at(old, None, progress)?, View::at(new, None, progress)?);
+    let old_view = View::at(old, None, progress)?;
+    let new_view = View::at(new, None, progress)?;
+
     let mut keys = Vec::new();
     for item in new_view.prefix(b"") {
         let (key, record) = item?;
-        let created = record.kv.create_revision;
-        if created <= old.current_revision()
-            && old_view.get(key)?.is_none_or(|found| found.kv.create_revision != created)
+        let create_revision = record.kv.create_revision;
+        let should_exist_in_old = create_revision <= old.current_revision();
+        if should_exist_in_old
+            && old_view
+                .get(key)?
+                .is_none_or(|old_record| old_record.kv.create_revision != create_revision)
         {
             keys.push(key.to_vec());
         }
     }
+
     Ok(keys)
 }
 
-/// Whether two dbs applied writes of one raft log before they began to differ, so that `difference` shows diverged members.
+/// Whether two dbs applied writes of one raft log before they began to differ, so that `difference`
+/// shows diverged members.
 ///
-/// Two clusters differ from their first write on, and the two sides of a restore from the revision at which the new log began.
-/// So the last shared revision must lie clearly above the estimated start of the log. The margins are heuristics, and a smaller
-/// one is enough if the later db also has the last put of the earlier one.
-fn differ_since_same_log(
-    earlier: Side<'_, '_>,
-    later: Side<'_, '_>,
+/// Two clusters differ from their first write on, and the two sides of a restore from the revision
+/// at which the new log began. So the last shared revision must lie clearly above the estimated
+/// start of the log. The margins are heuristics, and a smaller one is enough if the later db also
+/// has the last put of the earlier one.
+fn shared_raft_log_before_difference(
+    earlier: ComparedDb<'_, '_>,
+    later: ComparedDb<'_, '_>,
     difference: &Difference,
     progress: &dyn Progress,
 ) -> Result<bool, Error> {
-    let (old, new) = (&earlier.content.space, &later.content.space);
-    let compact_revision = old.compact_revision().max(new.compact_revision());
-    let before_difference = difference.first_revision.map(|first| first.saturating_sub(1));
-    let shared_revision = match before_difference {
+    let old_keys = &earlier.content.space;
+    let new_keys = &later.content.space;
+    let compact_revision = old_keys.compact_revision().max(new_keys.compact_revision());
+    let revision_before_difference = difference.first_revision.map(|first| first.saturating_sub(1));
+    let shared_revision = match revision_before_difference {
         Some(revision) if revision > compact_revision => revision,
-        _ => last_shared_revision(old, new, progress)?.min(before_difference.unwrap_or(i64::MAX)),
+        Some(revision) => last_shared_revision(old_keys, new_keys, progress)?.min(revision),
+        None => last_shared_revision(old_keys, new_keys, progress)?,
     };
-    // For each db, a lower bound for the revision at which its raft log began. It is above 1 only after a restore.
-    let start_revisions = [earlier.point.first_revision, later.point.first_revision];
-    let start_revision = start_revisions[0].max(start_revisions[1]);
-    if start_revision <= 1 {
+
+    let min_start_revision = earlier.raft.min_start_revision.max(later.raft.min_start_revision);
+    let looks_restored = min_start_revision > 1;
+    if !looks_restored {
         return Ok(
             shared_revision > 1 || (compact_revision > 0 && has_same_last_write(earlier, later)?)
         );
     }
-    // Each entry without a write makes `start_revision` too low by one. If only one input looks restored, it may instead
-    // have applied a few entries twice.
-    let highest_start = if start_revisions.contains(&1) {
-        start_revision.saturating_mul(3).saturating_add(4)
+
+    // Each entry without a write makes `min_start_revision` too low by one. If only one input looks
+    // restored, it may instead have applied a few entries twice.
+    let only_one_looks_restored =
+        earlier.raft.min_start_revision == 1 || later.raft.min_start_revision == 1;
+    let estimated_max_start_revision = if only_one_looks_restored {
+        min_start_revision.saturating_mul(3).saturating_add(4)
     } else {
-        start_revision.saturating_add_unsigned(8 + later.point.index / 8)
+        let estimated_entries_without_write = 8 + later.raft.index / 8;
+        min_start_revision.saturating_add_unsigned(estimated_entries_without_write)
     };
-    Ok(shared_revision > highest_start
-        || (shared_revision > start_revision.saturating_add(4)
-            && has_same_last_write(earlier, later)?))
+    if shared_revision > estimated_max_start_revision {
+        return Ok(true);
+    }
+
+    let may_share_writes_since_restore = shared_revision > min_start_revision.saturating_add(4);
+    Ok(may_share_writes_since_restore && has_same_last_write(earlier, later)?)
 }
 
-/// The highest revision at which the live keys show that both dbs made the same write, or 1 if they show none. An identical
-/// record proves its mod revision. A key that was updated since in one db still proves its create revision.
+/// The highest revision at which the live keys show that both dbs made the same write, or 1 if they
+/// show none. An identical record proves its mod revision. A key that was updated since in one db
+/// still proves its create revision.
 fn last_shared_revision(
     old: &KeySpace<'_>,
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<i64, Error> {
-    let (old_view, new_view) = (View::at(old, None, progress)?, View::at(new, None, progress)?);
+    let old_view = View::at(old, None, progress)?;
+    let new_view = View::at(new, None, progress)?;
+
     let mut shared_revision = 1;
     for item in old_view.prefix(b"") {
         let (key, Record { kv: old_kv, .. }) = item?;
@@ -215,31 +247,40 @@ fn last_shared_revision(
             shared_revision = shared_revision.max(old_kv.create_revision);
         }
     }
+
     Ok(shared_revision)
 }
 
-/// Whether the last record of `earlier` is a put whose key and value are also among the last records of `later`, no more
-/// revisions from its end than there are raft entries between the two. That suggests that both followed one log, even if they
-/// number their revisions differently.
-fn has_same_last_write(earlier: Side<'_, '_>, later: Side<'_, '_>) -> Result<bool, Error> {
-    let (old, new) = (&earlier.content.space, &later.content.space);
-    let (Some(old_records), Some(new_records)) = (old.bucket(), new.bucket()) else {
-        return Ok(false);
-    };
-    let Some(last) = old_records.last()? else { return Ok(false) };
-    let last = Record::decode(&last)?;
-    if last.key.tombstone {
+/// Whether the last record of `earlier` is a put whose key and value are also among the last
+/// records of `later`, no more revisions from its end than there are raft entries between the two.
+/// That suggests that both followed one log, even if they number their revisions differently.
+fn has_same_last_write(
+    earlier: ComparedDb<'_, '_>,
+    later: ComparedDb<'_, '_>,
+) -> Result<bool, Error> {
+    let old_keys = &earlier.content.space;
+    let new_keys = &later.content.space;
+    let Some(old_records) = old_keys.bucket() else { return Ok(false) };
+    let Some(new_records) = new_keys.bucket() else { return Ok(false) };
+
+    let Some(last_old_item) = old_records.last()? else { return Ok(false) };
+    let last_old_write = Record::decode(&last_old_item)?;
+    if last_old_write.key.tombstone {
         return Ok(false);
     }
-    let entries_between = later.point.index.saturating_sub(earlier.point.index);
-    for item in new_records.last_items(LAST_RECORDS)? {
+
+    let entries_between = later.raft.index.saturating_sub(earlier.raft.index);
+    for item in new_records.last_items(MAX_SEARCHED_RECORDS)? {
         let record = Record::decode(&item)?;
-        if new.current_revision().abs_diff(record.key.revision.main) <= entries_between
-            && record.kv.key == last.kv.key
-            && new.form().value(record.kv.value) == old.form().value(last.kv.value)
+        let revisions_since_record = new_keys.current_revision().abs_diff(record.key.revision.main);
+        if revisions_since_record <= entries_between
+            && record.kv.key == last_old_write.kv.key
+            && new_keys.form().value(record.kv.value)
+                == old_keys.form().value(last_old_write.kv.value)
         {
             return Ok(true);
         }
     }
+
     Ok(false)
 }

@@ -1,0 +1,251 @@
+//! Fills the sections of the answer that list voters, inputs and differences.
+
+use super::{
+    answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer},
+    context::{ComparedInput, Gathered, input_indexes, member_ids},
+    difference_findings::{have_diverged, were_discarded_by_later_leader},
+    input_findings::revisions_behind,
+};
+use crate::{
+    keyspace::mvcc::KeyName,
+    recovery::{
+        diagnose::{
+            Verdict,
+            cluster::{
+                choice::final_checks::Checked,
+                comparison::{
+                    contents::Held,
+                    divergence::Divergence,
+                    facts::Facts,
+                    survey::{Alone, Quorum, Role},
+                },
+            },
+        },
+        input_index::{InputIndex, PerInput},
+    },
+};
+
+pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumAnswer {
+    let voters = || member_ids(&quorum.conf.voters);
+    let damaged = gathered.damaged_member_count(&quorum.intact);
+    QuorumAnswer {
+        voters: quorum.conf.voters.len(),
+        here: quorum.here.len(),
+        intact: quorum.intact.len(),
+        damaged,
+        needed: quorum.conf.majority(),
+        majority: quorum.majority,
+        complete: quorum.complete,
+        voter_ids: voters().map(|id| id.to_string()).collect(),
+        missing_ids: voters()
+            .filter(|id| !quorum.here.contains(id))
+            .map(|id| id.to_string())
+            .collect(),
+        learner_ids: quorum.conf.learners.iter().map(|id| format!("{id:x}")).collect(),
+        agreed_index: quorum.agreed,
+        majority_index: quorum.held,
+        pending_change: quorum.pending.as_ref().map(|(index, _)| *index),
+    }
+}
+
+/// Returns one row for each input, snapshot files included.
+pub(super) fn member_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
+    let suspects = checked.divergence.as_ref().map(Divergence::suspects).unwrap_or_default();
+    let mut rows = Vec::new();
+    for input in gathered.inputs() {
+        let verdict = verdict_after_comparison(gathered, checked, input, &suspects);
+        rows.push(member_answer(gathered, checked, input, verdict));
+    }
+    rows
+}
+
+/// The verdict can be worse than that on the input's own files, because the other inputs may show
+/// that the member has lost writes or must not be started. `None` if the input is unreadable.
+fn verdict_after_comparison(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    input: ComparedInput<'_>,
+    suspected_of_wrong_data: &[InputIndex],
+) -> Option<Verdict> {
+    let verdict_alone = input.facts.verdict()?;
+
+    let is_wal_applied_to_other_db =
+        gathered.survey.pair.is_some_and(|pair| pair.log == input.index.as_usize());
+    if is_wal_applied_to_other_db {
+        return Some(gathered.chosen().and_then(Facts::verdict).unwrap_or(Verdict::Recoverable));
+    }
+    if input.is_outdated_copy() {
+        // Its files are intact, but lack acknowledged writes.
+        return Some(verdict_alone.max(Verdict::RecoverableWithLoss));
+    }
+
+    let is_on_other_timeline = checked.apart.contains(&input.index);
+    let must_not_start = is_on_other_timeline
+        || suspected_of_wrong_data.contains(&input.index)
+        || checked.is_unsafe_to_start(input.index, input.facts);
+    Some(if must_not_start { verdict_alone.max(Verdict::Recoverable) } else { verdict_alone })
+}
+
+fn member_answer(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    input: ComparedInput<'_>,
+    verdict: Option<Verdict>,
+) -> MemberAnswer {
+    let ComparedInput { index, facts, standing } = input;
+    let log = facts.log.as_ref();
+    let commit_index = log.map(|log| log.committed(facts.member));
+
+    MemberAnswer {
+        path: gathered.path(index),
+        verdict: verdict.map_or("unreadable", Verdict::as_str),
+        error: facts.judged.as_ref().err().cloned(),
+        member_id: facts.member.map(|id| id.to_string()),
+        cluster_id: facts.cluster.map(|id| id.to_string()),
+        name: facts.name().map(str::to_owned),
+        version: None,
+        kubernetes: false,
+        refused_by: Vec::new(),
+        start: checked.starts.for_input(index).cloned().flatten(),
+        rebuilt: None,
+        role: match standing.role {
+            _ if facts.is_file => "snapshot",
+            Role::Voter => "voter",
+            Role::Learner => "learner",
+            Role::Former => "former",
+            Role::Unknown => "unknown",
+        },
+        counts: standing.counts(),
+        revision: facts.state.as_ref().map(|state| state.revision),
+        last_write: facts.state.as_ref().map(|state| state.written),
+        keys: facts.state.as_ref().and_then(|state| state.keys),
+        last_index: log.filter(|log| !log.from_db).map(|log| log.last().index),
+        last_term: log.filter(|log| !log.from_db).map(|log| log.last().term),
+        known_index: commit_index,
+        entries_uncommitted: facts.state.as_ref().map(|state| state.entries_uncommitted),
+        revision_committed: facts.state.as_ref().and_then(|state| state.revision_committed),
+        entries_behind: standing.behind,
+        revisions_behind: revisions_behind(gathered, input),
+        running: facts.running,
+        findings: facts.findings().to_vec(),
+    }
+}
+
+/// Returns a row for each pair of inputs whose keys differ. If just one of the two is known to have
+/// the right data, that one is `compared_with`.
+pub(super) fn difference_answers(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+) -> Vec<DifferenceAnswer> {
+    let divergence = checked.divergence.as_ref();
+    let contents = divergence.map_or(gathered.contents, |divergence| &divergence.contents);
+    let correct_inputs = match divergence {
+        Some(divergence) => divergence.right(),
+        None => input_indexes(contents.right().unwrap_or_default()),
+    };
+    let snapshot_differences = gathered
+        .files
+        .iter()
+        .filter_map(|snapshot| snapshot.differing.as_ref())
+        .filter(|pair| !have_diverged(checked, pair.one, pair.other));
+
+    let mut rows = Vec::new();
+    for pair in contents.differences.iter().chain(snapshot_differences) {
+        let mut reference = InputIndex::new(pair.one);
+        let mut deviating = InputIndex::new(pair.other);
+        if correct_inputs.contains(&deviating) {
+            std::mem::swap(&mut reference, &mut deviating);
+        }
+
+        let difference = &pair.difference;
+        rows.push(DifferenceAnswer {
+            path: gathered.path(deviating),
+            compared_with: gathered.path(reference),
+            first_revision: difference.first_revision,
+            compared_to: difference.compared_to,
+            keys_differing: difference.count,
+            keys: key_names(&difference.keys),
+        });
+    }
+    rows
+}
+
+/// Returns a row for each range of writes that one input has and another lacks: raft entries
+/// between data dirs, and revisions where a snapshot file is compared.
+pub(super) fn missing_write_answers(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+) -> Vec<LackingAnswer> {
+    let mut rows = Vec::new();
+    for (entries, writes) in gathered.alone {
+        rows.push(missing_entries_answer(gathered, entries, writes));
+    }
+
+    for comparison in gathered.files {
+        let snapshot = InputIndex::new(comparison.place);
+        let chosen = InputIndex::new(comparison.beside);
+        if let Some(writes) = &comparison.ahead {
+            rows.push(missing_revisions_answer(gathered, checked, chosen, snapshot, writes));
+        }
+        if let Some(writes) = &comparison.behind {
+            rows.push(missing_revisions_answer(gathered, checked, snapshot, chosen, writes));
+        }
+    }
+    rows
+}
+
+fn missing_entries_answer(
+    gathered: &Gathered<'_>,
+    entries: &Alone,
+    writes: &Held,
+) -> LackingAnswer {
+    let reason = if were_discarded_by_later_leader(gathered, entries) {
+        "overruled"
+    } else if gathered.is_single_timeline() {
+        "not-recovered"
+    } else {
+        "another-history"
+    };
+
+    LackingAnswer {
+        path: gathered.path_at(entries.lacking),
+        held_by: gathered.path_at(entries.place),
+        reason,
+        entries: Some((entries.from, entries.to)),
+        revisions: None,
+        keys_written: writes.count,
+        keys: key_names(&writes.keys),
+    }
+}
+
+fn missing_revisions_answer(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    older: InputIndex,
+    newer: InputIndex,
+    writes: &Held,
+) -> LackingAnswer {
+    let revision_of =
+        |input: InputIndex| Some(gathered.facts.for_input(input)?.state.as_ref()?.revision);
+    let missing_revisions = match (revision_of(older), revision_of(newer)) {
+        (Some(older_revision), Some(newer_revision)) => {
+            Some((older_revision.saturating_add(1), newer_revision))
+        }
+        _ => None,
+    };
+    let has_diverged = have_diverged(checked, newer.as_usize(), older.as_usize());
+
+    LackingAnswer {
+        path: gathered.path(older),
+        held_by: gathered.path(newer),
+        reason: if has_diverged { "another-history" } else { "older" },
+        entries: None,
+        revisions: missing_revisions,
+        keys_written: writes.count,
+        keys: key_names(&writes.keys),
+    }
+}
+
+fn key_names(keys: &[Vec<u8>]) -> Vec<KeyName> {
+    keys.iter().map(|key| KeyName(key.clone())).collect()
+}

@@ -1,0 +1,96 @@
+//! Explains why an input was chosen for recovery.
+
+use super::context::Gathered;
+use crate::{
+    base::finding::{counted, joined_with_and},
+    recovery::{
+        diagnose::cluster::{
+            choice::final_checks::Checked,
+            comparison::{
+                divergence::{Divergence, Evidence},
+                facts::Facts,
+            },
+        },
+        input_index::InputIndex,
+    },
+};
+
+/// Returns the sentence that explains why the chosen input is the one to recover from. Returns
+/// `None` if none was chosen, if a single data dir left no choice, or if the last raft entry of the
+/// chosen data dir is unknown.
+pub(super) fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+    let chosen = gathered.chosen()?;
+    if let Some(recovery) = &checked.recovery
+        && recovery.is_joined()
+    {
+        let paths = Vec::from_iter(recovery.taken.iter().map(|source| source.path.clone()));
+        return Some(format!(
+            "the recovered data combines the intact parts of {}",
+            joined_with_and(&paths)
+        ));
+    }
+
+    let uses_db_of_other_input = gathered.survey.pair.is_some();
+    if let Some(divergence) = &checked.divergence
+        && let Some(chosen_index) = gathered.chosen_index()
+        && !uses_db_of_other_input
+        && is_in_agreeing_quorum(divergence, chosen_index)
+    {
+        return Some("it is the newest of the matching inputs".to_owned());
+    }
+
+    if chosen.is_file {
+        return Some(reason_for_choosing_backup(gathered));
+    }
+    if gathered.facts.len() == 1 {
+        return None;
+    }
+    reason_for_choosing_data_dir(gathered, chosen)
+}
+
+fn is_in_agreeing_quorum(divergence: &Divergence, input: InputIndex) -> bool {
+    matches!(divergence.evidence(), Evidence::Quorum(_)) && divergence.right().contains(&input)
+}
+
+fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
+    let comparison =
+        gathered.files.iter().find(|backup| Some(backup.place) == gathered.survey.chosen);
+    if let Some(comparison) = comparison
+        && let Some(newer_writes) = &comparison.ahead
+    {
+        let data_dir = gathered.path_at(comparison.beside);
+        return format!(
+            "it is on the same timeline as {data_dir} and is {} ahead",
+            counted(newer_writes.entries, "revision", "revisions")
+        );
+    }
+    "it is intact and has the newest revision".to_owned()
+}
+
+fn reason_for_choosing_data_dir(gathered: &Gathered<'_>, chosen: &Facts) -> Option<String> {
+    let last_entry = chosen.reach()?;
+    // The chosen input has lost its db, so its WAL is paired with the db of another input.
+    if let Some(wal_and_db) = gathered.survey.pair {
+        return Some(format!(
+            "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the \
+             data of {}",
+            last_entry.index,
+            last_entry.term,
+            gathered.path_at(wal_and_db.db)
+        ));
+    }
+
+    let is_db_ahead_of_wal =
+        chosen.log.as_ref().is_none_or(|log| log.last().index < last_entry.index || log.from_db);
+    if is_db_ahead_of_wal {
+        return Some(format!(
+            "its db contains every entry up to {} (all committed), and no available WAL continues \
+             from that entry",
+            last_entry.index
+        ));
+    }
+    Some(format!(
+        "its WAL is the most up-to-date: it ends with entry {} of term {}",
+        last_entry.index, last_entry.term
+    ))
+}

@@ -1,0 +1,203 @@
+//! The findings about the cluster as a whole: its id, its timelines and its quorum.
+
+use super::{
+    answer::{VoterCounts, describe_voter_counts},
+    cluster_id_mismatch::{cluster_id_mismatch_finding, voters_with_other_cluster_id},
+    context::{Gathered, input_indexes},
+    divergence_findings::findings_about_divergence,
+    words::{FILES_ARE_CURRENT, describe_differing_keys},
+};
+use crate::{
+    base::{
+        finding::{Code, Finding, Place, joined_with_and},
+        ids::ClusterId,
+    },
+    recovery::{
+        diagnose::cluster::{
+            choice::final_checks::Checked,
+            comparison::survey::{Kinship, Parting, Quorum},
+        },
+        input_index::{InputIndex, PerInput},
+    },
+};
+
+pub(super) fn findings_about_cluster(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    match &gathered.survey.kinship {
+        Kinship::Clusters(clusters) => findings.push(several_clusters_finding(gathered, clusters)),
+        Kinship::Histories { groups: timelines, partings: forks } => {
+            findings.extend(forks.iter().map(|fork| diverged_timelines_finding(gathered, fork)));
+            findings.extend(last_modified_timeline_note(gathered, timelines));
+        }
+        Kinship::One => {
+            findings.extend(cluster_id_mismatch_finding(gathered));
+            if let Some(divergence) = &checked.divergence {
+                findings.extend(findings_about_divergence(gathered, divergence));
+            }
+            if let Some(quorum) = gathered.quorum() {
+                findings.extend(uncommitted_membership_finding(quorum));
+                findings.extend(missing_quorum_finding(gathered, checked, quorum));
+            }
+        }
+    }
+    findings
+}
+
+fn several_clusters_finding(
+    gathered: &Gathered<'_>,
+    clusters: &[(ClusterId, Vec<usize>)],
+) -> Finding {
+    let mut descriptions = Vec::new();
+    for (id, members) in clusters {
+        descriptions.push(format!("cluster {id}: {}", gathered.path_list(&input_indexes(members))));
+    }
+
+    let message = format!(
+        "these members belong to {} different clusters: {}",
+        clusters.len(),
+        descriptions.join("; ")
+    );
+    Finding::damage(Code::SeveralClusters, Place::File, message)
+}
+
+fn diverged_timelines_finding(gathered: &Gathered<'_>, fork: &Parting) -> Finding {
+    let first_path = gathered.path_at(fork.one);
+    let second_path = gathered.path_at(fork.other);
+    let evidence = describe_evidence_of_fork(gathered, fork);
+    let message = format!(
+        "{first_path} and {second_path} have the same cluster id, but {evidence}. Their timelines \
+         have diverged, for example after --force-new-cluster, a restore with the old token, or a \
+         restart from an older copy of a data dir"
+    );
+    Finding::damage(Code::TwoHistories, Place::File, message)
+}
+
+fn describe_evidence_of_fork(gathered: &Gathered<'_>, fork: &Parting) -> String {
+    if let Some(raft_index) = fork.at {
+        return format!("their committed entries differ from index {raft_index} onwards");
+    }
+    if let Some(difference) = gathered.contents.between(fork.one, fork.other) {
+        return format!(
+            "up to revision {}, {}",
+            difference.compared_to,
+            describe_differing_keys(difference)
+        );
+    }
+
+    let was_restored = |position: usize| {
+        gathered.facts.get(position).and_then(|input| input.log.as_ref()?.restored).is_some()
+    };
+    if was_restored(fork.one) == was_restored(fork.other) {
+        return "their revisions, raft indexes or members contradict each other".to_owned();
+    }
+    let restored_input = if was_restored(fork.one) { fork.one } else { fork.other };
+    let restored_path = gathered.path_at(restored_input);
+    format!("{restored_path} was restored, so the timelines diverge at the restored snapshot")
+}
+
+fn last_modified_timeline_note(
+    gathered: &Gathered<'_>,
+    timelines: &[Vec<usize>],
+) -> Option<Finding> {
+    // A WAL that belongs to several timelines does not show which of them continued.
+    let is_in_one_timeline =
+        |input: &usize| timelines.iter().filter(|timeline| timeline.contains(input)).count() == 1;
+    let exclusive_inputs: Vec<Vec<InputIndex>> = timelines
+        .iter()
+        .map(|timeline| {
+            timeline.iter().copied().filter(is_in_one_timeline).map(InputIndex::new).collect()
+        })
+        .collect();
+
+    let last_modified = |inputs: &[InputIndex]| {
+        inputs.iter().filter_map(|input| gathered.facts.for_input(*input)?.modified).max()
+    };
+    let times: Vec<Option<u64>> =
+        exclusive_inputs.iter().map(|inputs| last_modified(inputs)).collect();
+    let are_times_equal = times.iter().min() == times.iter().max();
+    if are_times_equal || times.contains(&None) {
+        return None;
+    }
+
+    let newest_inputs = exclusive_inputs.iter().max_by_key(|inputs| last_modified(inputs))?;
+    let message = format!(
+        "the files of {} were modified most recently, but are not necessarily the correct files \
+         to use",
+        gathered.path_list(newest_inputs)
+    );
+    Some(Finding::note(Code::WrittenLast, Place::File, message))
+}
+
+fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
+    let message = if let Some((index, old_membership)) = &quorum.pending {
+        format!(
+            "entry {index} changes the membership and is possibly uncommitted. Before that entry, \
+             the voters were {}",
+            member_id_list(&old_membership.voters)
+        )
+    } else if let Some((index, old_membership)) = &quorum.outvoted
+        && !quorum.intact.is_empty()
+    {
+        format!(
+            "entry {index} changes the membership, but none of these WALs shows that the entry is \
+             committed. etcd would start with the earlier voters ({}), and too few of these \
+             voters are among the inputs to elect a leader",
+            member_id_list(&old_membership.voters)
+        )
+    } else {
+        return None;
+    };
+    Some(Finding::warning(Code::MembershipPending, Place::File, message))
+}
+
+/// This is only a note if a member is running or the inputs have every acknowledged write.
+/// Otherwise it is a warning, because the absent voters may have had later writes.
+fn missing_quorum_finding(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    quorum: &Quorum,
+) -> Option<Finding> {
+    let voters = quorum.conf.voters.len();
+    let voters_among_inputs = quorum.here.len();
+    // For a single voter, the diagnosis of its own dir is sufficient.
+    if quorum.majority || voters == 0 || (voters == 1 && voters_among_inputs > 0) {
+        return None;
+    }
+
+    // These voters never joined, because their nodes were set up with another cluster id. They
+    // cannot have later writes.
+    let never_joined = voters_with_other_cluster_id(gathered).len();
+    if never_joined > 0 && voters_among_inputs + never_joined == voters {
+        return None;
+    }
+
+    let voter_counts = describe_voter_counts(VoterCounts {
+        voters,
+        intact: quorum.intact.len(),
+        damaged: gathered.damaged_member_count(&quorum.intact),
+        needed: quorum.conf.majority(),
+    });
+    if gathered.has_running_member() {
+        let message = format!(
+            "{voter_counts}. The other members are not among the inputs and may also be running"
+        );
+        Some(Finding::note(Code::NoMajority, Place::File, message))
+    } else if gathered.recovers_all_acknowledged_entries() && checked.is_whole() {
+        let message = format!(
+            "{voter_counts}. Even so, the most up-to-date WAL contains every acknowledged write, \
+             provided that {FILES_ARE_CURRENT}"
+        );
+        Some(Finding::note(Code::NoMajority, Place::File, message))
+    } else {
+        let message = format!(
+            "{voter_counts}. The other members may have accepted writes that are not in these \
+             files"
+        );
+        Some(Finding::warning(Code::NoMajority, Place::File, message))
+    }
+}
+
+fn member_id_list(ids: &[u64]) -> String {
+    let ids: Vec<String> = ids.iter().map(|id| format!("{id:x}")).collect();
+    if ids.is_empty() { "nobody".to_owned() } else { joined_with_and(&ids) }
+}

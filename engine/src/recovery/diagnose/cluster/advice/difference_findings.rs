@@ -1,0 +1,176 @@
+//! The findings about data that one input has and another lacks.
+
+use super::{
+    context::Gathered,
+    words::{describe_differing_keys, describe_range, key_list},
+};
+use crate::{
+    base::finding::{Code, Finding, Place, Severity, counted},
+    recovery::diagnose::{
+        cluster::{
+            choice::{backup_standing::FileStanding, final_checks::Checked},
+            comparison::{contents::Held, survey::Alone},
+        },
+        compare::Difference,
+    },
+};
+
+/// Returns a finding for each range of raft entries that one input has and another lacks, or that a
+/// WAL has and its own db lacks.
+pub(super) fn missing_entry_findings(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+    // With a recovery, the check has found that these are no acknowledged writes that it lacks.
+    let severity = if !gathered.is_single_timeline() || checked.recovery.is_some() {
+        Severity::Note
+    } else {
+        Severity::Warning
+    };
+
+    let mut findings = Vec::new();
+    for (entries, writes) in gathered.alone {
+        if !were_discarded_by_later_leader(gathered, entries) {
+            let message = describe_missing_entries(gathered, entries, writes);
+            findings.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
+        }
+    }
+    findings
+}
+
+fn describe_missing_entries(gathered: &Gathered<'_>, entries: &Alone, writes: &Held) -> String {
+    let Alone { place: holding_input, lacking: lacking_input, .. } = *entries;
+    let is_same_input = holding_input == lacking_input;
+    let path = gathered.path_at(holding_input);
+    let holder = if is_same_input { format!("the WAL of {path}") } else { path };
+    let lacking = if is_same_input { "its db".to_owned() } else { gathered.path_at(lacking_input) };
+
+    let standing = gathered.survey.standings.get(holding_input);
+    let conflicts_with_later_leader = gathered.is_single_timeline()
+        && standing.is_some_and(|standing| standing.diverged.is_some());
+    let caveat = if conflicts_with_later_leader {
+        ". The leader of a later term did not have these entries, and too few voters are among \
+         the inputs to determine whether the entries were acknowledged to clients"
+    } else {
+        ""
+    };
+
+    format!(
+        "{holder} contains {}, which {lacking} does not contain: {}{}{}",
+        describe_range("entry", "entries", entries.from, entries.to),
+        counted(writes.count, "key", "keys"),
+        key_list(writes.count, &writes.keys),
+        caveat
+    )
+}
+
+/// Terms show this only if all inputs have one cluster and one timeline.
+pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &Alone) -> bool {
+    let standing = gathered.survey.standings.get(entries.place);
+    gathered.is_single_timeline() && standing.is_some_and(|standing| standing.overruled.is_some())
+}
+
+/// Reports how each snapshot file relates to the input that it was compared with, unless the
+/// findings about missing writes or diverged members cover it.
+pub(super) fn snapshot_findings(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for snapshot in gathered.files {
+        let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
+        let has_reported_loss =
+            file_reports.any(|report| report.place == snapshot.place && report.is_open());
+        if has_reported_loss || have_diverged(checked, snapshot.place, snapshot.beside) {
+            continue;
+        }
+
+        if snapshot.has_same_history() {
+            findings.extend(newer_or_older_snapshot_findings(gathered, snapshot));
+        } else if let Some(differing) = &snapshot.differing {
+            findings.push(differing_snapshot_finding(gathered, snapshot, &differing.difference));
+        } else if checked.recovery.is_none() {
+            findings.push(unrelated_snapshot_finding(gathered, snapshot));
+        }
+    }
+    findings
+}
+
+fn newer_or_older_snapshot_findings(
+    gathered: &Gathered<'_>,
+    snapshot: &FileStanding,
+) -> Vec<Finding> {
+    let path = gathered.path_at(snapshot.place);
+    let chosen_path = gathered.path_at(snapshot.beside);
+    let describe_writes = |writes: &Held| {
+        format!(
+            "{}: {}{}",
+            counted(writes.entries, "revision", "revisions"),
+            counted(writes.count, "key", "keys"),
+            key_list(writes.count, &writes.keys)
+        )
+    };
+
+    let mut findings = Vec::new();
+    if let Some(newer_writes) = &snapshot.ahead {
+        let message = format!(
+            "{path} is newer than {chosen_path}, which is missing {}",
+            describe_writes(newer_writes)
+        );
+        findings.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
+    }
+    if let Some(missing_writes) = &snapshot.behind {
+        let message = format!(
+            "{path} is older than {chosen_path} and is missing {}",
+            describe_writes(missing_writes)
+        );
+        findings.push(Finding::note(Code::SnapshotOlder, Place::File, message));
+    }
+    findings
+}
+
+fn differing_snapshot_finding(
+    gathered: &Gathered<'_>,
+    snapshot: &FileStanding,
+    difference: &Difference,
+) -> Finding {
+    let path = gathered.path_at(snapshot.place);
+    let chosen_path = gathered.path_at(snapshot.beside);
+
+    let message = if difference.may_be_damage() {
+        let keys = key_list(difference.count, &difference.keys);
+        format!(
+            "{path} and {chosen_path} have different values at the same revision{keys}: one of \
+             them is damaged"
+        )
+    } else {
+        let or_unrelated = if snapshot.unrelated { " or are from different clusters" } else { "" };
+        format!(
+            "{path} and {chosen_path} have diverged{or_unrelated}: up to revision {}, {}",
+            difference.compared_to,
+            describe_differing_keys(difference),
+        )
+    };
+    Finding::damage(Code::SnapshotDiffers, Place::File, message)
+}
+
+fn unrelated_snapshot_finding(gathered: &Gathered<'_>, snapshot: &FileStanding) -> Finding {
+    let path = gathered.path_at(snapshot.place);
+    let chosen_path = gathered.path_at(snapshot.beside);
+    let message = format!(
+        "{path} and {chosen_path} are from different clusters, or the cluster was restored after \
+         the older input was written. A compaction has removed the revisions needed to determine \
+         what each input is missing"
+    );
+
+    // Without a chosen dir, it is open which of them to use.
+    let severity = match gathered.survey.chosen {
+        Some(_) => Severity::Warning,
+        None => Severity::Damage,
+    };
+    Finding::new(severity, Code::SnapshotUnrelated, Place::File, message)
+}
+
+/// Whether the inputs with the indexes `first` and `second` were found to hold different data after
+/// the same raft entries. That gets a finding of its own, so callers need not report the difference
+/// again.
+pub(super) fn have_diverged(checked: &Checked, first: usize, second: usize) -> bool {
+    checked
+        .divergence
+        .as_ref()
+        .is_some_and(|divergence| divergence.contents.between(first, second).is_some())
+}

@@ -1,0 +1,47 @@
+//! Commands that repeat the diagnosis, with the same or with other paths.
+
+use std::path::{Path, PathBuf};
+
+use super::{context::Gathered, task::Task};
+use crate::recovery::{
+    diagnose::cluster::comparison::{facts::Facts, given::Given},
+    input_index::{InputIndex, PerInput},
+};
+
+/// Returns the `doctor` command line for the inputs at `indexes`, with the WAL directories passed
+/// for them.
+pub(super) fn doctor_command(gathered: &Gathered<'_>, indexes: &[InputIndex]) -> String {
+    let inputs: Vec<&Facts> =
+        indexes.iter().filter_map(|index| gathered.facts.for_input(*index)).collect();
+    let paths = inputs.iter().map(|input| input.path.clone()).collect();
+    let wal_dirs = inputs.iter().filter_map(|input| input.given_wal_dir.clone()).collect();
+    gathered.command_line(&Task::Doctor { paths, wal_dirs })
+}
+
+pub(super) fn doctor_command_for_all(gathered: &Gathered<'_>) -> String {
+    gathered.command_line(&Task::Doctor {
+        paths: gathered.input_paths(),
+        wal_dirs: gathered.given_wal_dirs(),
+    })
+}
+
+pub(super) fn doctor_command_with_file(gathered: &Gathered<'_>, additional_file: &Path) -> String {
+    let mut paths = gathered.input_paths();
+    paths.push(additional_file.to_path_buf());
+    gathered.command_line(&Task::Doctor { paths, wal_dirs: gathered.given_wal_dirs() })
+}
+
+/// Returns a `doctor` task for the paths that the user passed. Where `replacement` returns a path
+/// for an input, that path is used instead.
+pub(super) fn doctor_task_with_replacements(
+    gathered: &Gathered<'_>,
+    given: &Given,
+    replacement: impl Fn(&Facts) -> Option<PathBuf>,
+) -> Task {
+    let mut paths = Vec::new();
+    for argument in given.paths(gathered.facts) {
+        let input = gathered.facts.iter().find(|input| input.path == argument.path);
+        paths.push(input.and_then(&replacement).unwrap_or(argument.path));
+    }
+    Task::Doctor { paths, wal_dirs: gathered.given_wal_dirs() }
+}

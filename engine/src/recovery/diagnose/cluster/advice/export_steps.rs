@@ -1,0 +1,75 @@
+//! The steps that save data which a recovery cannot put into a new cluster.
+
+use std::path::PathBuf;
+
+use super::{
+    context::Gathered,
+    recover_command::recovery_output_name,
+    step::{Step, step},
+    task::Task,
+};
+use crate::{
+    base::finding::Code,
+    recovery::diagnose::{Way, cluster::comparison::facts::Facts},
+};
+
+/// Adds the step that exports the v2 API keys of the `chosen` input to a JSON file, if it has any.
+pub(super) fn add_v2_export_step(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
+    if chosen.has(Code::V2Data) {
+        let output = format!("{}-v2.json", recovery_output_name(gathered, chosen)).into();
+        let export = Task::ExportV2 {
+            input: chosen.path.clone(),
+            wal_dir: chosen.given_wal_dir.clone(),
+            output,
+        };
+        let why = "export the v2 API keys to a file before you remove the old data dir. These \
+            keys are not copied to a new cluster";
+        steps.push(step(why, gathered.command_line(&export)));
+    }
+}
+
+/// Adds the steps for a member whose db and WAL contain different data: save a snapshot by each
+/// recovery method, and then diagnose each snapshot. The user must decide which is correct.
+pub(super) fn add_save_db_and_wal_steps(
+    gathered: &Gathered<'_>,
+    chosen: &Facts,
+    steps: &mut Vec<Step>,
+) {
+    let output_name = recovery_output_name(gathered, chosen);
+    let mut outputs = Vec::new();
+    for (number, method) in (1..).zip(chosen.ways()) {
+        // A save with the log would refuse this db, because the two differ.
+        let method = if *method == Way::Plain { &Way::NoWal } else { method };
+        let output = PathBuf::from(format!("{output_name}-{number}.db"));
+        // `lacks_dependent` warns of writes whose outcome depends on the restored keys, which the
+        // WAL does not have.
+        let why = match (method, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
+            (Way::FromWal, Some(log)) => format!(
+                "save the post-restore writes, which exist only in the WAL{}",
+                log.lacks_dependent()
+            ),
+            (method, _) => format!("save {}", describe_saved_data(method)),
+        };
+        let save = Task::save_data_dir(chosen, method.clone(), output.clone());
+        steps.push(step(why, gathered.command_line(&save)));
+        outputs.push(output);
+    }
+
+    for output in outputs {
+        let why = format!(
+            "check {} if it contains the correct data. This command prints recovery instructions",
+            output.display()
+        );
+        steps.push(step(why, gathered.command_line(&Task::diagnose_alone(output))));
+    }
+}
+
+fn describe_saved_data(recovery_method: &Way) -> &'static str {
+    match recovery_method {
+        Way::Plain | Way::Received(_) => "the data of the db",
+        Way::NoWal => "the data in the db alone",
+        Way::FromWal => "the data of the WAL alone",
+        Way::LogOf { .. } => "the result of applying the WAL to the db",
+        Way::To(_) => "the data up to the last intact WAL entry",
+    }
+}

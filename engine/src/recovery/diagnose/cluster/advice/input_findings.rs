@@ -1,0 +1,177 @@
+//! The findings that the comparison gives about single inputs.
+
+use super::{
+    context::{ComparedInput, Gathered, has_only_db, is_startable},
+    roster::Roster,
+    words::{describe_range, key_list},
+};
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    recovery::diagnose::cluster::comparison::{
+        facts::Facts,
+        survey::{Discount, Role},
+    },
+};
+
+pub(super) fn findings_about_each_input(gathered: &Gathered<'_>) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    for input in gathered.inputs() {
+        findings.extend(unreadable_input_finding(input.facts));
+        findings.extend(db_without_wal_finding(gathered, input.facts));
+        findings.extend(forced_new_cluster_finding(input.facts));
+        findings.extend(outdated_copy_finding(gathered, input));
+        findings.extend(discarded_entries_note(gathered, input));
+        findings.extend(lagging_member_note(gathered, input));
+    }
+    findings
+}
+
+pub(super) fn unreadable_input_finding(input: &Facts) -> Option<Finding> {
+    let problem = input.judged.as_ref().err()?;
+    Some(Finding::unreadable(format!("{} cannot be read: {problem}", input.path.display())))
+}
+
+fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Finding> {
+    let path = input.path.display();
+    if input.stranger {
+        let message = format!(
+            "{path} has no WAL, and its db has no members in common with the other data dirs. The \
+             db belongs to another cluster and was not compared"
+        );
+        return Some(Finding::damage(Code::Stranger, Place::File, message));
+    }
+    if !has_only_db(input) || gathered.facts.len() <= 1 {
+        return None;
+    }
+
+    let ownership = match input.member {
+        Some(id) => format!(
+            "of the members listed in its db, {} is the only member whose data dir was not \
+             specified. The db either belongs to that member or is a copy of another member's db",
+            Roster::new(gathered).display_name(id)
+        ),
+        None => "its db does not show which member it belongs to".to_owned(),
+    };
+    let message = format!("{path} has no WAL, and {ownership}");
+    Some(Finding::note(Code::DbOnly, Place::File, message))
+}
+
+fn forced_new_cluster_finding(input: &Facts) -> Option<Finding> {
+    let raft_index = input.log.as_ref()?.forced?;
+    let path = input.path.display();
+    let message = format!(
+        "{path} was started with --force-new-cluster at entry {raft_index}, so it is missing any \
+         writes that had reached only the other members by then. If their data dirs still exist, \
+         specify them as well"
+    );
+    Some(Finding::warning(Code::ForcedNewCluster, Place::File, message))
+}
+
+fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+    let reason_for_distrust = input.standing.discount?;
+    let path = input.facts.path.display();
+    let member = input.facts.member.map(|id| id.to_string()).unwrap_or_default();
+
+    match reason_for_distrust {
+        Discount::Older(newer_copy) if gathered.is_single_timeline() => {
+            let message = format!(
+                "{path} and {} are data dirs of the same member ({member}). {path} is not newer, \
+                 so it is ignored",
+                gathered.path_at(newer_copy)
+            );
+            Some(Finding::note(Code::OlderCopy, Place::File, message))
+        }
+        Discount::Doubtful(damaged_copy) => {
+            let message = format!(
+                "{path} is ignored because {} is a damaged data dir of the same member ({member}) \
+                 and may be newer",
+                gathered.path_at(damaged_copy)
+            );
+            Some(Finding::warning(Code::OlderCopy, Place::File, message))
+        }
+        Discount::Forgetful => {
+            let message = format!(
+                "{path} is missing votes or entries that this member ({member}) once had, \
+                 according to the other WALs. Either this data dir is an older copy, or etcd was \
+                 once started with an empty data dir. Do not start etcd with this data dir: the \
+                 member could help elect a leader that is missing acknowledged writes"
+            );
+            Some(Finding::damage(Code::RolledBack, Place::File, message))
+        }
+        Discount::RolledBack => {
+            let last_index = input.facts.log.as_ref().map_or(0, |log| log.last().index);
+            let commit_index = gathered.quorum().map_or(0, |quorum| quorum.committed);
+            let message = format!(
+                "{path} ends at entry {last_index}, but entry {commit_index} was committed, and \
+                 too few of the other members could have stored that entry to form a quorum. This \
+                 data dir (or one that ends earlier) must be an older copy or have a truncated \
+                 WAL. Do not start etcd with this data dir"
+            );
+            Some(Finding::damage(Code::RolledBack, Place::File, message))
+        }
+        Discount::Older(_) | Discount::Log => None,
+    }
+}
+
+fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+    let (first_index, last_index) = input.standing.overruled?;
+    let discarded =
+        gathered.alone.iter().find(|(entries, _)| entries.place == input.index.as_usize());
+    let keys =
+        discarded.map(|(_, writes)| key_list(writes.count, &writes.keys)).unwrap_or_default();
+
+    let path = input.facts.path.display();
+    let message = format!(
+        "{path}: the leader of a later term discarded {}{keys}. Unless a member lost its data \
+         before that election, {} never acknowledged to a client",
+        describe_range("entry", "entries", first_index, last_index),
+        if first_index == last_index { "it was" } else { "they were" }
+    );
+    Some(Finding::note(Code::Overruled, Place::File, message))
+}
+
+fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
+    let entries_behind = input.standing.behind?;
+    if entries_behind == 0 || gathered.chosen_index() == Some(input.index) || input.facts.is_file {
+        return None;
+    }
+
+    let entries = counted(entries_behind, "entry", "entries");
+    let revisions = match revisions_behind(gathered, input) {
+        Some(count) if count > 0 => {
+            format!(" and {}", counted(count.unsigned_abs(), "revision", "revisions"))
+        }
+        _ => String::new(),
+    };
+
+    let can_catch_up = gathered.has_intact_quorum()
+        && matches!(input.standing.role, Role::Voter | Role::Learner)
+        && input.has_trusted_wal()
+        && is_startable(input.facts);
+    let advice = if can_catch_up {
+        ". The member will catch up after it starts. If these files are an older copy of the data \
+         dir, do not start etcd with them: etcd would stop with \"tocommit is out of range\", or \
+         elect a leader that is missing acknowledged writes. Replace such a member as if it were \
+         lost"
+    } else {
+        ""
+    };
+
+    let path = input.facts.path.display();
+    let message = format!("{path} is behind by {entries}{revisions}{advice}");
+    Some(Finding::note(Code::Behind, Place::File, message))
+}
+
+/// How many revisions `input` is behind the data chosen for recovery. `None` if that is unknown, or
+/// if the input has entries that a later leader did not have, which makes the revisions
+/// incomparable.
+pub(super) fn revisions_behind(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<i64> {
+    let is_comparable = input.standing.diverged.is_none() && input.standing.behind.is_some();
+    if !is_comparable {
+        return None;
+    }
+
+    let input_revision = input.facts.usable()?.revision;
+    let chosen_revision = gathered.chosen()?.usable()?.revision;
+    Some(chosen_revision.saturating_sub(input_revision).max(0))
+}

@@ -1,0 +1,342 @@
+//! The commands that resolve a possible data loss.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    context::Gathered,
+    divergence_steps::list_differing_keys_step,
+    recover_command::{EarlierBump, recover_task, recovery_output_name},
+    step::{Step, step},
+    task::Task,
+};
+use crate::{
+    base::{finding::listed, shell},
+    recovery::{
+        diagnose::cluster::{
+            choice::{best_state::Recovery, final_checks::Checked},
+            comparison::given::{Given, GivenPath},
+        },
+        ledger::{LedgerLine, LedgerStatus, Origin, Part},
+    },
+};
+
+/// Maximum number of files of one kind that get a step, or are named in one.
+const MAX_LISTED_PATHS: usize = 3;
+
+/// Returns independent commands with which the user can resolve doubts about whether the recovered
+/// data has every write: inspect or leave out a file, or confirm the backup of an earlier restore.
+/// `is_loss_unproven` means that the verdict reports a possible but unproven loss. At least one
+/// step is then returned, provided that there is data to recover.
+pub(super) fn steps_to_resolve_possible_loss(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    given: &Given,
+    is_loss_unproven: bool,
+) -> Vec<Step> {
+    let Some(recovery) = &checked.recovery else { return Vec::new() };
+    let advisor =
+        PossibleLossAdvisor { gathered, recovery, given, arguments: given.paths(gathered.facts) };
+
+    let mut steps = Vec::from_iter(advisor.unreadable_files_step());
+    match &checked.divergence {
+        // Leaving out a member that has diverged would only hide it.
+        Some(divergence) if is_loss_unproven => {
+            steps.extend(list_differing_keys_step(gathered, divergence))
+        }
+        _ => steps.extend(advisor.omit_unused_inputs_step()),
+    }
+    steps.extend(advisor.move_old_segments_step());
+    steps.extend(advisor.neighbouring_file_steps());
+
+    // The WAL of a restored cluster may have been replayed on the wrong backup.
+    let replays_wal_of_restored_cluster = checked.origin.is_some();
+    let is_backup_confirmed = given.restored_with_bump.is_some() || given.is_source_proven();
+    if replays_wal_of_restored_cluster
+        && !is_backup_confirmed
+        && advisor.is_replayed_wal_unverified()
+    {
+        steps.push(advisor.confirm_backup_step());
+    } else if is_loss_unproven && steps.is_empty() {
+        steps.push(advisor.check_with_more_data_step());
+    }
+    steps
+}
+
+struct PossibleLossAdvisor<'d> {
+    gathered: &'d Gathered<'d>,
+    recovery: &'d Recovery,
+    given: &'d Given,
+    arguments: Vec<GivenPath>,
+}
+
+impl PossibleLossAdvisor<'_> {
+    /// Returns the reports on files of this `origin` for which it is unknown whether the recovered
+    /// data has all their writes. `origin` is where a file was found, for example as an input
+    /// itself or in the folder of one.
+    fn unverified_reports(&self, origin: Origin) -> impl Iterator<Item = &LedgerLine> {
+        let reports = self.recovery.ledger.iter();
+        reports
+            .filter(move |report| report.status == LedgerStatus::Unknown && report.origin == origin)
+    }
+
+    /// Returns the paths of the files of this `origin` that may have writes missing from the
+    /// recovered data. `origin` is where a file was found, for example as an input itself or in the
+    /// folder of one.
+    fn unverified_paths(&self, origin: Origin) -> Vec<&str> {
+        let mut paths =
+            Vec::from_iter(self.unverified_reports(origin).map(|report| report.path.as_str()));
+        paths.dedup();
+        paths
+    }
+
+    fn is_replayed_wal_unverified(&self) -> bool {
+        self.unverified_reports(Origin::Input)
+            .any(|report| self.recovery.logs.contains(&report.path))
+    }
+
+    fn confirm_backup_step(&self) -> Step {
+        let why = format!(
+            "confirm that the cluster was restored from {}, but only if you are sure. Replace N \
+             with the restore's revision bump, or 0. If the cluster started from different data, \
+             that data will be missing from the result",
+            self.recovery.base
+        );
+        step(why, self.recover_command(&self.arguments, EarlierBump::Placeholder))
+    }
+
+    fn check_with_more_data_step(&self) -> Step {
+        let why = "check again with more data. Replace COPY with another member's data dir and \
+            its WAL, or with a later backup";
+        let mut paths = paths_of(&self.arguments);
+        paths.push("COPY".into());
+        let doctor = Task::Doctor { paths, wal_dirs: wal_dirs_of(&self.arguments) };
+        step(why, self.gathered.command_line(&doctor))
+    }
+
+    fn unreadable_files_step(&self) -> Option<Step> {
+        let paths = self.unverified_paths(Origin::Unread);
+        if paths.is_empty() {
+            return None;
+        }
+
+        let why = "check who owns these files. To read them, etcdsnap must run with the owner's \
+            permissions. For encrypted files, you must also specify the age identity file";
+        Some(step(why, shell::line([&["ls", "-ld", "--"], paths.as_slice()].concat())))
+    }
+
+    /// Returns the step that repeats the command without the inputs that may have writes missing
+    /// from the recovered data but contribute nothing to it, or `None` if no argument can be
+    /// dropped. An input stays if it proves a loss or suggests damage, because omitting it would
+    /// hide that.
+    fn omit_unused_inputs_step(&self) -> Option<Step> {
+        let mut unused_inputs = self.unverified_paths(Origin::Input);
+        unused_inputs.retain(|path| {
+            !self.contributes_to_recovery(path)
+                && !self.has_lost_writes(path)
+                && !self.suggests_damaged_recovery(path)
+                && self.can_drop_from_arguments(Path::new(path))
+        });
+
+        let (omitted, kept): (Vec<_>, Vec<_>) =
+            self.arguments.iter().cloned().partition(|argument| {
+                unused_inputs.iter().any(|path| supplies_only(argument, Path::new(path)))
+            });
+        if omitted.is_empty() {
+            return None;
+        }
+
+        let why = format!(
+            "leave out {} if you know that the other inputs are newer",
+            listed(omitted.iter().map(|argument| argument.path.display()), MAX_LISTED_PATHS)
+        );
+        Some(step(why, self.repeated_command(&kept)))
+    }
+
+    fn contributes_to_recovery(&self, path: &str) -> bool {
+        let Recovery { base: db_path, logs: wal_paths, taken: joined_parts, .. } = self.recovery;
+        db_path == path
+            || wal_paths.iter().any(|wal_path| wal_path == path)
+            || joined_parts.iter().any(|part| part.path == path)
+    }
+
+    fn has_lost_writes(&self, path: &str) -> bool {
+        self.recovery.left_out.iter().any(|writes| writes.held_by == path)
+    }
+
+    fn can_drop_from_arguments(&self, input: &Path) -> bool {
+        let has_dedicated_argument =
+            self.arguments.iter().any(|argument| supplies_only(argument, input));
+        if !has_dedicated_argument {
+            return false;
+        }
+
+        // The directory would bring such a file back.
+        let is_in_given_directory = input.is_file()
+            && self
+                .arguments
+                .iter()
+                .any(|argument| argument.path != input && input.starts_with(&argument.path));
+        !is_in_given_directory
+    }
+
+    /// Returns whether the comparison with the file at `path` suggests that the recovered data
+    /// itself is damaged. The user must not be advised to leave out such a file. The `ledger` has
+    /// the result of each comparison, and a line is open if writes of its file are or may be
+    /// missing from the recovered data.
+    fn suggests_damaged_recovery(&self, path: &str) -> bool {
+        self.recovery.ledger.iter().any(|report| {
+            report.path == path && report.is_open() && report.cause.suggests_damaged_state()
+        })
+    }
+
+    /// Returns the step that moves away leftover WAL segments which etcd does not read and which
+    /// share no entry with the recovered log, or `None` if there are none. Every run would report
+    /// them as a possible loss, and no argument can exclude them. A segment that suggests damage to
+    /// the recovered data stays.
+    fn move_old_segments_step(&self) -> Option<Step> {
+        let unrelated_wals = self
+            .unverified_reports(Origin::Stray)
+            .filter(|report| report.kind == Part::Log && !report.shares_log_entries());
+        // An entry of an archive cannot be moved.
+        let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
+        let paths: Vec<&str> = unrelated_wals
+            .map(|report| report.path.as_str())
+            .filter(|path| is_segment_file(path) && !self.suggests_damaged_recovery(path))
+            .collect();
+        if paths.is_empty() {
+            return None;
+        }
+
+        let why = format!(
+            "move {} away if you know that the recovered data is newer. The next recovery attempt \
+             will skip the WAL entries that you moved",
+            listed(&paths, MAX_LISTED_PATHS)
+        );
+        Some(step(why, shell::line([&["mv", "-n", "--"], paths.as_slice(), &["."]].concat())))
+    }
+
+    /// Returns the steps for files that may have missing writes and were only found next to an
+    /// input, in its data dir or backup folder. The first steps examine a few of them alone, except
+    /// WALs. The last repeats the command with narrower paths that exclude them, unless that would
+    /// hide a sign of damage to the recovered data.
+    fn neighbouring_file_steps(&self) -> Vec<Step> {
+        let mut unverified_files = self.unverified_paths(Origin::Stray);
+        unverified_files.extend(self.unverified_paths(Origin::Sibling));
+
+        let is_wal = |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
+        let files_to_examine =
+            unverified_files.iter().rev().filter(|path| !is_wal(path)).take(MAX_LISTED_PATHS);
+        let mut steps: Vec<Step> =
+            files_to_examine.map(|path| self.examine_alone_step(path)).collect();
+        steps.extend(self.repeat_without_files_step(&unverified_files));
+        steps
+    }
+
+    fn repeat_without_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
+        let narrowed_arguments: Vec<GivenPath> = self
+            .arguments
+            .iter()
+            .flat_map(|argument| narrow_to_exclude(argument, unverified_files))
+            .collect();
+        let is_still_included = |path: &str| {
+            let member_dir = Path::new(path).join("member");
+            narrowed_arguments.iter().any(|argument| member_dir.starts_with(&argument.path))
+        };
+
+        let possible_losses = self.recovery.ledger.iter().filter(|report| report.is_open());
+        let mut omitted_paths: Vec<&str> = possible_losses
+            .map(|report| report.path.as_str())
+            .filter(|path| !is_still_included(path))
+            .collect();
+        omitted_paths.dedup();
+
+        let omits_unverified_file =
+            unverified_files.iter().any(|path| omitted_paths.contains(path));
+        if !omits_unverified_file
+            || omitted_paths.iter().any(|path| self.suggests_damaged_recovery(path))
+        {
+            return None;
+        }
+
+        let why = format!(
+            "leave out {} if you know that the recovered data is correct",
+            listed(omitted_paths, MAX_LISTED_PATHS)
+        );
+        Some(step(why, self.repeated_command(&narrowed_arguments)))
+    }
+
+    /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
+    fn examine_alone_step(&self, path: &str) -> Step {
+        let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
+        step(
+            format!("check what {path} contains. All other inputs are ignored"),
+            self.gathered.command_line(&task),
+        )
+    }
+
+    /// Returns the command line that repeats the user's command, `recover` or `doctor`, on the
+    /// paths in `arguments`.
+    fn repeated_command(&self, arguments: &[GivenPath]) -> String {
+        if self.given.is_recovery {
+            return self.recover_command(arguments, EarlierBump::AsGiven);
+        }
+        let doctor = Task::Doctor { paths: paths_of(arguments), wal_dirs: wal_dirs_of(arguments) };
+        self.gathered.command_line(&doctor)
+    }
+
+    fn recover_command(&self, arguments: &[GivenPath], earlier_bump: EarlierBump) -> String {
+        let Self { gathered, given, recovery, .. } = self;
+        // The caller may have written to the usual name just now.
+        let usual_name = gathered
+            .chosen()
+            .map(|chosen| recovery_output_name(gathered, chosen))
+            .unwrap_or_default();
+        let output_name = usual_name + "-settled";
+
+        let mut task =
+            recover_task(gathered, given, earlier_bump, &output_name, recovery.bump_revision);
+        if let Task::Recover { paths, wal_dirs, is_repeated, .. } = &mut task {
+            // The user's command may have written its outputs already, so this asks for new names
+            // for them.
+            *is_repeated = true;
+            *paths = paths_of(arguments);
+            *wal_dirs = wal_dirs_of(arguments);
+        }
+        gathered.command_line(&task)
+    }
+}
+
+/// Replaces an argument that contains one of `excluded_files` with the inputs that were taken from
+/// it, and a data dir that contains one with its `member` directory.
+fn narrow_to_exclude(argument: &GivenPath, excluded_files: &[&str]) -> Vec<GivenPath> {
+    let contains_excluded_file =
+        |dir: &Path| excluded_files.iter().any(|file| Path::new(file).starts_with(dir));
+    if !contains_excluded_file(&argument.path) {
+        return vec![argument.clone()];
+    }
+
+    let mut narrowed = Vec::new();
+    for input_path in &argument.taken {
+        let member_dir = input_path.join("member");
+        let path = if member_dir.is_dir() && contains_excluded_file(input_path) {
+            member_dir
+        } else {
+            input_path.clone()
+        };
+        let wal_dir = if *input_path == argument.path { argument.wal_dir.clone() } else { None };
+        narrowed.push(GivenPath { path, wal_dir, taken: Vec::new() });
+    }
+    narrowed
+}
+
+fn supplies_only(argument: &GivenPath, input: &Path) -> bool {
+    argument.taken == [input]
+}
+
+fn paths_of(arguments: &[GivenPath]) -> Vec<PathBuf> {
+    arguments.iter().map(|argument| argument.path.clone()).collect()
+}
+
+fn wal_dirs_of(arguments: &[GivenPath]) -> Vec<PathBuf> {
+    arguments.iter().filter_map(|argument| argument.wal_dir.clone()).collect()
+}

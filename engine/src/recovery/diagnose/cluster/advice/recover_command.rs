@@ -1,0 +1,112 @@
+//! Builds the task that recovers all inputs.
+
+use std::{hash::Hasher as _, path::PathBuf};
+
+use siphasher::sip::SipHasher13;
+
+use super::{context::Gathered, distribution_steps::Distribution, task::Task};
+use crate::{
+    base::{
+        finding::Code,
+        os::{self, MetadataExt as _},
+    },
+    recovery::diagnose::{
+        Way,
+        cluster::comparison::{facts::Facts, given::Given},
+    },
+};
+
+/// How a command states the revision bump of the restore that created the WALs.
+#[derive(Clone, Copy)]
+pub(super) enum EarlierBump {
+    Omitted,
+    /// As in the user's own command, which may omit it.
+    AsGiven,
+    /// The user must fill it in.
+    Placeholder,
+}
+
+const ROOT_UID: u32 = 0;
+
+/// Returns the `recover` task for all inputs. It writes data dirs below `output_name`, owned like
+/// the old one, or for k3s and RKE2 a snapshot whose revision is raised by `new_bump`.
+pub(super) fn recover_task(
+    gathered: &Gathered<'_>,
+    given: &Given,
+    earlier_bump: EarlierBump,
+    output_name: &str,
+    new_bump: u64,
+) -> Task {
+    let is_k3s_or_rke2 = Distribution::of(gathered.facts).is_some();
+    let manifest = given.launch.as_ref().map(|settings| settings.manifest.clone());
+    let restored_with_bump = match earlier_bump {
+        EarlierBump::Omitted => None,
+        EarlierBump::AsGiven => given.restored_with_bump.map(Some),
+        EarlierBump::Placeholder => Some(None),
+    };
+
+    Task::Recover {
+        paths: gathered.input_paths(),
+        wal_dirs: gathered.facts.iter().filter_map(wal_dir_argument).collect(),
+        restored_with_bump,
+        quota_bytes: given.quota_bytes,
+        salvage: given.salvage,
+        owner: if is_k3s_or_rke2 { None } else { data_dir_owner_to_preserve(gathered) },
+        output: if is_k3s_or_rke2 {
+            format!("{output_name}.db").into()
+        } else {
+            output_name.into()
+        },
+        snapshot: is_k3s_or_rke2.then_some(new_bump),
+        manifest: if is_k3s_or_rke2 { None } else { manifest },
+        // The etcd release on the node may reject this data, unless it is written for that release.
+        may_be_refused: gathered.chosen().is_some_and(|input| input.is_file)
+            || gathered.facts.iter().any(|input| input.has(Code::RefusingRelease)),
+        // By default, the command only writes its output. It does not install the data on the node.
+        apply: false,
+        others_stopped: false,
+        is_repeated: false,
+    }
+}
+
+/// The user and group ids of the old data dir, for [`Task::Recover`].
+fn data_dir_owner_to_preserve(gathered: &Gathered<'_>) -> Option<(u32, u32)> {
+    let inputs = gathered.chosen().into_iter().chain(gathered.facts);
+    let metadata = inputs
+        .filter(|input| !input.is_file)
+        .filter_map(|input| input.path.metadata().ok())
+        .find(|metadata| metadata.is_dir())?;
+
+    // Only root can give files away.
+    let (process_uid, _) = os::own_ids();
+    let must_change_owner = process_uid == ROOT_UID && metadata.uid() != ROOT_UID;
+    must_change_owner.then(|| (metadata.uid(), metadata.gid()))
+}
+
+/// Returns the WAL directory that a command must name for `input`: the separate one given for a
+/// data dir, or the one that was replayed on a db file. `None` means that no such argument is
+/// needed.
+fn wal_dir_argument(input: &Facts) -> Option<PathBuf> {
+    let replayed_wal_dir = input.ways().iter().find_map(|method| match method {
+        Way::LogOf { wal_dir, .. } => Some(wal_dir.clone()),
+        _ => None,
+    });
+    input.given_wal_dir.clone().or(replayed_wal_dir)
+}
+
+/// Returns the base name for the outputs of a recovery from `chosen`, as `recovered-REVISION-HASH`.
+/// The hash covers the cluster id, the last WAL entry and the revision, so the name is stable for
+/// the same data and differs from that of other recoveries.
+pub(super) fn recovery_output_name(gathered: &Gathered<'_>, chosen: &Facts) -> String {
+    let mut hasher = SipHasher13::new();
+    let cluster = chosen.cluster.or(gathered.facts.iter().find_map(|input| input.cluster));
+    hasher.write_u64(cluster.map_or(0, |id| id.0));
+    let log = chosen.log.as_ref();
+    hasher.write_u64(log.map_or(0, |log| log.last().index));
+    hasher
+        .write_u64(log.and_then(|log| log.marks.last()).map_or(0, |last_entry| last_entry.digest));
+    let revision = chosen.state.as_ref().map_or(0, |state| state.revision);
+    hasher.write_i64(revision);
+
+    format!("recovered-{revision}-{:06x}", hasher.finish() & 0xff_ffff)
+}

@@ -1,0 +1,126 @@
+//! The findings about the data that was chosen for recovery.
+
+use super::context::Gathered;
+use crate::{
+    base::finding::{Code, Finding, Place, counted},
+    recovery::diagnose::cluster::{
+        choice::{
+            best_state::Recovery,
+            final_checks::{Checked, Obstacle},
+        },
+        comparison::given::Given,
+    },
+};
+
+pub(super) fn findings_about_recovery(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    given: &Given,
+) -> Vec<Finding> {
+    let chosen_path =
+        gathered.chosen_index().map(|chosen| gathered.path(chosen)).unwrap_or_default();
+    let mut findings = Vec::new();
+    if let Some(obstacle) = &checked.obstacle {
+        findings.extend(obstacle_finding(gathered, obstacle, &chosen_path));
+    }
+
+    if let Some(recovery) = &checked.recovery {
+        findings.extend(over_quota_finding(recovery));
+        findings.extend(unproven_restore_finding(checked, given, recovery, &chosen_path));
+    }
+    findings
+}
+
+fn obstacle_finding(
+    gathered: &Gathered<'_>,
+    obstacle: &Obstacle,
+    chosen_path: &str,
+) -> Option<Finding> {
+    match obstacle {
+        Obstacle::Unsure(restored_input, why) => {
+            let message = format!(
+                "the WAL of {} was created by a restore and was not applied: {why}",
+                gathered.path(*restored_input)
+            );
+            Some(Finding::damage(Code::RestoreUnknown, Place::File, message))
+        }
+        Obstacle::Empty if gathered.chosen().is_some_and(|chosen| !chosen.has_nothing()) => {
+            let message = format!(
+                "no key was ever written to {chosen_path}, so a cluster restored from it would be \
+                 empty"
+            );
+            Some(Finding::warning(Code::EmptyStore, Place::File, message))
+        }
+        _ => None,
+    }
+}
+
+fn over_quota_finding(recovery: &Recovery) -> Option<Finding> {
+    if recovery.fits_quota() {
+        return None;
+    }
+
+    let assumed = if recovery.quota_assumed { " (assumed)" } else { "" };
+    let message = format!(
+        "even without its history, the db needs {} bytes, but the quota is {}{assumed}. Start the \
+         members with a larger quota, or they will refuse writes",
+        recovery.db_bytes, recovery.quota_bytes
+    );
+    Some(Finding::warning(Code::OverQuota, Place::File, message))
+}
+
+/// Warns if the WAL began with a restore whose backup or revision bump is unproven. A WAL does not
+/// record which backup was restored, and replaying it onto another one gives wrong data.
+fn unproven_restore_finding(
+    checked: &Checked,
+    given: &Given,
+    recovery: &Recovery,
+    chosen_path: &str,
+) -> Option<Finding> {
+    let restore = checked.origin?;
+    let is_backup_proven = given.is_source_proven();
+    if is_backup_proven && restore.bump.is_some() {
+        return None;
+    }
+
+    let backup_path = &recovery.base;
+    let mut message = if is_backup_proven {
+        format!("the cluster id of {chosen_path} shows that it was recovered from {backup_path}")
+    } else {
+        format!(
+            "the WAL of {chosen_path} was created by a restore and does not record which backup \
+             was restored. This recovery assumes that the backup was {backup_path}"
+        )
+    };
+    match restore.bump {
+        Some(bump) if restore.is_usual => message += &format!(", with a bump of {bump}"),
+        Some(bump) => {
+            message += &format!(
+                ", with a bump of {bump}. If the cluster was restored with a different revision \
+                 bump, it was restored from a different backup"
+            );
+        }
+        None => {
+            message += ". The WAL does not show the revision bump of that restore, so the \
+                revisions may differ from those that clients saw";
+        }
+    }
+
+    let is_confirmed_by_wal = restore.explained > 0;
+    if !is_confirmed_by_wal && !is_backup_proven && recovery.is_whole() {
+        message += ". No WAL entry confirms that this backup was restored. If the restore used a \
+            different backup, the recovered keys and values are wrong";
+    }
+    let unexplained_comparisons = restore.doubts as u64;
+    if unexplained_comparisons > 0 {
+        message += &format!(
+            ". In the WAL, {} a revision that the key never had",
+            counted(
+                unexplained_comparisons,
+                "failed comparison expects",
+                "failed comparisons expect"
+            )
+        );
+    }
+    Some(Finding::warning(Code::RestoreUnknown, Place::File, message))
+}

@@ -1,0 +1,125 @@
+//! The steps for members that are running. A running etcd writes to its files, so the data read
+//! from them may be out of date.
+
+use std::path::Path;
+
+use super::{
+    context::{Gathered, has_warning},
+    etcdctl::EtcdctlCommands,
+    node_commands::ClusterNodes,
+    recover_command::recovery_output_name,
+    step::{Step, step},
+    step_list::StepList,
+    task::Task,
+};
+use crate::{base::finding::Code, recovery::diagnose::cluster::comparison::facts::Facts};
+
+pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut StepList) {
+    let mut running_members = running_members_worth_saving(nodes.gathered);
+    if form_quorum(nodes.gathered, &running_members) && running_members.len() > 1 {
+        next.extend(
+            "check whether the members are healthy",
+            [health_check_step(nodes, &running_members)],
+        );
+        // The snapshot of one member is enough if all of them have the same data.
+        running_members.truncate(1);
+    }
+
+    let snapshot_steps = running_members.iter().map(|member| member_snapshot_step(nodes, member));
+    next.extend("take a snapshot, provided that clients can still write", snapshot_steps);
+}
+
+/// What etcd has bootstrapped on a wiped dir is not worth a snapshot if another input may have the
+/// data.
+fn running_members_worth_saving<'g>(gathered: &Gathered<'g>) -> Vec<&'g Facts> {
+    let is_new_cluster = |input: &Facts| {
+        has_warning(input, Code::NewlyFounded)
+            || input.state.as_ref().is_some_and(|state| state.revision <= 1)
+    };
+    let has_older_data =
+        gathered.facts.iter().any(|input| !is_new_cluster(input) && !input.has_nothing());
+
+    let mut running: Vec<&Facts> = gathered.facts.iter().filter(|input| input.running).collect();
+    if has_older_data {
+        running.retain(|input| !is_new_cluster(input));
+    }
+    running
+}
+
+fn form_quorum(gathered: &Gathered<'_>, data_dirs: &[&Facts]) -> bool {
+    let Some(quorum) = gathered.quorum() else { return false };
+    let ids = data_dirs.iter().filter_map(|dir| dir.member);
+    let voter_count = ids.filter(|id| quorum.conf.voters.contains(&id.0)).count();
+    voter_count >= quorum.conf.majority()
+}
+
+fn client_urls_of(data_dir: &Facts) -> Vec<String> {
+    let members = data_dir.state.iter().flat_map(|state| &state.members);
+    members
+        .filter(|member| Some(member.id) == data_dir.member)
+        .flat_map(|member| member.client_urls.clone())
+        .collect()
+}
+
+fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> Step {
+    let gathered = nodes.gathered;
+    let endpoints: Vec<String> = running_members.iter().copied().flat_map(client_urls_of).collect();
+    let etcdctl = EtcdctlCommands::new(nodes, &endpoints);
+
+    let follow_up = if running_members.iter().any(|member| member.differs_from_log()) {
+        "A member whose db differs from its WAL must be replaced even if it is reported as \
+         healthy"
+    } else if gathered.wiped_voter_count() > 0 {
+        "Keep them running while you replace each member that has lost its data"
+    } else {
+        "If so, no recovery is required"
+    };
+    let why = format!(
+        "check whether the running members are healthy. Enough are running to form a quorum. \
+         {follow_up}{}",
+        etcdctl.password_hint()
+    );
+    let health_check = step(why, etcdctl.line(&["endpoint", "health"]));
+
+    let short_why = "check whether the running members have a leader. Enough are running to form \
+        a quorum";
+    nodes.with_short_leader_check(health_check, short_why)
+}
+
+fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
+    let name_suffix = data_dir.name().map(|name| format!("-{name}")).unwrap_or_default();
+    let output = format!("{}{name_suffix}.db", recovery_output_name(nodes.gathered, data_dir));
+
+    let path = data_dir.path.display();
+    let why = format!(
+        "take a snapshot of the running member that uses {path}. If its cluster has no leader, \
+         stop the member instead, because a snapshot would not contain all acknowledged writes"
+    );
+    save_snapshot_step(nodes, &client_urls_of(data_dir), &why, Path::new(&output))
+}
+
+/// The step uses etcdsnap if the node's settings are known. Otherwise it uses etcdctl, and only the
+/// short procedure uses etcdsnap.
+pub(super) fn save_snapshot_step(
+    nodes: &ClusterNodes<'_>,
+    client_urls: &[String],
+    why: &str,
+    output: &Path,
+) -> Step {
+    // A snapshot comes from one endpoint.
+    let etcdctl = EtcdctlCommands::new(nodes, client_urls.get(..1).unwrap_or_default());
+    let etcdsnap_command =
+        nodes.gathered.command_line(&Task::SaveRunning { output: output.to_owned() });
+    let etcdsnap_step = step(
+        format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
+        etcdctl.with_environment(&etcdsnap_command),
+    );
+    // A node may have no etcdctl.
+    if nodes.settings.is_some() {
+        return etcdsnap_step;
+    }
+
+    let etcdctl_command = etcdctl.line(&["snapshot", "save", &output.to_string_lossy()]);
+    step(format!("{why}{}", etcdctl.password_hint()), etcdctl_command)
+        .with_short_form([etcdsnap_step])
+}

@@ -1,0 +1,80 @@
+//! The last resort: steps that recover incomplete data.
+
+use super::{
+    context::Gathered,
+    new_cluster_steps::{key_count_clause, quorum_lost_clause},
+    recover_command::{EarlierBump, recover_task},
+    step::{Step, step, with_condition},
+};
+use crate::{
+    base::finding::{Code, counted},
+    recovery::diagnose::cluster::{
+        choice::final_checks::{BUMP, Checked},
+        comparison::given::Given,
+    },
+};
+
+const IF_NO_OTHER_COPY: &str =
+    "only if no other member or backup is available as an additional input";
+
+/// Returns the last-resort step that recovers the newest data although parts of it are missing, or
+/// `None` if there is nothing to salvage. Its condition tells the user when to prefer it to a
+/// consistent recovery or another copy.
+pub(super) fn salvage_step(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    given: &Given,
+) -> Option<Step> {
+    let Some(salvage) = &checked.salvage else {
+        return salvage_db_without_wal_step(gathered, given);
+    };
+
+    let unverified = match salvage.doubtful_keys.len() {
+        0 => String::new(),
+        count => {
+            format!(" ({})", counted(count as u64, "key is unverified", "keys are unverified"))
+        }
+    };
+    let why = format!(
+        "salvage the data at revision {}{}{unverified}. The data is incomplete (see the warnings) \
+         and may not match any past state of the cluster",
+        salvage.revision,
+        key_count_clause(salvage),
+    );
+    let output_name = format!("salvaged-{}", salvage.revision);
+    let command = salvage_command(gathered, given, &output_name, salvage.bump_revision);
+
+    let only_if = if checked.recovery.is_some() {
+        "only if you need newer data than the recovery above provides, even if that data is \
+         inconsistent"
+    } else {
+        IF_NO_OTHER_COPY
+    };
+    Some(with_condition(step(why, command), &format!("{only_if}{}", quorum_lost_clause(gathered))))
+}
+
+/// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to
+/// it, and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
+/// pieced together on request, so the step cannot name a revision.
+fn salvage_db_without_wal_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
+    let [input] = gathered.facts else { return None };
+    if input.is_file || input.member.is_some() || !input.has(Code::HotCopy) {
+        return None;
+    }
+
+    let why = "salvage the readable data for a new cluster. Unlike `salvage`, this command keeps \
+        the member list and bumps the revision";
+    let command = salvage_command(gathered, given, "salvaged", BUMP);
+    Some(with_condition(step(why, command), IF_NO_OTHER_COPY))
+}
+
+fn salvage_command(
+    gathered: &Gathered<'_>,
+    given: &Given,
+    output_name: &str,
+    new_bump: u64,
+) -> String {
+    let with_salvage = Given { salvage: true, ..given.clone() };
+    let task = recover_task(gathered, &with_salvage, EarlierBump::Omitted, output_name, new_bump);
+    gathered.command_line(&task)
+}

@@ -1,0 +1,329 @@
+//! Selects the steps for inputs from one cluster whose raft histories have not forked.
+
+use super::{
+    context::Gathered,
+    corrupt_alarm_steps::{disarm_corrupt_alarm_step, is_corrupt_alarm_active},
+    divergence_steps::{
+        add_snapshot_source_condition, back_up_diverged_members_steps, back_up_each_voter_steps,
+        confirm_agreement_step, identify_diverged_members, list_differing_keys_step,
+        may_be_running, member_name_list, stop_diverged_members_steps,
+    },
+    doctor_commands::doctor_command_for_all,
+    etcdctl::EtcdctlCommands,
+    intact_members::IntactMembers,
+    new_cluster_steps::{OldCluster, add_recovery_steps},
+    node_commands::ClusterNodes,
+    nospace_steps::{add_clear_nospace_steps, should_clear_nospace_first},
+    recover_command::{EarlierBump, recover_task},
+    rejoin_steps::RemainingCluster,
+    replace_steps::add_replacement_steps,
+    salvage_steps::salvage_step,
+    start_steps::add_start_steps,
+    step::{Step, mark_as_fallback, set_condition, step, with_condition},
+    step_list::StepList,
+    task::Task,
+    undecided_steps::{add_steps_without_chosen_input, candidate_state_steps},
+    wal_dir_steps::find_missing_wals_step,
+    words::QUORUM_IS_LOST,
+};
+use crate::{
+    base::{finding::joined_with_and, ids::MemberId},
+    input::replay::restored::Unsure,
+    recovery::diagnose::cluster::{
+        choice::final_checks::{BUMP, Checked, Obstacle},
+        comparison::{
+            divergence::{Divergence, Evidence},
+            given::Given,
+            survey::Quorum,
+        },
+    },
+};
+
+/// Adds the recovery steps for inputs from one cluster and one timeline, meaning that their raft
+/// histories have not forked. If the voters with correct data form a quorum, the steps start them
+/// and replace the others, which keeps the cluster. Otherwise they save the data of diverged
+/// members, or rejoin a cluster that may still be running. A new cluster and salvage come last, and
+/// no new cluster is proposed while a member runs.
+pub(super) fn add_single_timeline_steps(
+    nodes: &ClusterNodes<'_>,
+    checked: &Checked,
+    given: &Given,
+    remaining_cluster: &RemainingCluster<'_>,
+    next: &mut StepList,
+) {
+    let gathered = nodes.gathered;
+    let old_cluster = add_old_cluster_steps(nodes, checked, remaining_cluster, next);
+
+    if let Some(Obstacle::Unsure(_, restore_problem)) = checked.obstacle {
+        next.extend(
+            "pass the backup and the revision bump that were used to restore the cluster",
+            [restore_source_step(gathered, given, restore_problem)],
+        );
+    }
+
+    match gathered.chosen() {
+        None if checked
+            .divergence
+            .as_ref()
+            .is_some_and(|divergence| needs_snapshot_of_each_member(gathered, divergence)) =>
+        {
+            let mut steps = candidate_state_steps(gathered, checked);
+            set_condition(&mut steps, "only if no quorum agrees and you know which data to keep");
+            next.steps.extend(steps);
+        }
+        None => add_steps_without_chosen_input(gathered, checked, next),
+        Some(_) if gathered.has_running_member() => {
+            next.steps.push(stop_and_check_again_step(gathered, checked, old_cluster))
+        }
+        Some(chosen) => {
+            let summary =
+                add_recovery_steps(nodes, checked, given, chosen, old_cluster, &mut next.steps);
+            next.set_outline_if_first(summary);
+        }
+    }
+
+    let mut salvage = salvage_step(gathered, checked, given);
+    if old_cluster == OldCluster::MayBeRunning {
+        mark_as_fallback(salvage.as_mut_slice(), QUORUM_IS_LOST);
+    }
+    next.extend("find more copies of the data, or save what is still readable", salvage);
+}
+
+/// Adds the steps that keep the existing cluster, and returns what they assume about it.
+fn add_old_cluster_steps(
+    nodes: &ClusterNodes<'_>,
+    checked: &Checked,
+    remaining_cluster: &RemainingCluster<'_>,
+    next: &mut StepList,
+) -> OldCluster {
+    let gathered = nodes.gathered;
+    let divergence = checked.divergence.as_ref();
+    let diverged_members =
+        divergence.and_then(|divergence| identify_diverged_members(gathered, divergence));
+
+    if let Some(quorum) = working_quorum(gathered, divergence, diverged_members.as_deref()) {
+        let intact = IntactMembers::new(gathered, &quorum, &diverged_members.unwrap_or_default());
+        if intact.is_majority(&quorum) {
+            add_intact_quorum_steps(nodes, checked, &quorum, &intact, remaining_cluster, next);
+            return OldCluster::CanStart;
+        }
+    }
+
+    if let Some(divergence) = divergence
+        && needs_snapshot_of_each_member(gathered, divergence)
+    {
+        add_save_and_compare_steps(nodes, divergence, next);
+        if divergence.evidence() != Evidence::Wal {
+            return OldCluster::Unavailable;
+        }
+    } else {
+        next.extend("find the missing WALs", find_missing_wals_step(gathered));
+    }
+
+    match remaining_cluster.add_minority_rejoin_steps(&mut next.steps) {
+        Some(outline) => {
+            next.set_outline_if_first(outline);
+            OldCluster::MayBeRunning
+        }
+        None => OldCluster::Unavailable,
+    }
+}
+
+fn add_intact_quorum_steps(
+    nodes: &ClusterNodes<'_>,
+    checked: &Checked,
+    quorum: &Quorum,
+    intact: &IntactMembers,
+    remaining_cluster: &RemainingCluster<'_>,
+    next: &mut StepList,
+) {
+    let gathered = nodes.gathered;
+    let first_added_step = next.steps.len();
+    let diverged_members = &intact.excluded_as_diverged;
+    let diverged_names = member_name_list(gathered, diverged_members);
+
+    next.extend(
+        &format!("save the data of {diverged_names}"),
+        back_up_diverged_members_steps(nodes, diverged_members),
+    );
+    if intact.has_stopped_member(gathered) {
+        next.steps.extend(stop_diverged_members_steps(nodes, diverged_members));
+    }
+
+    let start_outline = add_start_steps(nodes, checked, quorum, intact, &mut next.steps);
+    next.set_outline_if_first(start_outline);
+    add_replacement_and_alarm_steps(nodes, checked, quorum, intact, &mut next.steps);
+
+    if let Some(divergence) = &checked.divergence
+        && !diverged_members.is_empty()
+    {
+        if diverged_members.iter().any(|id| may_be_running(gathered, *id)) {
+            next.steps.push(confirm_agreement_step(nodes, divergence));
+        }
+        if divergence.has_snapshots() {
+            let added_steps = next.steps.get_mut(first_added_step..).unwrap_or_default();
+            add_snapshot_source_condition(gathered, divergence, added_steps);
+        }
+        let keep_data_hint = if next.outline.is_empty() { ", and keep the old data" } else { "" };
+        next.outline.push(format!("replace {diverged_names}{keep_data_hint}"));
+    }
+
+    let urls = intact.client_urls(gathered).concat();
+    let removed_names = remaining_cluster.add_removed_member_steps(&urls, &mut next.steps);
+    if !next.outline.is_empty() && !removed_names.is_empty() {
+        next.outline.push(format!("add {} again", joined_with_and(&removed_names)));
+    }
+}
+
+fn add_replacement_and_alarm_steps(
+    nodes: &ClusterNodes<'_>,
+    checked: &Checked,
+    quorum: &Quorum,
+    intact: &IntactMembers,
+    steps: &mut Vec<Step>,
+) {
+    let gathered = nodes.gathered;
+    let urls = intact.client_urls(gathered);
+    let has_corrupt_alarm = is_corrupt_alarm_active(gathered);
+    if !should_clear_nospace_first(gathered, checked) && !has_corrupt_alarm {
+        add_clear_nospace_steps(nodes, &urls, steps);
+    }
+
+    add_replacement_steps(nodes, quorum, intact, steps);
+
+    if has_corrupt_alarm {
+        steps.push(disarm_corrupt_alarm_step(
+            gathered,
+            &EtcdctlCommands::new(nodes, &urls.concat()),
+        ));
+        // That alarm refuses a compaction too.
+        add_clear_nospace_steps(nodes, &urls, steps);
+    }
+}
+
+fn stop_and_check_again_step(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    old_cluster: OldCluster,
+) -> Step {
+    let check = step("check the files again", doctor_command_for_all(gathered))
+        .with_preparations(["stop etcd on every node"]);
+    let only_if = if checked.divergence.is_some() && old_cluster != OldCluster::CanStart {
+        "only if no quorum agrees and you need a new cluster"
+    } else {
+        "only if the running members have no leader"
+    };
+    with_condition(check, only_if)
+}
+
+/// Returns the voters with which the existing cluster may continue, or `None` if the inputs do not
+/// show that it can. `diverged_members` are those with wrong data, if they are identified. The
+/// caller must still check that a quorum remains without them.
+fn working_quorum(
+    gathered: &Gathered<'_>,
+    divergence: Option<&Divergence>,
+    diverged_members: Option<&[MemberId]>,
+) -> Option<Quorum> {
+    if let Some(divergence) = divergence {
+        let evidence = divergence.evidence();
+        let does_quorum_agree = matches!(evidence, Evidence::Quorum(_));
+        let may_cluster_be_running = gathered.has_running_member() || divergence.has_snapshots();
+        if does_quorum_agree && diverged_members.is_some() && may_cluster_be_running {
+            return Some(quorum_assuming_absent_voters_intact(gathered, divergence));
+        }
+
+        // Otherwise, snapshot files do not show which voters to keep.
+        let is_correct_data_unknown = evidence == Evidence::Missing;
+        let runs_with_unidentified_members =
+            gathered.has_running_member() && diverged_members.is_none();
+        if is_correct_data_unknown || divergence.has_snapshots() || runs_with_unidentified_members {
+            return None;
+        }
+    }
+
+    let has_chosen_dir = gathered.chosen().is_some_and(|chosen| !chosen.is_file);
+    gathered.survey.quorum.clone().filter(|quorum| quorum.majority && has_chosen_dir)
+}
+
+/// In a cluster that may still run, nothing suggests that a voter is lost just because its data dir
+/// is not an input.
+fn quorum_assuming_absent_voters_intact(
+    gathered: &Gathered<'_>,
+    divergence: &Divergence,
+) -> Quorum {
+    let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
+    quorum.conf = gathered.membership();
+    let absent_voters = divergence.voters.iter().filter(|id| !quorum.here.contains(id));
+    quorum.intact.extend(absent_voters);
+    quorum
+}
+
+/// Returns whether to advise a snapshot of each member, when members differ and no quorum can
+/// replace the wrong ones. That is needless only if the differing inputs are data dirs and not
+/// snapshot files, no member runs, one input was chosen for recovery, and all have the same keys at
+/// the same revisions. Then only stored values are damaged, which the WAL repairs.
+fn needs_snapshot_of_each_member(gathered: &Gathered<'_>, divergence: &Divergence) -> bool {
+    let is_repaired_by_wal =
+        gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
+    gathered.has_running_member() || divergence.has_snapshots() || !is_repaired_by_wal
+}
+
+/// Adds the steps that take a snapshot of each member and compare the data. They apply when members
+/// have diverged and the inputs do not show which member to replace.
+fn add_save_and_compare_steps(
+    nodes: &ClusterNodes<'_>,
+    divergence: &Divergence,
+    next: &mut StepList,
+) {
+    let gathered = nodes.gathered;
+    let diff_step = list_differing_keys_step(gathered, divergence);
+    let backup_steps = back_up_each_voter_steps(nodes, divergence);
+
+    match divergence.evidence() {
+        Evidence::Quorum(_) if divergence.has_snapshots() => {
+            let wrong_paths = gathered.path_list(&divergence.wrong());
+            let find_source =
+                format!("take a snapshot of each member to find the source of {wrong_paths}");
+            next.extend_with_outline(&[find_source.as_str(), "replace that member"], backup_steps);
+        }
+        _ if divergence.has_snapshots() => {
+            let outline = ["see which keys differ", "take a snapshot of each member"];
+            next.extend_with_outline(&outline, diff_step.into_iter().chain(backup_steps));
+        }
+        _ => {
+            let outline = ["take a snapshot of each member", "compare them"];
+            next.extend_with_outline(&outline, backup_steps.into_iter().chain(diff_step));
+        }
+    }
+}
+
+/// Returns the step that asks for the backup and the revision bump of an earlier restore, without
+/// which the WAL written since then cannot be replayed. If `restore_problem` says that the WAL does
+/// not match the given backups, a placeholder replaces them in the command.
+fn restore_source_step(gathered: &Gathered<'_>, given: &Given, restore_problem: Unsure) -> Step {
+    let mut task = recover_task(gathered, given, EarlierBump::Placeholder, "recovered", BUMP);
+    let mut action =
+        "recover with the backup that the cluster was restored from, and omit all other backups"
+            .to_owned();
+
+    let wal_contradicts_backups =
+        matches!(restore_problem, Unsure::Doubts(_) | Unsure::Contradicted(_));
+    if wal_contradicts_backups && let Task::Recover { paths, .. } = &mut task {
+        let backups = paths.extract_if(.., |path| {
+            gathered.facts.iter().any(|input| input.is_file && input.path == *path)
+        });
+        let backups =
+            joined_with_and(&Vec::from_iter(backups.map(|path| path.display().to_string())));
+        paths.push("BACKUP".into());
+        action = format!(
+            "recover with the right backup, because the WAL does not match {backups}. Replace \
+             BACKUP with the files that the cluster was restored or recovered from"
+        );
+    }
+
+    let why = format!(
+        "{action}. Replace N with the restore's revision bump, or 0 if there was none. The \
+         restore command may still be in the node's shell history"
+    );
+    step(why, gathered.command_line(&task))
+}

@@ -1,0 +1,304 @@
+//! The steps that start an intact quorum on its own data dirs.
+
+use super::{
+    context::{ComparedInput, Gathered, files_to_move_before_start, has_warning},
+    intact_members::{IntactMembers, startable_data_dir},
+    move_steps::{REAL_PATH_HINT, move_files_aside_command},
+    node_commands::ClusterNodes,
+    roster::Roster,
+    step::{Step, step},
+    words::FILES_ARE_CURRENT,
+};
+use crate::{
+    base::{
+        finding::{Code, joined_with_and},
+        ids::MemberId,
+        shell,
+    },
+    recovery::{
+        diagnose::{
+            MissingPermission,
+            cluster::{
+                choice::final_checks::Checked,
+                comparison::{facts::Facts, survey::Quorum},
+            },
+        },
+        input_index::InputIndex,
+    },
+};
+
+/// How many entries a follower can be behind without a reason to suspect an older copy.
+const MAX_NORMAL_LAG: u64 = 100;
+
+/// Adds the steps that start the stopped members of the `intact` quorum. Where needed, steps to
+/// free disk space or move damaged files away come first. Returns an outline, which is empty if no
+/// member needs starting.
+pub(super) fn add_start_steps(
+    nodes: &ClusterNodes<'_>,
+    checked: &Checked,
+    quorum: &Quorum,
+    intact: &IntactMembers,
+    steps: &mut Vec<Step>,
+) -> Vec<String> {
+    let gathered = nodes.gathered;
+    let stopped_members = intact.stopped(gathered);
+    if stopped_members.is_empty() {
+        return Vec::new();
+    }
+
+    let voter_count = quorum.conf.voters.len();
+    let loss_caveat = possible_loss_caveat(gathered, checked);
+    let loss_statement =
+        describe_expected_loss(gathered, intact, voter_count, loss_caveat.as_deref());
+    let mut builder = StartStepBuilder {
+        nodes,
+        roster: Roster::new(gathered),
+        steps,
+        is_single_voter: voter_count == 1,
+        has_loss_caveat: loss_caveat.is_some(),
+        pending_introduction: format!(
+            "{}. {loss_statement}",
+            describe_intact_quorum(gathered, intact, voter_count)
+        ),
+    };
+
+    let mut outline = Vec::from_iter(builder.add_preparation(&stopped_members).map(str::to_owned));
+    let mut repairs_permissions = false;
+    for (position, &id) in stopped_members.iter().enumerate() {
+        if let Some(repair) = builder.repair_permissions_step(id) {
+            builder.steps.push(repair);
+            repairs_permissions = true;
+        }
+        builder.add_move_damaged_files_step(id);
+        let is_first_member = position == 0;
+        builder.add_start_step(id, is_first_member);
+    }
+    builder.attach_short_procedure(&stopped_members, &loss_statement);
+
+    if repairs_permissions {
+        outline.push("repair the permissions".to_owned());
+    }
+    outline.push(builder.summarize_start(&stopped_members));
+    outline
+}
+
+struct StartStepBuilder<'b> {
+    nodes: &'b ClusterNodes<'b>,
+    roster: Roster,
+    steps: &'b mut Vec<Step>,
+    is_single_voter: bool,
+    has_loss_caveat: bool,
+    /// Says whether data may be lost. The first step that uses this text takes it.
+    pending_introduction: String,
+}
+
+impl StartStepBuilder<'_> {
+    /// Returns what the user must do before starting `members`, for the outline. Only a full disk
+    /// needs a step of its own.
+    fn add_preparation(&mut self, members: &[MemberId]) -> Option<&'static str> {
+        let gathered = self.nodes.gathered;
+        let data_dirs = || members.iter().filter_map(|id| startable_data_dir(gathered, *id));
+
+        if let Some(dir_on_full_disk) = data_dirs().find(|dir| dir.has(Code::DiskFull)) {
+            self.add_free_disk_space_step(dir_on_full_disk);
+            Some("free 64 MB or more")
+        } else if data_dirs().any(|dir| !files_to_move_before_start(dir).is_empty()) {
+            let summary_already_states_loss = self.is_single_voter && !self.has_loss_caveat;
+            if summary_already_states_loss {
+                self.pending_introduction.clear();
+            }
+            Some("move the damaged files away")
+        } else if self.nodes.are_containers {
+            Some("turn ETCD_DISASTER_RECOVERY off")
+        } else if self.is_single_voter && data_dirs().any(|dir| has_warning(dir, Code::TornWal)) {
+            Some("check that the WAL is complete")
+        } else {
+            None
+        }
+    }
+
+    fn add_free_disk_space_step(&mut self, data_dir: &Facts) {
+        let introduction = std::mem::take(&mut self.pending_introduction);
+        let why = format!(
+            "free at least 64 MB on the disk of each member before you start etcd. Do not remove \
+             any file from a data dir. This command shows the free space{introduction}"
+        );
+        let wal_dir = data_dir.wal_dir.as_ref().unwrap_or(&data_dir.path);
+        let command = shell::line(["df".as_ref(), "-h".as_ref(), &*shell::operand(wal_dir)]);
+        self.steps.push(step(why, command));
+    }
+
+    fn repair_permissions_step(&self, id: MemberId) -> Option<Step> {
+        let data_dir = startable_data_dir(self.nodes.gathered, id)?;
+        if !data_dir.has(Code::FileOwner) {
+            return None;
+        }
+
+        let missing_permission =
+            MissingPermission::of_owner(&data_dir.path, data_dir.wal_dir.as_deref())?;
+        let display_name = self.roster.display_name(id);
+        let why = format!(
+            "give etcd's user access to its files on {display_name}'s node. {REAL_PATH_HINT}"
+        );
+        Some(step(why, missing_permission.command))
+    }
+
+    fn add_move_damaged_files_step(&mut self, id: MemberId) {
+        let Some(data_dir) = startable_data_dir(self.nodes.gathered, id) else { return };
+        let files_to_move = files_to_move_before_start(data_dir);
+        let is_only_db = matches!(files_to_move, [file] if file.ends_with("db"));
+        let files = match files_to_move {
+            [] => return,
+            [_] if is_only_db => "the db",
+            [_] => "this file",
+            _ => "these files",
+        };
+        let rebuilt = if is_only_db { "the db" } else { "what it needs" };
+
+        let display_name = self.roster.display_name(id);
+        let introduction = std::mem::take(&mut self.pending_introduction);
+        let why = format!(
+            "move {files} away on {display_name}'s node. {REAL_PATH_HINT}. etcd rebuilds \
+             {rebuilt} from the WAL when it starts{introduction}"
+        );
+        self.steps.push(step(why, move_files_aside_command(files_to_move)));
+    }
+
+    fn add_start_step(&mut self, id: MemberId, is_first_member: bool) {
+        let blocks_until_quorum = !self.is_single_voter && !self.nodes.are_containers;
+        let blocking_hint = if is_first_member && blocks_until_quorum {
+            ". The command blocks until quorum is reached, so do not wait for it"
+        } else {
+            ""
+        };
+
+        let display_name = self.roster.display_name(id);
+        let introduction = std::mem::take(&mut self.pending_introduction);
+        let why = format!(
+            "start {display_name} on its node with its original data \
+             dir{}{blocking_hint}{introduction}",
+            self.nodes.start_caveat()
+        );
+        self.steps.push(self.nodes.start_step(&why, &[self.roster.name(id)]).with_short_form([]));
+    }
+
+    /// In the short procedure, one step starts all `members`.
+    fn attach_short_procedure(&mut self, members: &[MemberId], loss_statement: &str) {
+        let timing = if members.len() > 1 { ", at the same time" } else { "" };
+        let why = format!("{}{timing}. {loss_statement}", self.summarize_start(members));
+        let start_all = self.nodes.short_start_step(&why, &self.roster.names_of(members));
+        if let Some(last_step) = self.steps.last_mut() {
+            last_step.short = Some(vec![start_all]);
+        }
+    }
+
+    fn summarize_start(&self, members: &[MemberId]) -> String {
+        let nodes = if members.len() == 1 { "its node" } else { "their nodes" };
+        format!("start {} on {nodes}", self.roster.display_name_list(members))
+    }
+}
+
+fn describe_intact_quorum(
+    gathered: &Gathered<'_>,
+    intact: &IntactMembers,
+    voter_count: usize,
+) -> String {
+    if voter_count == 1 {
+        return String::new();
+    }
+
+    let has_damaged_files = gathered.damaged_member_count(&intact.voters) > 0
+        || gathered.must_move_files_before_start(&intact.voters);
+    if has_damaged_files {
+        format!(
+            ". {} of {voter_count} voters have all their data, which is enough for quorum",
+            intact.voters.len()
+        )
+    } else {
+        format!(
+            ". {} of {voter_count} voters are intact, which is enough for quorum",
+            intact.voters.len()
+        )
+    }
+}
+
+fn describe_expected_loss(
+    gathered: &Gathered<'_>,
+    intact: &IntactMembers,
+    voter_count: usize,
+    loss_caveat: Option<&str>,
+) -> String {
+    let statement = match loss_caveat {
+        Some(caveat) => caveat,
+        // A young cluster may have replaced a wiped one.
+        None if gathered.has_finding(Code::NewlyFounded) => {
+            "No data written since the bootstrap is lost"
+        }
+        None => "No data is lost",
+    };
+
+    let far_behind: Vec<String> = gathered
+        .trusted_dirs_of(&intact.voters)
+        .iter()
+        .filter(|dir| dir.standing.behind.is_some_and(|entries| entries > MAX_NORMAL_LAG))
+        .map(|dir| gathered.path(dir.index))
+        .collect();
+    let reservation = match far_behind.as_slice() {
+        // The files alone cannot rule this out.
+        [] if voter_count > 1 && loss_caveat.is_none() => {
+            format!(", provided that {FILES_ARE_CURRENT}")
+        }
+        [] => String::new(),
+        [path] => {
+            format!(", unless {path} is an outdated copy (it is far behind the other members)")
+        }
+        paths => format!(
+            ", unless one of {} is an outdated copy (they are far behind the other members)",
+            joined_with_and(paths)
+        ),
+    };
+    format!("{statement}{reservation}")
+}
+
+/// Returns the sentence that qualifies "No data is lost" in the advice to start the intact members.
+/// Only the first reservation that applies is given. `None` means that the files give no cause for
+/// one.
+pub(super) fn possible_loss_caveat(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+    if !checked.is_whole() {
+        return Some("The writes listed in the warnings may be missing".to_owned());
+    }
+
+    let outdated_copies: Vec<InputIndex> = gathered
+        .inputs()
+        .filter(ComparedInput::is_outdated_copy)
+        .map(|input| input.index)
+        .collect();
+    if !outdated_copies.is_empty() {
+        // Dirs are usually copied together.
+        return Some(format!(
+            "The data in {} is outdated. No data is lost, provided that the other data dirs are \
+             current",
+            gathered.path_list(&outdated_copies)
+        ));
+    }
+
+    let any_input_warns_of =
+        |code: Code| gathered.facts.iter().any(|input| has_warning(input, code));
+    let was_forced_new_cluster = gathered
+        .facts
+        .iter()
+        .any(|input| input.log.as_ref().is_some_and(|log| log.forced.is_some()));
+    let caveat = if any_input_warns_of(Code::UnsyncedWal) {
+        "No data is lost if the zeros in the WAL were caused by a power cut"
+    } else if any_input_warns_of(Code::TornWal) {
+        "No data is lost if the WAL was copied completely. However, the last WAL file is shorter \
+         than expected"
+    } else if any_input_warns_of(Code::RefusedTxn) {
+        "No data is lost, but see the warning about a refused transaction"
+    } else if was_forced_new_cluster {
+        "No data written since --force-new-cluster is lost"
+    } else {
+        return None;
+    };
+    Some(caveat.to_owned())
+}

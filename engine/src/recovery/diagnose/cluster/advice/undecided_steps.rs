@@ -1,0 +1,196 @@
+//! The steps if no input was chosen for recovery.
+
+use std::path::{Path, PathBuf};
+
+use super::{
+    context::Gathered,
+    loss_findings::describe_choice,
+    step::{Step, step},
+    step_list::StepList,
+    task::Task,
+};
+use crate::{
+    base::finding::Code,
+    recovery::{
+        diagnose::{
+            Verdict, Way,
+            cluster::{
+                choice::{best_state::Choice, final_checks::Checked},
+                comparison::facts::{Facts, LogFacts},
+            },
+        },
+        input_index::{InputIndex, PerInput},
+    },
+};
+
+/// With several candidate states, the user compares them and picks one. Otherwise the steps save
+/// what is left of each input.
+pub(super) fn add_steps_without_chosen_input(
+    gathered: &Gathered<'_>,
+    checked: &Checked,
+    next: &mut StepList,
+) {
+    if let [first, second, ..] = checked.choices.as_slice() {
+        next.steps.extend(compare_choices_step(gathered, first, second));
+        next.extend("see where the inputs differ", candidate_state_steps(gathered, checked));
+        return;
+    }
+
+    let steps = &mut next.steps;
+    for (number, input) in (1..).zip(gathered.facts) {
+        add_received_db_steps(gathered, number, input, steps);
+        add_writes_since_restore_step(gathered, number, input, steps);
+
+        // An intact path needs no salvage, and salvage cannot read big-endian files.
+        let has_loss_without_remedy = input.verdict() == Some(Verdict::RecoverableWithLoss)
+            && steps.iter().all(|step| step.only_if.is_some());
+        let needs_salvage =
+            input.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
+        if needs_salvage && !input.has(Code::BigEndian) && checked.salvage.is_none() {
+            steps.push(list_readable_data_step(gathered, input));
+        }
+    }
+    next.set_outline_if_first(["find an intact backup, or save the data that is still readable"]);
+}
+
+fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
+    let usable_db_path = |choice: &Choice| {
+        let db_input = gathered.facts.for_input(choice.base)?;
+        db_input.usable().is_some().then(|| db_input.path.clone())
+    };
+    let first_path = usable_db_path(first)?;
+    let second_path = usable_db_path(second)?;
+    if first_path == second_path {
+        return None;
+    }
+
+    let have_timelines_diverged =
+        first.ledger.iter().chain(&second.ledger).any(|report| report.is_forked());
+    let why = if have_timelines_diverged {
+        "compare the inputs to see what each one contains. Their timelines have diverged"
+    } else {
+        "compare the inputs to see which is correct. One of them may be damaged"
+    };
+    Some(step(why, gathered.command_line(&Task::Diff(first_path, second_path))))
+}
+
+fn add_received_db_steps(
+    gathered: &Gathered<'_>,
+    file_number: usize,
+    data_dir: &Facts,
+    steps: &mut Vec<Step>,
+) {
+    let received_db = data_dir.ways().iter().find_map(|method| match method {
+        Way::Received(path) => Some(path),
+        _ => None,
+    });
+    let Some(received_db) = received_db else { return };
+
+    let output = PathBuf::from(format!("received-{file_number}.db"));
+    let save = Task::Save {
+        input: received_db.clone(),
+        is_file: true,
+        wal_dir: None,
+        way: Way::Plain,
+        output: output.clone(),
+    };
+    let why_save = "save the db that this member received from the leader, unless another member \
+        has the same data. If the cluster is still running, just start the member instead";
+    steps.push(step(why_save, gathered.command_line(&save)));
+
+    let why_check = "check the saved db. This command prints restore instructions";
+    steps.push(step(why_check, gathered.command_line(&Task::diagnose_alone(output))));
+}
+
+fn list_readable_data_step(gathered: &Gathered<'_>, input: &Facts) -> Step {
+    let dry_run = Task::SurveySalvage {
+        input: input.path.clone(),
+        wal_dir: input.given_wal_dir.clone(),
+        output: salvage_output_name(&input.path),
+    };
+    let why = "list what can still be read from these files. If you have intact backups, restore \
+        the newest one instead";
+    step(why, gathered.command_line(&dry_run))
+}
+
+/// Returns a `doctor` step for each state that the user can choose to recover, limited to the
+/// inputs of that state. A state that uses all inputs gets no step, because that check would repeat
+/// this answer.
+pub(super) fn candidate_state_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+    let mut steps = Vec::new();
+    for choice in &checked.choices {
+        let omits_an_input = choice.places.len() < gathered.facts.len();
+        if omits_an_input {
+            let why = format!(
+                "check {} alone if you want to continue with that data. Keep copies of the other \
+                 inputs",
+                describe_choice(gathered, choice)
+            );
+            steps.push(step(
+                why,
+                gathered.command_line(&doctor_task_limited_to(gathered, &choice.places)),
+            ));
+        }
+    }
+    steps
+}
+
+fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> Task {
+    let contains_rejected_input = |dir: &Path| {
+        gathered
+            .facts
+            .with_input_indexes()
+            .any(|(index, input)| !selected.contains(&index) && input.path.starts_with(dir))
+    };
+
+    let mut paths = Vec::new();
+    let mut wal_dirs = Vec::new();
+    for input in selected.iter().filter_map(|index| gathered.facts.for_input(*index)) {
+        // A rejected input may lie in a chosen data dir, beside `member`.
+        let member_dir = input.path.join("member");
+        if member_dir.is_dir() && contains_rejected_input(&input.path) {
+            paths.push(member_dir);
+        } else {
+            paths.push(input.path.clone());
+        }
+        wal_dirs.extend(input.given_wal_dir.clone());
+    }
+    Task::Doctor { paths, wal_dirs }
+}
+
+/// Adds the step that saves the writes made since a restore, if only the WAL of the restored
+/// `member` is left. A restore puts the older keys only into the db, so the WAL cannot supply them.
+/// `file_number` makes the output file name unique.
+fn add_writes_since_restore_step(
+    gathered: &Gathered<'_>,
+    file_number: usize,
+    member: &Facts,
+    steps: &mut Vec<Step>,
+) {
+    if !member.has(Code::RestoredLog) || !member.ways().contains(&Way::FromWal) {
+        return;
+    }
+
+    let output = PathBuf::from(format!("written-since-restore-{file_number}.db"));
+    let save = Task::save_data_dir(member, Way::FromWal, output);
+    let dependent_writes_warning =
+        member.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
+    let why = format!(
+        "save the writes made to {} since the restore. The result omits older keys, which exist \
+         only in the original backup. To recover those keys too, specify that backup as an \
+         additional input{dependent_writes_warning}",
+        member.path.display()
+    );
+    steps.push(step(why, gathered.command_line(&save)));
+}
+
+/// `salvage` refuses a name that implies compression or encryption, so only `.db` stays.
+fn salvage_output_name(input: &Path) -> PathBuf {
+    let name = input.file_name().map_or("member".into(), |name| name.to_string_lossy());
+    match name.split_once('.') {
+        Some((stem, _)) if !input.is_dir() && !name.ends_with(".db") => {
+            format!("salvaged-{stem}.db").into()
+        }
+        _ => format!("salvaged-{name}").into(),
+    }
+}

@@ -1,0 +1,128 @@
+//! Finds the data dirs that belong to another cluster or history than a proposed state.
+
+use super::{
+    best_state::Choice,
+    proposal::{RecoveryProposal, input_of},
+};
+use crate::recovery::{
+    diagnose::cluster::comparison::{
+        facts::Facts,
+        history::{Relation, relate},
+        inputs::Inputs,
+        survey::{Kinship, Parting, Survey},
+    },
+    input_index::{InputIndex, PerInput},
+};
+
+pub(super) fn dirs_of_other_histories(
+    inputs: &Inputs<'_>,
+    survey: &Survey,
+    proposal: &RecoveryProposal,
+) -> Vec<InputIndex> {
+    let histories = survey.kinship.inputs_by_history();
+
+    if histories.is_empty() {
+        dirs_separated_by_restore(inputs, proposal)
+    } else {
+        dirs_outside_proposed_history(inputs, &histories, proposal)
+    }
+}
+
+/// The dirs whose writes the state has without sharing their raft log.
+fn dirs_separated_by_restore(inputs: &Inputs<'_>, proposal: &RecoveryProposal) -> Vec<InputIndex> {
+    let Some(proposed) = proposal.candidate.facts(inputs) else { return Vec::new() };
+    let comes_from_backup = proposed.is_file || proposal.candidate.restore_origin.is_some();
+
+    select_dirs_with_log(inputs, |input, dir| {
+        let same_member_was_further_ahead =
+            proposed.member == dir.member && dir.reach() > proposed.reach();
+        let may_restore_lie_between = comes_from_backup || same_member_was_further_ahead;
+
+        may_restore_lie_between
+            && !dir.has_nothing()
+            && !shares_raft_log(proposal, input)
+            && proposal.has_all_writes_of(input)
+    })
+}
+
+fn dirs_outside_proposed_history(
+    inputs: &Inputs<'_>,
+    histories: &[Vec<InputIndex>],
+    proposal: &RecoveryProposal,
+) -> Vec<InputIndex> {
+    let proposed_input = proposal.candidate.input_with_last_entry();
+    let proposed_facts = proposal.candidate.facts(inputs);
+
+    let related_histories = histories
+        .iter()
+        .filter(|history| history.iter().any(|&input| shares_raft_log(proposal, input)));
+    let proposed_history = related_histories.max_by_key(|history| {
+        let keeps_all_writes = history.iter().all(|&input| proposal.has_all_writes_of(input));
+        (history.contains(&proposed_input), keeps_all_writes, history.len())
+    });
+
+    select_dirs_with_log(inputs, |input, dir| {
+        let is_in_any_history = histories.iter().any(|history| history.contains(&input));
+        let is_in_proposed_history =
+            proposed_history.is_some_and(|history| history.contains(&input));
+        let has_diverged = proposed_facts
+            .is_some_and(|proposed| matches!(relate(proposed, dir), Some(Relation::Split { .. })));
+
+        is_in_any_history && input != proposed_input && (has_diverged || !is_in_proposed_history)
+    })
+}
+
+fn select_dirs_with_log(
+    inputs: &Inputs<'_>,
+    is_selected: impl Fn(InputIndex, &Facts) -> bool,
+) -> Vec<InputIndex> {
+    let mut selected = Vec::new();
+    for (input, facts) in inputs.facts.with_input_indexes() {
+        if facts.log.is_some() && !facts.is_file && is_selected(input, facts) {
+            selected.push(input);
+        }
+    }
+
+    selected
+}
+
+fn shares_raft_log(proposal: &RecoveryProposal, input: InputIndex) -> bool {
+    input == proposal.candidate.input_with_last_entry()
+        || proposal
+            .ledger_lines_of(input)
+            .any(|line| line.shares_log_entries() && !line.is_forked())
+}
+
+/// Returns the histories if two data dirs that the user could recover from have diverged. Comparing
+/// their WALs misses this if those have no entry in common.
+pub(super) fn find_diverged_histories(inputs: &Inputs<'_>, choices: &[Choice]) -> Option<Kinship> {
+    let is_data_dir =
+        |input: &InputIndex| inputs.facts.for_input(*input).is_some_and(|facts| !facts.is_file);
+    let dir_choices = Vec::from_iter(choices.iter().filter(|choice| is_data_dir(&choice.place)));
+
+    let mut splits = Vec::new();
+    for first in &dir_choices {
+        for second in dir_choices.iter().filter(|second| first.place < second.place) {
+            if has_diverged_from(first, second) || has_diverged_from(second, first) {
+                splits.push(Parting::between(first.place, second.place, None));
+            }
+        }
+    }
+    if splits.is_empty() {
+        return None;
+    }
+
+    let dirs_by_history: Vec<Vec<InputIndex>> = dir_choices
+        .iter()
+        .map(|choice| choice.places.iter().copied().filter(is_data_dir).collect())
+        .collect();
+    Some(Kinship::from_histories(&dirs_by_history, splits))
+}
+
+fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
+    choice.ledger.iter().any(|line| {
+        let may_lack_writes_of_other = input_of(line) == other.place && line.is_open();
+        let is_from_another_raft_log = !line.shares_log_entries() && line.entries.is_some();
+        may_lack_writes_of_other && (line.is_forked() || is_from_another_raft_log)
+    })
+}

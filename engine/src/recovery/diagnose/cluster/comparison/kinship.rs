@@ -1,0 +1,143 @@
+//! Determines whether the inputs come from several clusters, from several raft histories under one
+//! cluster id (as after a restore or `--force-new-cluster`), or from one history.
+
+use std::collections::BTreeMap;
+
+use super::{
+    contents::Contents,
+    facts::Facts,
+    history::{Relation, relate, share_entries},
+    survey::{Kinship, Parting},
+};
+use crate::{
+    base::{collections::SharedSort, ids::ClusterId},
+    recovery::input_index::{InputIndex, PerInput},
+};
+
+impl Kinship {
+    pub(crate) fn from_histories(groups: &[Vec<InputIndex>], splits: Vec<Parting>) -> Self {
+        let groups =
+            groups.iter().map(|group| group.iter().map(|input| input.as_usize()).collect());
+        Self::Histories { groups: groups.collect(), partings: splits }
+    }
+
+    /// The inputs of each cluster or history. Empty if there is only one.
+    pub(crate) fn inputs_by_history(&self) -> Vec<Vec<InputIndex>> {
+        let to_input_indexes =
+            |group: &Vec<usize>| group.iter().copied().map(InputIndex::new).collect();
+
+        match self {
+            Self::One => Vec::new(),
+            Self::Clusters(clusters) => {
+                clusters.iter().map(|(_, group)| to_input_indexes(group)).collect()
+            }
+            Self::Histories { groups, .. } => groups.iter().map(to_input_indexes).collect(),
+        }
+    }
+}
+
+impl Parting {
+    pub(crate) fn between(a: InputIndex, b: InputIndex, split_index: Option<u64>) -> Self {
+        Self { one: a.as_usize(), other: b.as_usize(), at: split_index }
+    }
+}
+
+pub(super) fn group_by_cluster_and_history(facts: &[Facts], contents: &Contents) -> Kinship {
+    let mut inputs_by_cluster: BTreeMap<ClusterId, Vec<usize>> = BTreeMap::new();
+    for (input_index, input) in facts.iter().enumerate() {
+        if let Some(cluster) = input.cluster {
+            inputs_by_cluster.entry(cluster).or_default().push(input_index);
+        }
+    }
+    if inputs_by_cluster.len() <= 1 {
+        return group_by_history(facts, contents);
+    }
+
+    // Keep the order of the paths.
+    let mut clusters = Vec::from_iter(inputs_by_cluster);
+    clusters.shared_sort_by(|(_, inputs_a), (_, inputs_b)| inputs_a.cmp(inputs_b));
+    Kinship::Clusters(clusters)
+}
+
+/// Each input joins the first group from which it has not split, or starts a new one.
+fn group_by_history(facts: &[Facts], contents: &Contents) -> Kinship {
+    let mut groups: Vec<Vec<InputIndex>> = Vec::new();
+    let mut splits = Vec::new();
+
+    'inputs: for (input, input_facts) in facts.with_input_indexes() {
+        let has_history = input_facts.log.is_some() && !input_facts.is_new();
+        if !has_history {
+            continue;
+        }
+
+        let mut splits_of_input = Vec::new();
+        for group in &mut groups {
+            let Some(split) = find_split_from_group(facts, contents, group, input) else {
+                group.push(input);
+                continue 'inputs;
+            };
+            splits_of_input.push(split);
+        }
+
+        groups.push(vec![input]);
+        splits.extend(splits_of_input);
+    }
+
+    if groups.len() < 2 {
+        return Kinship::One;
+    }
+
+    add_inputs_to_every_matching_group(facts, contents, &mut groups);
+    Kinship::from_histories(&groups, splits)
+}
+
+/// A log that ends before a split belongs to both sides.
+fn add_inputs_to_every_matching_group(
+    facts: &[Facts],
+    contents: &Contents,
+    groups: &mut [Vec<InputIndex>],
+) {
+    let all_inputs = groups.concat();
+
+    for group in groups {
+        let mut additions = all_inputs.clone();
+        additions.retain(|&input| {
+            !group.contains(&input)
+                && find_split_from_group(facts, contents, group, input).is_none()
+        });
+
+        group.extend(additions);
+        group.shared_sort();
+    }
+}
+
+fn find_split_from_group(
+    facts: &[Facts],
+    contents: &Contents,
+    group: &[InputIndex],
+    input: InputIndex,
+) -> Option<Parting> {
+    group
+        .iter()
+        .find_map(|&grouped_input| find_history_split(facts, contents, grouped_input, input))
+}
+
+/// Either the logs show the split, or they share no entry and the data differs by more than one
+/// damaged value. In that case the raft index of the split is unknown.
+fn find_history_split(
+    facts: &[Facts],
+    contents: &Contents,
+    input_a: InputIndex,
+    input_b: InputIndex,
+) -> Option<Parting> {
+    let facts_a = facts.for_input(input_a)?;
+    let facts_b = facts.for_input(input_b)?;
+    if let Relation::Split { at: split_index } = relate(facts_a, facts_b)? {
+        return Some(Parting::between(input_a, input_b, split_index));
+    }
+
+    let difference = contents.difference_between(input_a, input_b)?;
+    let data_shows_split =
+        !difference.may_be_damage() && !share_entries(facts_a.log.as_ref()?, facts_b.log.as_ref()?);
+    data_shows_split.then(|| Parting::between(input_a, input_b, None))
+}

@@ -1,0 +1,129 @@
+//! Works out whether the available data dirs can elect a leader, and whether their WALs must
+//! contain every acknowledged entry.
+
+use std::cmp::Reverse;
+
+use super::{
+    facts::{Conf, Facts, LastChange, LogFacts},
+    history::{Relation, relate},
+    survey::{Quorum, Standing},
+};
+use crate::base::{collections::SharedSort, ids::MemberId};
+
+/// Uses the membership of `newest_log`, which belongs to `newest_input`. The unreliable dirs must
+/// already be marked in `standings`.
+pub(super) fn assess_quorum(
+    facts: &[Facts],
+    standings: &[Standing],
+    newest_input: &Facts,
+    newest_log: &LogFacts,
+) -> Quorum {
+    let reliable_dirs = ReliableDirs::select(facts, standings);
+    let conf = &newest_log.conf;
+    let commit_indexes =
+        facts.iter().filter_map(|input| Some(input.log.as_ref()?.committed(input.member)));
+    let commit_index = commit_indexes.max().unwrap_or_default();
+
+    // If a membership change is pending, majorities of both the old and the new membership are
+    // required.
+    let pending_change = newest_log.change.as_ref().filter(|change| change.index > commit_index);
+    let mut required_confs = vec![conf];
+    required_confs.extend(pending_change.map(|change| &change.before));
+
+    let blocking_change = reliable_dirs.find_change_that_blocks_election(newest_log);
+    let can_elect_leader = blocking_change.is_none()
+        && required_confs.iter().all(|conf| reliable_dirs.can_elect_leader(conf));
+    let has_all_acknowledged_entries =
+        required_confs.iter().all(|conf| reliable_dirs.overlaps_every_quorum(conf));
+
+    let inputs_with_log = facts.iter().filter(|input| input.log.is_some());
+    let last_index_in_all_logs =
+        inputs_with_log.map(|input| last_agreeing_index(newest_input, input)).min().flatten();
+    let has_dir = |voter: &MemberId| facts.iter().any(|input| input.member == Some(*voter));
+
+    Quorum {
+        conf: conf.clone(),
+        pending: pending_change.map(|change| (change.index, change.before.clone())),
+        outvoted: blocking_change.map(|change| (change.index, change.before.clone())),
+        here: conf.voter_ids().filter(has_dir).collect(),
+        intact: conf.voter_ids().filter(|&voter| reliable_dirs.can_start(voter)).collect(),
+        majority: can_elect_leader,
+        complete: has_all_acknowledged_entries,
+        agreed: last_index_in_all_logs,
+        held: reliable_dirs.last_index_held_by_quorum(conf, newest_input),
+        committed: commit_index,
+    }
+}
+
+/// The inputs whose WAL counts towards a quorum.
+struct ReliableDirs<'a> {
+    dirs: Vec<&'a Facts>,
+}
+
+impl<'a> ReliableDirs<'a> {
+    fn select(facts: &'a [Facts], standings: &[Standing]) -> Self {
+        let reliable =
+            facts.iter().zip(standings).filter(|(_, standing)| standing.discount.is_none());
+        Self { dirs: reliable.map(|(dir, _)| dir).collect() }
+    }
+
+    fn dirs_of(&self, member: MemberId) -> impl Iterator<Item = &'a Facts> {
+        self.dirs.iter().copied().filter(move |dir| dir.member == Some(member))
+    }
+
+    fn can_start(&self, member: MemberId) -> bool {
+        self.dirs_of(member).any(|dir| dir.starts.is_some())
+    }
+
+    fn can_elect_leader(&self, conf: &Conf) -> bool {
+        conf.voter_ids().filter(|&voter| self.can_start(voter)).count() >= conf.majority()
+    }
+
+    fn overlaps_every_quorum(&self, conf: &Conf) -> bool {
+        // An empty WAL proves nothing: the member may have lost its disk.
+        let has_nonempty_wal =
+            |voter: &MemberId| self.dirs_of(*voter).any(|dir| !dir.has_nothing());
+        conf.voter_ids().filter(has_nonempty_wal).count() >= conf.covering()
+    }
+
+    /// The last membership change, if servers would start with the membership before it, and lack a
+    /// quorum in that.
+    fn find_change_that_blocks_election<'l>(
+        &self,
+        newest_log: &'l LogFacts,
+    ) -> Option<&'l LastChange> {
+        let change = newest_log.change.as_ref()?;
+
+        // A damaged WAL has lost what it knew.
+        let is_wal_intact = newest_log.whole;
+        if !is_wal_intact {
+            return None;
+        }
+
+        let startable_dirs = self.dirs.iter().filter(|dir| dir.starts.is_some());
+        let is_known_at_start = startable_dirs
+            .filter_map(|dir| dir.log.as_ref())
+            .any(|log| log.starts_at >= change.index);
+        let old_membership_lacks_quorum =
+            !change.before.voters.is_empty() && !self.can_elect_leader(&change.before);
+
+        (!is_known_at_start && old_membership_lacks_quorum).then_some(change)
+    }
+
+    fn last_index_held_by_quorum(&self, conf: &Conf, newest_input: &Facts) -> Option<u64> {
+        let last_index_of_voter = |voter| {
+            self.dirs_of(voter).filter_map(|dir| last_agreeing_index(newest_input, dir)).max()
+        };
+        let mut last_indexes: Vec<u64> = conf.voter_ids().filter_map(last_index_of_voter).collect();
+
+        last_indexes.shared_sort_by_key(|index| Reverse(*index));
+        last_indexes.get(conf.majority().saturating_sub(1)).copied()
+    }
+}
+
+fn last_agreeing_index(a: &Facts, b: &Facts) -> Option<u64> {
+    match relate(a, b)? {
+        Relation::Same { to, .. } => Some(to),
+        Relation::Split { .. } => None,
+    }
+}

@@ -1,0 +1,223 @@
+//! Reads the facts about the raft log and the db of one opened input.
+
+use std::collections::BTreeMap;
+
+use super::{
+    facts::{Conf, LogFacts, Position, StateFacts},
+    log_facts::decode_entry,
+};
+use crate::{
+    base::collections::CollectTree,
+    base::finding::Code,
+    base::ids::MemberId,
+    formats::bolt,
+    formats::pb::entry::Decoded,
+    formats::pb::etcdserverpb::{AlarmType, Metadata},
+    input::clock::Clock,
+    input::member::{DbState, NotReplayed, Opened},
+    input::replay::{BootError, Line, Report, membership},
+    keyspace::mvcc::{Error, KeySpace},
+    keyspace::schema::{
+        MetaRecords, Store, auth,
+        members::{Member, members, removed},
+        small,
+    },
+    recovery::diagnose::Diagnosis,
+};
+
+/// Each field is `None` if the files do not supply it.
+#[derive(Default)]
+pub(super) struct RaftFacts {
+    pub wal_metadata: Option<Metadata>,
+    pub log: Option<LogFacts>,
+}
+
+/// Where the WAL is missing or has lost entries, the db supplies the last index and the membership.
+/// Otherwise this member would look older than it is, and one that is really behind could be
+/// chosen.
+pub(super) fn read_raft_facts(
+    opened: &Opened,
+    usable_store: Option<&Store<'_>>,
+    diagnosis: &Diagnosis,
+) -> Result<RaftFacts, bolt::Error> {
+    let Some(raft_files) = opened.raft_files() else { return Ok(RaftFacts::default()) };
+    let db_state = match usable_store {
+        Some(store) => read_db_raft_state(store, opened)?,
+        None => None,
+    };
+    let last_replayed_index = opened.report().map_or(0, Report::applied_to);
+    let wal = raft_files.log().bridged(last_replayed_index);
+
+    let is_wal_unusable = wal.metadata.is_none() && (wal.entries.is_empty() || db_state.is_none());
+    if is_wal_unusable {
+        let log = db_state
+            .filter(|db| db.last_entry.index > 0)
+            .map(|db| LogFacts::of_db(db.last_entry, db.conf));
+        return Ok(RaftFacts { wal_metadata: None, log });
+    }
+
+    let last_db_entry = db_state.as_ref().map(|db| db.last_entry).unwrap_or_default();
+    let mut log = LogFacts::of(&wal, &raft_files.snapfiles(), last_db_entry);
+    log.restored = opened.wal().and_then(|summary| summary.restored);
+    log.dependent = log.restored.map_or(0, |restore_index| wal.dependent_after(restore_index));
+
+    // If the WAL does not fit an intact db, one of them was changed, or the WAL has lost its end.
+    let wal_fits_db = opened.not_replayed().is_none() || opened.db_state() != Some(DbState::Sound);
+    let lacks_next_segment =
+        diagnosis.findings.iter().any(|finding| finding.code == Code::NextSegmentMissing);
+    log.whole &= wal_fits_db && !lacks_next_segment;
+
+    let server_reads_membership_from_db =
+        opened.report().is_some_and(|replay| replay.line >= Line::V3_7);
+    if server_reads_membership_from_db {
+        log.starts_at = log.starts_at.max(last_db_entry.index);
+    }
+
+    let lacks_entries =
+        log.tip() > log.last() || log.lacks_beginning() || log.conf.voters.is_empty();
+    if lacks_entries && let Some(db) = &db_state {
+        log.conf_by_db(&db.conf);
+    }
+
+    Ok(RaftFacts { wal_metadata: wal.metadata, log: Some(log) })
+}
+
+struct DbRaftState {
+    /// The term is 0 if it is unknown.
+    last_entry: Position,
+    conf: Conf,
+}
+
+/// Returns `None` if the db is unusable or may not belong to the WAL.
+fn read_db_raft_state(
+    store: &Store<'_>,
+    opened: &Opened,
+) -> Result<Option<DbRaftState>, bolt::Error> {
+    let wal_replay = opened.report();
+    if opened.db_state() != Some(DbState::Sound) && wal_replay.is_none() {
+        return Ok(None);
+    }
+
+    let (meta, _) = MetaRecords::read(store)?;
+    let stored_index = meta.consistent_index.unwrap_or_default();
+    let index = match wal_replay {
+        Some(replay) => replay.consistent_index,
+        // Such a WAL contradicts nothing.
+        None if is_wal_missing_or_behind(opened) => stored_index,
+        None => return Ok(None),
+    };
+
+    // The shown state can contain more than the db file, and its term belongs to its own last
+    // entry.
+    let term = if index == stored_index { meta.term.unwrap_or_default() } else { 0 };
+    let conf = split_voters_and_learners(&members(store)?.records);
+
+    Ok(Some(DbRaftState { last_entry: Position { term, index }, conf }))
+}
+
+fn is_wal_missing_or_behind(opened: &Opened) -> bool {
+    let boot_error = opened.not_replayed().and_then(NotReplayed::boot);
+    matches!(boot_error, Some(BootError::LogBehind { .. } | BootError::NoLog { .. }))
+        || opened.wal().is_some_and(|wal| wal.last_index.is_none())
+}
+
+fn split_voters_and_learners(members: &[Member]) -> Conf {
+    let mut conf = Conf::default();
+    for member in members {
+        let MemberId(id) = member.id;
+        if member.is_learner {
+            conf.learners.push(id);
+        } else {
+            conf.voters.push(id);
+        }
+    }
+
+    conf.voters.sort_unstable();
+    conf.learners.sort_unstable();
+    conf
+}
+
+/// `store` is the db of `opened` after any WAL replay.
+pub(crate) fn read_state_facts(
+    store: &Store<'_>,
+    opened: &Opened,
+    live_keys: Option<u64>,
+    clock: &Clock,
+) -> Result<StateFacts, Error> {
+    let key_space = KeySpace::open(store)?;
+    let (meta, _) = MetaRecords::read(store)?;
+    let alarms = small::alarms(store)?.records;
+    let committed = opened.committed();
+
+    let has_member_files = opened.files().is_some();
+    let applied_index = match opened.report() {
+        Some(replay) => Some(replay.applied_to()),
+        None => meta.consistent_index,
+    };
+
+    Ok(StateFacts {
+        applied: if has_member_files { applied_index } else { None },
+        term: meta.term,
+        bytes: opened.plain_bytes(),
+        contained: meta.consistent_index.unwrap_or_default(),
+        revision: key_space.current_revision(),
+        written: clock.written(key_space.current_revision()),
+        revision_committed: committed.revision_committed,
+        entries_uncommitted: committed.entries_uncommitted,
+        compact_revision: key_space.compact_revision(),
+        keys: live_keys,
+        members: read_cluster_members(store, opened)?,
+        removed: removed(store)?.records,
+        nospace: alarms.iter().any(|alarm| alarm.alarm() == AlarmType::Nospace),
+        auth: auth::enabled(store)?,
+    })
+}
+
+/// Prefers the list that the WAL proves. The db then only fills in missing names and client URLs.
+fn read_cluster_members(store: &Store<'_>, opened: &Opened) -> Result<Vec<Member>, bolt::Error> {
+    let wal_members = members_proven_by_wal(opened);
+    let db_members = members(store)?.records;
+    let Some(mut wal_members) = wal_members else { return Ok(db_members) };
+
+    // The WAL only contains the name and client URLs of a member after it has started.
+    let mut restored_names = names_assigned_by_restore(opened);
+    for member in &mut wal_members {
+        if let Some(db_member) = db_members.iter().find(|db_member| db_member.id == member.id) {
+            if member.name.is_empty() {
+                member.name.clone_from(&db_member.name);
+            }
+            if member.client_urls.is_empty() {
+                member.client_urls.clone_from(&db_member.client_urls);
+            }
+        } else if member.name.is_empty() {
+            member.name = restored_names.remove(&member.id).unwrap_or_default();
+        }
+    }
+
+    Ok(wal_members)
+}
+
+fn members_proven_by_wal(opened: &Opened) -> Option<Vec<Member>> {
+    let applied_index = opened.report()?.applied_to();
+    let raft_files = opened.raft_files()?;
+    membership::proven(raft_files.as_log(), &raft_files.snapfiles(), applied_index)
+}
+
+/// etcdctl 3.4 writes these names only into the first entries of the WAL.
+fn names_assigned_by_restore(opened: &Opened) -> BTreeMap<MemberId, String> {
+    let Some(restore_index) = opened.wal().and_then(|wal| wal.restored) else {
+        return BTreeMap::new();
+    };
+    let Some(raft_files) = opened.raft_files() else { return BTreeMap::new() };
+
+    let entries = raft_files.as_log().entries.iter().map(|logged| &logged.entry);
+    let entries_written_by_restore = entries.take_while(|entry| entry.index <= restore_index);
+    let names_by_id = entries_written_by_restore.filter_map(|entry| {
+        let Decoded::ConfChange(change) = decode_entry(entry) else { return None };
+        let member_json: serde_json::Value = serde_json::from_slice(change.context()).ok()?;
+        let name = member_json.get("name")?.as_str()?;
+        Some((MemberId(change.node_id()), name.to_owned()))
+    });
+
+    names_by_id.collect_map()
+}

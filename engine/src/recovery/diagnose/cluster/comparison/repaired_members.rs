@@ -1,0 +1,162 @@
+//! Repairs members from their own WAL in memory, and groups the members by their data.
+
+use std::collections::BTreeMap;
+
+use super::{
+    contents::{Content, Contents, DataComparison, newest_first},
+    facts::Facts,
+    inputs::Inputs,
+    survey::Survey,
+};
+use crate::{
+    input::member::{self, Opened, Options},
+    keyspace::mvcc,
+    recovery::diagnose::{AgainstError, Way, proven::Proven},
+    recovery::input_index::{InputIndex, PerInput},
+};
+
+/// The members whose db differs from their own WAL, with the values that the WAL proves.
+#[derive(Default)]
+pub(crate) struct RepairedMembers {
+    by_input: BTreeMap<InputIndex, Proven>,
+}
+
+struct DirToCompare {
+    input: InputIndex,
+    /// The member without its last entries, if a later leader may have replaced them.
+    reopened: Option<Opened>,
+}
+
+impl RepairedMembers {
+    /// The members' files are not changed.
+    pub fn repair_from_wals(inputs: &Inputs<'_>) -> Result<Self, AgainstError> {
+        let mut by_input = BTreeMap::new();
+        for input in inputs.all_opened().filter(|input| is_repairable_from_wal(input.facts)) {
+            let options = inputs.reopen_options(input.index);
+            let repaired = Proven::new(&input.facts.path, input.opened, options, inputs.progress)?;
+            by_input.insert(input.index, repaired);
+        }
+
+        Ok(Self { by_input })
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.by_input.is_empty()
+    }
+
+    pub fn contains(&self, input: InputIndex) -> bool {
+        self.by_input.contains_key(&input)
+    }
+
+    pub fn remove(&mut self, input: InputIndex) -> Option<Proven> {
+        self.by_input.remove(&input)
+    }
+
+    /// A member that was repaired from its WAL is compared in its repaired state.
+    pub fn group_dirs_by_data(
+        &self,
+        inputs: &Inputs<'_>,
+        survey: &Survey,
+    ) -> Result<Contents, AgainstError> {
+        let no_snapshots = [];
+        self.group_dirs_and_snapshots_by_data(inputs, survey, &no_snapshots, |newer, older| {
+            older.compare_with_newer(newer, inputs.progress)
+        })
+    }
+
+    pub fn group_dirs_and_snapshots_by_data(
+        &self,
+        inputs: &Inputs<'_>,
+        survey: &Survey,
+        snapshots: &[Content<'_>],
+        compare_data: impl Fn(&Content<'_>, &Content<'_>) -> Result<DataComparison, mvcc::Error>,
+    ) -> Result<Contents, AgainstError> {
+        let dirs = self.open_dirs_to_compare(inputs, survey)?;
+        let mut dir_contents = Vec::new();
+        for dir in &dirs {
+            let repaired = self.by_input.get(&dir.input).map(|repaired| &repaired.opened);
+            if let Some(opened) = dir.reopened.as_ref().or(repaired).or(inputs.opened(dir.input)) {
+                dir_contents.extend(Content::open(
+                    dir.input,
+                    opened,
+                    comparable_applied_index(opened),
+                )?);
+            }
+        }
+
+        let mut dirs_and_snapshots = newest_first(&dir_contents);
+        dirs_and_snapshots.extend(snapshots);
+        let grouping_result = Contents::group_by_equal_data(&dirs_and_snapshots, compare_data);
+
+        // If the files changed, an error may only be a consequence of that.
+        for reopened in dirs.iter().filter_map(|dir| dir.reopened.as_ref()) {
+            reopened.check()?;
+        }
+
+        let mut contents = grouping_result?;
+        contents.mark_contradicted_by_wal(
+            inputs.indexes().filter(|&input| self.still_contradicts_wal(inputs, input)),
+        );
+        Ok(contents)
+    }
+
+    fn open_dirs_to_compare(
+        &self,
+        inputs: &Inputs<'_>,
+        survey: &Survey,
+    ) -> Result<Vec<DirToCompare>, AgainstError> {
+        let mut dirs = Vec::new();
+        for dir in survey.comparable(&inputs.facts) {
+            let input = InputIndex::new(dir.place);
+            let reopened = match dir.to {
+                Some(last_agreed_index) => self.reopen_up_to(inputs, input, last_agreed_index)?,
+                None => None,
+            };
+            dirs.push(DirToCompare { input, reopened });
+        }
+
+        Ok(dirs)
+    }
+
+    /// If the member was repaired from its WAL, the repairs apply again.
+    fn reopen_up_to(
+        &self,
+        inputs: &Inputs<'_>,
+        input: InputIndex,
+        last_raft_index: u64,
+    ) -> Result<Option<Opened>, AgainstError> {
+        let Some(facts) = inputs.facts.for_input(input) else { return Ok(None) };
+
+        let mut options: Options = match self.by_input.get(&input) {
+            Some(repaired) => repaired.options.clone(),
+            None => inputs.reopen_options(input),
+        };
+        options.to = Some(last_raft_index);
+
+        Ok(Some(member::open(&facts.path, &options, inputs.progress)?))
+    }
+
+    fn still_contradicts_wal(&self, inputs: &Inputs<'_>, input: InputIndex) -> bool {
+        match self.by_input.get(&input) {
+            Some(repaired) => !repaired.unsettled.is_empty(),
+            None => inputs.facts.for_input(input).is_some_and(Facts::differs_from_log),
+        }
+    }
+}
+
+/// With two ways to read the member, the files do not show which is right.
+fn is_repairable_from_wal(input: &Facts) -> bool {
+    let only_way_uses_own_wal = matches!(input.ways(), [Way::Plain | Way::FromWal | Way::To(_)]);
+    input.differs_from_log() && input.usable().is_some() && only_way_uses_own_wal
+}
+
+/// The index of the last raft entry applied to `opened`, provided that every member must hold the
+/// same data at that index. Returns `None` if no WAL was replayed.
+fn comparable_applied_index(opened: &Opened) -> Option<u64> {
+    let replay = opened.report()?;
+
+    // Some members apply a transaction that others refuse, and a removed member applies nothing
+    // more.
+    let must_members_agree = replay.divergent.is_empty() && replay.removed_self.is_none();
+    must_members_agree.then(|| replay.applied_to())
+}

@@ -1,0 +1,356 @@
+//! Replays WAL entries on an older db, and says what a difference from a newer db shows.
+
+use super::{
+    facts::Facts,
+    history::relate_inputs,
+    inputs::Inputs,
+    replay_route::{IndexedDb, ReplayRoute},
+};
+use crate::{
+    base::limits::Limits,
+    formats::pb::wire::EntryRef,
+    formats::wal::Log,
+    input::member::Opened,
+    input::replay::{Base, Line, Rerun, require_kin},
+    keyspace::mvcc::{self, KeyIndex},
+    keyspace::snapshot::Image,
+    recovery::diagnose::{
+        AgainstError,
+        replayed::{Mismatch, Newer, has_emptied_leaf, if_applied},
+    },
+    recovery::input_index::{InputIndex, PerInput},
+};
+
+/// People choose multiples of this as a bump. Another one suggests that a restore used another
+/// backup.
+const ROUND_REVISION_BUMP: i64 = 1000;
+/// A revision bump leaves a record with this key.
+const REVISION_BUMP_KEY: &[u8] = b"";
+
+pub(super) enum ReplayOutcome<D> {
+    /// The WALs do not connect the two dbs, or cannot be applied.
+    Inconclusive,
+    Matches,
+    Differs(D),
+}
+
+/// A db that differs from the replay on an older one.
+pub(super) struct ReplayConflict {
+    pub older_input: InputIndex,
+    pub newer_input: InputIndex,
+    pub mismatch: Mismatch,
+    pub damaged_db: DamagedDb,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum DamagedDb {
+    Older,
+    Newer,
+    /// Only follows if a backup is more likely to be right than a member.
+    NewerIfBackupIsRight,
+    Unknown,
+}
+
+impl ReplayConflict {
+    pub fn damaged_input(&self) -> Option<InputIndex> {
+        match self.damaged_db {
+            DamagedDb::Older => Some(self.older_input),
+            DamagedDb::Newer | DamagedDb::NewerIfBackupIsRight => Some(self.newer_input),
+            DamagedDb::Unknown => None,
+        }
+    }
+}
+
+/// Checks the newer db for lost writes, by replaying the WAL entries between the two on the older
+/// db.
+pub(super) fn compare_by_wal_replay(
+    inputs: &Inputs<'_>,
+    older_input: InputIndex,
+    newer_input: InputIndex,
+) -> Result<ReplayOutcome<ReplayConflict>, AgainstError> {
+    let Some(older) = inputs.opened(older_input) else { return Ok(ReplayOutcome::Inconclusive) };
+    let Some(newer) = inputs.opened(newer_input) else { return Ok(ReplayOutcome::Inconclusive) };
+    let newer_db = IndexedDb::open(newer, newer.database().map_err(mvcc::Error::from)?)?;
+
+    // The last entries of a member's WAL may have been overruled, but not those in its db. So the
+    // replay starts from the db file as it is on disk.
+    let older_file_index = db_file_index_if_behind_wal(older);
+    if older_file_index.is_some_and(|index| index > newer_db.applied_index) {
+        return Ok(ReplayOutcome::Inconclusive);
+    }
+    let Some(route) = ReplayRoute::find_leading_to(inputs, newer, &newer_db) else {
+        return Ok(ReplayOutcome::Inconclusive);
+    };
+
+    let older_file = if older_file_index.is_some() {
+        Some(older.db_file(inputs.given.reading.access)?)
+    } else {
+        None
+    };
+    let older_bolt_db = match &older_file {
+        Some(file) => Image::of_member(file.bytes()).db(Limits::default()),
+        None => older.database(),
+    };
+    let outcome = older_bolt_db.map_err(mvcc::Error::from).and_then(|bolt_db| {
+        let older_db = IndexedDb::open(older, bolt_db)?;
+        let check = ReplayCheck {
+            inputs,
+            older_input,
+            newer_input,
+            older,
+            newer,
+            older_db: &older_db,
+            newer_db: &newer_db,
+            route: &route,
+        };
+        check.compare()
+    });
+
+    // Pages that the disk did not deliver look like damage.
+    if let Some(file) = &older_file {
+        file.check().map_err(|source| older.moved(source))?;
+    }
+
+    Ok(outcome?)
+}
+
+/// The consistent index of a member's db file, if entries of its WAL were applied on top of it.
+fn db_file_index_if_behind_wal(input: &Opened) -> Option<u64> {
+    let replay = input.report()?;
+    let is_data_dir = input.located().member.is_some();
+    let wal_continues_db = replay.applied > 0 && replay.base != Base::Empty;
+    (is_data_dir && wal_continues_db).then_some(replay.consistent_index)
+}
+
+fn is_rebuilt_from_wal(input: &Opened) -> bool {
+    input.report().is_some_and(|replay| replay.base == Base::Empty)
+}
+
+/// Two dbs, and the WAL entries that should turn the older into the newer.
+struct ReplayCheck<'a> {
+    inputs: &'a Inputs<'a>,
+    older_input: InputIndex,
+    newer_input: InputIndex,
+    older: &'a Opened,
+    newer: &'a Opened,
+    older_db: &'a IndexedDb<'a>,
+    newer_db: &'a IndexedDb<'a>,
+    route: &'a ReplayRoute<'a>,
+}
+
+impl ReplayCheck<'_> {
+    fn compare(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
+        let outcome = self.compare_within_one_raft_log()?;
+
+        if matches!(outcome, ReplayOutcome::Inconclusive)
+            && let Some(mismatch) = self.find_writes_lost_since_restore()?
+        {
+            return Ok(ReplayOutcome::Differs(self.conflict(mismatch, DamagedDb::Newer)));
+        }
+
+        Ok(outcome)
+    }
+
+    /// Assumes that no restore lies between the dbs.
+    fn compare_within_one_raft_log(&self) -> Result<ReplayOutcome<ReplayConflict>, mvcc::Error> {
+        let start_index = self.older_db.applied_index;
+        let log_relation = relate_inputs(&self.inputs.facts, self.older_input, self.newer_input);
+        if log_relation.is_some_and(|relation| !relation.agrees_up_to(start_index)) {
+            return Ok(ReplayOutcome::Inconclusive);
+        }
+        let Some(entries) = self.route.entries_to_replay_after(start_index) else {
+            return Ok(ReplayOutcome::Inconclusive);
+        };
+
+        let mismatch = match self.replay_on_older_db(entries, None)? {
+            ReplayOutcome::Inconclusive => return Ok(ReplayOutcome::Inconclusive),
+            ReplayOutcome::Matches => return Ok(ReplayOutcome::Matches),
+            ReplayOutcome::Differs(mismatch) => mismatch,
+        };
+        if !self.do_wals_belong_to_both_dbs()? {
+            return Ok(ReplayOutcome::Inconclusive);
+        }
+
+        let damaged_db = self.identify_damaged_db(&mismatch)?;
+        Ok(ReplayOutcome::Differs(self.conflict(mismatch, damaged_db)))
+    }
+
+    fn do_wals_belong_to_both_dbs(&self) -> Result<bool, mvcc::Error> {
+        let Self { older_db, newer_db, route, .. } = *self;
+        let is_wal_replayed_on_newer = self.newer.report().is_some();
+
+        Ok(route.connects(older_db, newer_db)?
+            && self.has_values_written_by_wal(older_db, route.first_wal)?
+            && (is_wal_replayed_on_newer
+                || self.has_values_written_by_wal(newer_db, route.last_wal)?))
+    }
+
+    fn has_values_written_by_wal(
+        &self,
+        indexed: &IndexedDb<'_>,
+        wal: &Log<'_>,
+    ) -> Result<bool, mvcc::Error> {
+        Ok(if_applied(require_kin(&indexed.db, wal, self.inputs.progress))?.is_some())
+    }
+
+    fn identify_damaged_db(&self, mismatch: &Mismatch) -> Result<DamagedDb, mvcc::Error> {
+        if has_emptied_leaf(&self.older_db.store)? {
+            let is_older_at_fault =
+                self.can_loss_in_older_db_explain(mismatch) && !self.newer_db_shows_damage()?;
+            return Ok(if is_older_at_fault { DamagedDb::Older } else { DamagedDb::Unknown });
+        }
+
+        let newer_may_have_lost_writes = mismatch.is_loss() && !is_rebuilt_from_wal(self.newer);
+        if !newer_may_have_lost_writes {
+            return Ok(DamagedDb::Unknown);
+        }
+        if self.newer_db_shows_damage()? {
+            return Ok(DamagedDb::Newer);
+        }
+
+        // Our own commands make a snapshot of some keys or of an earlier revision, and leave its
+        // index.
+        if self.newer.is_snapshot() {
+            return Ok(DamagedDb::Unknown);
+        }
+
+        let older_may_lack_records = mismatch.has_older;
+        let older_may_have_stale_records = mismatch.lacks_older;
+        if is_rebuilt_from_wal(self.older)
+            || !(older_may_lack_records || older_may_have_stale_records)
+        {
+            Ok(DamagedDb::Newer)
+        } else if self.older.is_snapshot() && !older_may_lack_records {
+            Ok(DamagedDb::NewerIfBackupIsRight)
+        } else {
+            Ok(DamagedDb::Unknown)
+        }
+    }
+
+    fn can_loss_in_older_db_explain(&self, mismatch: &Mismatch) -> bool {
+        let older_may_lack_records = mismatch.has_older;
+        let older_revision = self.older_db.key_space.current_revision();
+        let shares_older_revisions =
+            mismatch.foreign.is_none_or(|unexpected_revision| unexpected_revision > older_revision);
+
+        let older_state = self.inputs.facts.for_input(self.older_input).and_then(Facts::usable);
+        let is_older_input_ahead =
+            older_state.is_some_and(|state| state.contained > self.newer_db.applied_index);
+
+        older_may_lack_records && shares_older_revisions && !is_older_input_ahead
+    }
+
+    /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may
+    /// have been restored from. Returns `None` if no loss is proven.
+    fn find_writes_lost_since_restore(&self) -> Result<Option<Mismatch>, mvcc::Error> {
+        let is_older_a_backup = self.older.report().is_none();
+        if !is_older_a_backup {
+            return Ok(None);
+        }
+        let Some(member_replay) = self.newer.report() else { return Ok(None) };
+        let Some(restore_index) = self.route.first_wal.restored() else { return Ok(None) };
+        let Some(entries) = self.route.entries_to_replay_after(restore_index) else {
+            return Ok(None);
+        };
+
+        // A restore can leave keys out, so the member must also show damage of its own.
+        if !self.newer_db_shows_damage()? {
+            return Ok(None);
+        }
+
+        let backup_revision = self.older_db.key_space.current_revision();
+        let start_revision = self.revision_after_restore(backup_revision)?;
+        let ReplayOutcome::Differs(mismatch) =
+            self.replay_on_older_db(entries, Some(start_revision))?
+        else {
+            return Ok(None);
+        };
+
+        let has_written_since_restore = member_replay.revision_before > start_revision;
+        let backup_may_lack_records = mismatch.has_older;
+        let has_member_lost_writes = mismatch.is_loss()
+            && !backup_may_lack_records
+            && has_written_since_restore
+            && (start_revision - backup_revision) % ROUND_REVISION_BUMP == 0;
+
+        Ok(has_member_lost_writes.then_some(mismatch))
+    }
+
+    fn revision_after_restore(&self, backup_revision: i64) -> Result<i64, mvcc::Error> {
+        let key_index =
+            KeyIndex::build(self.newer_db.key_space.bucket(), i64::MAX, self.inputs.progress)?;
+        let bump_record = key_index.get(REVISION_BUMP_KEY)?;
+        Ok(bump_record
+            .map_or(backup_revision, |record| record.key.revision.main.max(backup_revision)))
+    }
+
+    /// `revision_after_restore` is set if a restore of the older db began the WAL.
+    fn replay_on_older_db(
+        &self,
+        entries: &[EntryRef<'_>],
+        revision_after_restore: Option<i64>,
+    ) -> Result<ReplayOutcome<Mismatch>, mvcc::Error> {
+        let Self { older_db, newer_db, route, .. } = *self;
+        let newer_wal_replay = self.newer.report();
+        let etcd_release = match newer_wal_replay {
+            Some(replay) => replay.line,
+            None => Line::detect(&newer_db.meta, route.last_wal),
+        };
+        let revision_in_db_file = match newer_wal_replay {
+            Some(replay) if replay.base != Base::Empty => replay.revision_before,
+            _ => newer_db.key_space.current_revision(),
+        };
+
+        let expected = Newer {
+            store: &newer_db.store,
+            stored_to: revision_in_db_file,
+            stored_index: newer_wal_replay.map_or(u64::MAX, |replay| replay.consistent_index),
+            knows_leases: self.are_leases_comparable(etcd_release),
+        };
+        let rerun = Rerun {
+            base: &older_db.store,
+            restored_at: revision_after_restore,
+            entries,
+            log: route.last_wal,
+            line: etcd_release,
+            with_values: false,
+        };
+
+        Ok(match if_applied(Mismatch::of(rerun, &expected, self.inputs.progress))? {
+            None => ReplayOutcome::Inconclusive,
+            Some(None) => ReplayOutcome::Matches,
+            Some(Some(mismatch)) => ReplayOutcome::Differs(mismatch),
+        })
+    }
+
+    /// Whether both dbs have the leases of exactly their entries. etcd 3.4 stores a lease without
+    /// the index of its entry.
+    fn are_leases_comparable(&self, etcd_release: Line) -> bool {
+        let Self { older_db, newer_db, .. } = *self;
+        let both_store_exact_index = etcd_release > Line::V3_4
+            && newer_db.meta.term.is_some()
+            && older_db.meta.term.is_some();
+        let is_newer_wal_fully_applied =
+            self.newer.report().is_some_and(|replay| replay.is_at_end());
+        let has_later_writes =
+            newer_db.key_space.current_revision() > older_db.key_space.current_revision();
+
+        both_store_exact_index || (is_newer_wal_fully_applied && has_later_writes)
+    }
+
+    /// Needs no comparison with the older db. bbolt never keeps an empty leaf page.
+    fn newer_db_shows_damage(&self) -> Result<bool, mvcc::Error> {
+        let contradicts_own_wal =
+            self.inputs.facts.for_input(self.newer_input).is_some_and(Facts::differs_from_log);
+        Ok(contradicts_own_wal || has_emptied_leaf(&self.newer_db.store)?)
+    }
+
+    fn conflict(&self, mismatch: Mismatch, damaged_db: DamagedDb) -> ReplayConflict {
+        ReplayConflict {
+            older_input: self.older_input,
+            newer_input: self.newer_input,
+            mismatch,
+            damaged_db,
+        }
+    }
+}

@@ -1,0 +1,231 @@
+//! Finds the WAL entries that lead from one db to another.
+
+use super::{inputs::Inputs, log_facts::decode_entry};
+use crate::{
+    base::collections::SharedSort,
+    base::ids::MemberId,
+    formats::bolt::Db,
+    formats::pb::{
+        entry::Decoded,
+        raftpb::{ConfChangeType, EntryType},
+        requestpb::KeyWrite,
+        wire::EntryRef,
+    },
+    formats::wal::Log,
+    input::member::Opened,
+    keyspace::mvcc::{self, KeySpace, Record},
+    keyspace::schema::{MetaRecords, Store, members},
+};
+
+/// A db with the raft index of the last entry applied to it.
+pub(super) struct IndexedDb<'a> {
+    pub db: Db<'a>,
+    pub store: Store<'a>,
+    pub key_space: KeySpace<'a>,
+    pub meta: MetaRecords,
+    /// 0 if it is unknown.
+    pub applied_index: u64,
+}
+
+impl<'a> IndexedDb<'a> {
+    pub fn open(input: &Opened, db: Db<'a>) -> Result<Self, mvcc::Error> {
+        let store = Store::new(db);
+        let key_space = KeySpace::open(&store)?;
+        let (meta, _) = MetaRecords::read(&store)?;
+
+        let is_wal_replayed = input.report().is_some();
+        let applied_index = match input.archived() {
+            Some(archived) if !is_wal_replayed => archived.index,
+            _ => meta.consistent_index.unwrap_or_default(),
+        };
+
+        Ok(Self { db, store, key_space, meta, applied_index })
+    }
+
+    /// Whether `entry` can be from this db's history. Only the entry at the db's applied index can
+    /// contradict it, by a term below the db's. A higher term is accepted, because etcd 3.5
+    /// sometimes stored the index without updating the term.
+    fn accepts_term_of(&self, entry: &EntryRef<'_>) -> bool {
+        entry.index != self.applied_index || self.meta.term.is_none_or(|term| term <= entry.term)
+    }
+}
+
+/// The entries up to a db, without a gap, as far back as the WALs reach.
+pub(super) struct ReplayRoute<'a> {
+    entries: Vec<EntryRef<'a>>,
+    pub first_wal: &'a Log<'a>,
+    pub last_wal: &'a Log<'a>,
+    /// Whether it begins after entries that `--force-new-cluster` overwrote. Nothing is added
+    /// before these.
+    follows_forced_start: bool,
+}
+
+impl<'a> ReplayRoute<'a> {
+    /// Returns `None` if no suitable WAL has the applied index of `target_db`.
+    ///
+    /// The entries come from the WAL that was replayed on this db or, for a backup, from the first
+    /// WAL whose term fits. Other WALs that share a request with them add earlier entries.
+    pub fn find_leading_to(
+        inputs: &Inputs<'a>,
+        target_input: &'a Opened,
+        target_db: &IndexedDb<'_>,
+    ) -> Option<Self> {
+        let mut inputs_by_path = Vec::from_iter(inputs.all_opened());
+        inputs_by_path.shared_sort_by_key(|input| &input.facts.path);
+
+        let has_replayed_wal = target_input.report().is_some();
+        let mut route = if has_replayed_wal {
+            Self::within_one_wal(target_input, target_db.applied_index)?
+        } else {
+            inputs_by_path
+                .iter()
+                .filter_map(|input| Self::within_one_wal(input.opened, target_db.applied_index))
+                .find(|route| route.entries.iter().all(|entry| target_db.accepts_term_of(entry)))?
+        };
+        if route.follows_forced_start {
+            return Some(route);
+        }
+
+        for input in inputs_by_path.iter().filter(|input| !std::ptr::eq(input.opened, target_input))
+        {
+            // Only a request has an id that no other history repeats.
+            let Some(first_request) = route.first_request() else { break };
+            route.prepend_earlier_entries(input.opened, first_request);
+        }
+
+        Some(route)
+    }
+
+    fn within_one_wal(input: &'a Opened, last_index: u64) -> Option<Self> {
+        let wal = input.raft_files()?.as_log();
+        let mut entries =
+            Vec::from_iter(wal.unbroken_to(last_index).into_iter().map(|logged| logged.entry));
+
+        let is_only_voter = input.report().is_some_and(|replay| replay.target.alone);
+        let last_overridden_index = wal.last_overridden(is_only_voter);
+        entries.retain(|entry| Some(entry.index) > last_overridden_index);
+        if entries.is_empty() {
+            return None;
+        }
+
+        Some(Self {
+            entries,
+            first_wal: wal,
+            last_wal: wal,
+            follows_forced_start: last_overridden_index.is_some(),
+        })
+    }
+
+    fn first_request(&self) -> Option<EntryRef<'a>> {
+        self.entries
+            .iter()
+            .find(|entry| matches!(decode_entry(entry), Decoded::Request(_)))
+            .copied()
+    }
+
+    fn first_index(&self) -> Option<u64> {
+        self.entries.first().map(|entry| entry.index)
+    }
+
+    fn prepend_earlier_entries(&mut self, other_input: &'a Opened, first_request: EntryRef<'a>) {
+        let Some(mut earlier) = Self::within_one_wal(other_input, first_request.index) else {
+            return;
+        };
+        let has_same_request = earlier.entries.last().is_some_and(|entry| {
+            entry.term == first_request.term && entry.data == first_request.data
+        });
+
+        if has_same_request && earlier.first_index() < self.first_index() {
+            earlier.entries.extend_from_slice(self.entries_after(first_request.index));
+            self.entries = earlier.entries;
+            self.first_wal = earlier.first_wal;
+        }
+    }
+
+    fn entries_up_to(&self, raft_index: u64) -> &[EntryRef<'a>] {
+        &self.entries[..self.entries.partition_point(|entry| entry.index <= raft_index)]
+    }
+
+    fn entries_after(&self, raft_index: u64) -> &[EntryRef<'a>] {
+        &self.entries[self.entries_up_to(raft_index).len()..]
+    }
+
+    /// Returns `None` if some entries are missing, if the db is past the last entry, or if
+    /// `applied_index` is 0, which says nothing about the db's place in the log.
+    pub fn entries_to_replay_after(&self, applied_index: u64) -> Option<&[EntryRef<'a>]> {
+        let reachable_indexes = self.first_index()?.saturating_sub(1)..=self.entries.last()?.index;
+        let continues_db = applied_index > 0 && reachable_indexes.contains(&applied_index);
+        continues_db.then(|| self.entries_after(applied_index))
+    }
+
+    /// Whether these entries really lead from one db to the other, so that a mismatch after a
+    /// replay means damage.
+    pub fn connects(
+        &self,
+        older_db: &IndexedDb<'_>,
+        newer_db: &IndexedDb<'_>,
+    ) -> Result<bool, mvcc::Error> {
+        let membership_fits = self.explains_membership_changes(older_db, newer_db)?;
+        let is_ahead_of_its_index = self.is_last_put_after_applied_index(older_db)?;
+        let last_applied_entry = self.entries_up_to(older_db.applied_index).last();
+        let term_fits = last_applied_entry.is_none_or(|entry| older_db.accepts_term_of(entry));
+
+        Ok(membership_fits && !is_ahead_of_its_index && term_fits)
+    }
+
+    /// If not, a restore or a forced start lies between the dbs.
+    fn explains_membership_changes(
+        &self,
+        older_db: &IndexedDb<'_>,
+        newer_db: &IndexedDb<'_>,
+    ) -> Result<bool, mvcc::Error> {
+        let mut expected_removals = members::removed(&older_db.store)?.records;
+        expected_removals.extend(
+            self.entries_after(older_db.applied_index).iter().filter_map(member_removed_by),
+        );
+
+        let old_members = members::members(&older_db.store)?.records;
+        let new_members = members::members(&newer_db.store)?.records;
+        let actual_removals = members::removed(&newer_db.store)?.records;
+
+        let explains_all_removals = actual_removals.iter().all(|id| expected_removals.contains(id));
+        let accounts_for_an_old_member = old_members.iter().any(|old| {
+            expected_removals.contains(&old.id) || new_members.iter().any(|new| new.id == old.id)
+        });
+
+        Ok(explains_all_removals && accounts_for_an_old_member)
+    }
+
+    /// A program can add revisions to a db, and leave its index.
+    fn is_last_put_after_applied_index(&self, db: &IndexedDb<'_>) -> Result<bool, mvcc::Error> {
+        let Some(key_bucket) = db.key_space.bucket() else { return Ok(false) };
+        let Some(last_item) = key_bucket.last()? else { return Ok(false) };
+        let last_record = Record::decode(&last_item)?;
+        if last_record.key.tombstone {
+            return Ok(false);
+        }
+
+        let is_last_put = |write: KeyWrite<'_>| {
+            let KeyWrite::Put(put) = write else { return false };
+            put.key == last_record.kv.key
+                && db.key_space.form().value(last_record.kv.value).is(&put.value)
+        };
+        let contains_last_put = |entry: &EntryRef<'_>| {
+            decode_entry(entry).operations().any(|operation| is_last_put(operation.change))
+        };
+
+        let is_in_applied_entry =
+            self.entries_up_to(db.applied_index).iter().rev().any(contains_last_put);
+        Ok(!is_in_applied_entry
+            && self.entries_after(db.applied_index).iter().any(contains_last_put))
+    }
+}
+
+fn member_removed_by(entry: &EntryRef<'_>) -> Option<MemberId> {
+    if entry.r#type.unwrap_or_default() == EntryType::Normal as i32 {
+        return None;
+    }
+
+    let Decoded::ConfChange(change) = decode_entry(entry) else { return None };
+    (change.r#type() == ConfChangeType::RemoveNode).then(|| MemberId(change.node_id()))
+}

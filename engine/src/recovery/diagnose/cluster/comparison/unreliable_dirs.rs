@@ -1,0 +1,206 @@
+//! Finds the data dirs that must not count towards a quorum, because their WAL may lack entries
+//! that the member had.
+
+use super::{
+    facts::{Conf, Facts, LogFacts, Position},
+    log_facts::RaftVote,
+    survey::{Discount, Floor, Standing},
+};
+use crate::{
+    base::{collections::CollectTree, ids::MemberId},
+    recovery::input_index::{InputIndex, PerInput},
+};
+
+/// A new log begins in this term, which has no leader.
+const BOOTSTRAP_TERM: u64 = 1;
+
+pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) {
+    for ((input, dir), standing) in facts.with_input_indexes().zip(standings) {
+        standing.discount = find_reason_to_distrust(facts, input, dir);
+    }
+}
+
+fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> Option<Discount> {
+    let mut reason = if dir.is_wal_intact() { None } else { Some(Discount::Log) };
+
+    for (other_input, other_dir) in facts.with_input_indexes() {
+        let is_same_member = dir.member.is_some() && other_dir.member == dir.member;
+        if other_input == input || !is_same_member || other_dir.is_file {
+            continue;
+        }
+
+        // If two dirs are equal, use the first one.
+        let is_other_preferred = recency(other_dir) > recency(dir)
+            || (recency(other_dir) == recency(dir) && other_input < input);
+        let is_other_damaged = other_dir.log.is_some() && !other_dir.is_wal_intact();
+        if is_other_preferred {
+            reason = Some(Discount::Older(other_input.as_usize()));
+        } else if is_other_damaged && reason.is_none() {
+            reason = Some(Discount::Doubtful(other_input.as_usize()));
+        }
+    }
+
+    if reason.is_none()
+        && let Some(member) = dir.member
+        && let Some(wal) = dir.wal_facts()
+        && (has_lost_own_proposals(facts, member, wal) || has_lost_own_vote(facts, member, wal))
+        && !is_record_loss_harmless(facts, member, wal)
+    {
+        reason = Some(Discount::Forgetful);
+    }
+
+    reason
+}
+
+/// Orders the copies of one member's data dir. Higher is newer.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct DirRecency {
+    term: u64,
+    last_entry: Position,
+    commit_index: u64,
+    applied_index: Option<u64>,
+}
+
+fn recency(dir: &Facts) -> Option<DirRecency> {
+    let log = dir.log.as_ref()?;
+    let last_entry = log.tip();
+
+    Some(DirRecency {
+        term: log.term.max(last_entry.term),
+        last_entry,
+        commit_index: log.known,
+        applied_index: dir.state.as_ref().and_then(|state| state.applied),
+    })
+}
+
+fn all_logs(facts: &[Facts]) -> impl Iterator<Item = &LogFacts> {
+    facts.iter().filter_map(|input| input.log.as_ref())
+}
+
+/// A member writes its own vote before it asks others for theirs. A dir without that vote is an
+/// older copy, or was wiped.
+fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
+    let all_votes = all_logs(facts).flat_map(LogFacts::recorded_votes);
+    let mut votes_for_member =
+        all_votes.filter(|vote| vote.candidate == member && vote.term > BOOTSTRAP_TERM);
+
+    votes_for_member.any(|vote| {
+        let should_be_in_wal = member_wal.from_start || vote.term > member_wal.term;
+        should_be_in_wal && !member_wal.has_vote(vote)
+    })
+}
+
+/// To propose an entry, a member must know a leader, whose term it writes before. And a server only
+/// accepts clients after it has applied the entry that publishes its attributes.
+fn has_lost_own_proposals(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
+    // A request id names its proposer only by the low 16 bits of the member id.
+    let short_id = member.0 as u16;
+    let member_ids = member_wal.conf.sorted_member_ids();
+    let is_short_id_unique = member_ids.iter().filter(|&&id| id as u16 == short_id).count() == 1;
+    if !is_short_id_unique {
+        return false;
+    }
+
+    let first_election_term =
+        member_wal.recorded_votes().map(|vote| vote.term).find(|&term| term > BOOTSTRAP_TERM);
+
+    all_logs(facts).filter_map(|log| log.proposers.get(&short_id)).any(|proposer| {
+        let proposed_before_first_election = member_wal.from_start
+            && proposer.term > BOOTSTRAP_TERM
+            && first_election_term.is_none_or(|term| proposer.term < term);
+        let applied_beyond_wal = proposer.applied > member_wal.tip().index;
+        proposed_before_first_election || applied_beyond_wal
+    })
+}
+
+fn is_record_loss_harmless(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
+    let other_intact_voters = facts
+        .iter()
+        .filter(|dir| dir.wal_facts().is_some() && dir.is_wal_intact())
+        .filter_map(|dir| dir.member)
+        .filter(|&other| other != member && member_wal.conf.has_voter(other))
+        .collect_set();
+    let others_form_quorum = other_intact_voters.len() >= member_wal.conf.majority();
+
+    let commit_index = all_logs(facts).map(|log| log.known).max().unwrap_or_default();
+    let has_caught_up = member_wal.last().index >= commit_index;
+
+    others_form_quorum && has_caught_up
+}
+
+/// Marks the data dir of a leader that lacks an entry of its own term which another log knows to be
+/// committed. A leader sends a commit index only after it has written the entries up to there.
+pub(super) fn mark_rolled_back_leaders(facts: &[Facts], standings: &mut [Standing], conf: &Conf) {
+    for (dir, standing) in facts.iter().zip(standings) {
+        let Some(member) = dir.member else { continue };
+        let Some(log) = &dir.log else { continue };
+
+        let was_leader_in = |term| {
+            count_voters_who_cast(facts, conf, RaftVote { term, candidate: member })
+                >= conf.majority()
+        };
+        let proves_lost_entry = |other_log: &LogFacts| {
+            let commit_index = other_log.known;
+            commit_index > log.tip().index
+                && other_log.term_at(commit_index).is_some_and(was_leader_in)
+        };
+
+        if standing.discount.is_none() && all_logs(facts).any(proves_lost_entry) {
+            standing.discount = Some(Discount::RolledBack);
+        }
+    }
+}
+
+fn count_voters_who_cast(facts: &[Facts], conf: &Conf, vote: RaftVote) -> usize {
+    let voter_dirs = facts.iter().filter(|dir| dir.is_voter_in(conf));
+    let dirs_with_vote =
+        voter_dirs.filter(|dir| dir.log.as_ref().is_some_and(|log| log.has_vote(vote)));
+    dirs_with_vote.filter_map(|dir| dir.member).collect_set().len()
+}
+
+/// Marks the voters that lack committed entries, if the other voters are too few to have committed
+/// them. At least one of these dirs must then be an older copy or have lost the end of its WAL, so
+/// none of them counts.
+pub(super) fn mark_rolled_back_voters(
+    facts: &[Facts],
+    standings: &mut [Standing],
+    proven_commit: Floor,
+    newest_log: &LogFacts,
+) {
+    let mut lagging_dirs = Vec::new();
+    for ((input, facts_of_dir), standing) in facts.with_input_indexes().zip(standings) {
+        let Some(log) = &facts_of_dir.log else { continue };
+        let is_trusted = standing.discount.is_none();
+        if is_trusted && !proven_commit.is_contained_in_log(facts, input, log.last().index) {
+            lagging_dirs.push(LaggingDir { facts: facts_of_dir, standing });
+        }
+    }
+
+    let could_others_commit = |conf: &Conf| {
+        let lagging_voters = lagging_dirs.iter().filter(|dir| dir.facts.is_voter_in(conf)).count();
+        conf.voters.len().saturating_sub(lagging_voters) >= conf.majority()
+    };
+
+    // A membership change takes effect when its entry is applied, so the old voters may have
+    // committed entries after it.
+    let previous_conf = newest_log.change.as_ref().map(|change| &change.before);
+    let conf = &newest_log.conf;
+    if conf.voters.is_empty()
+        || could_others_commit(conf)
+        || previous_conf.is_some_and(could_others_commit)
+    {
+        return;
+    }
+
+    for dir in lagging_dirs {
+        if dir.facts.is_voter_in(conf) {
+            dir.standing.discount = Some(Discount::RolledBack);
+        }
+    }
+}
+
+/// A data dir that lacks committed entries.
+struct LaggingDir<'a> {
+    facts: &'a Facts,
+    standing: &'a mut Standing,
+}
