@@ -11,7 +11,7 @@ use super::{
     text::{grouped, several, short, strange, time},
 };
 use crate::{
-    base::finding::Severity,
+    base::finding::{Place, Severity},
     input::datadir::Kind,
     jobs::{Input, report::Facts},
 };
@@ -47,7 +47,8 @@ pub fn findings(
                                     Some(mark) => a href={ "#" (scope.id("map-")) (mark) } { bdi { (place) } },
                                     None => bdi { (place) },
                                 }
-                                @if let Some(page) = page.filter(|_| !place.starts_with("page")) { " (page " (page) ")" }
+                                @let names_page = matches!(finding.place, Place::Page(_) | Place::Element { .. });
+                                @if let Some(page) = page.filter(|_| !names_page) { " (page " (page) ")" }
                             }
                             td.msg { (strange(finding.message_for_people().as_bytes())) }
                             td.mono title=(finding.code.entry().summary) { (finding.code.as_str()) }

@@ -24,7 +24,7 @@ fn command(command: &str) -> Markup {
 pub fn next(answer: &Answer) -> Markup {
     let is_healthy = super::verdict::is_healthy(answer);
     // With backups alone, every step assumes that the cluster is lost.
-    let has_member = answer.members.iter().any(|it| it.role != "snapshot");
+    let has_member = answer.members.iter().any(|member| !member.is_snapshot());
     let steps = Vec::from_iter(
         answer.next.iter().filter(|it| !is_healthy || (has_member && it.only_if.is_none())),
     );

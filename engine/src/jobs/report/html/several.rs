@@ -71,11 +71,11 @@ fn row(number: usize, member: &MemberAnswer, part: &Part<Section>) -> Markup {
                 @if let Some(name) = &member.name { " " span.tag { (strange(name.as_bytes())) } }
                 @if member.running { " " span.tag { "running" } }
             }
-            td class={ "sev " (judgement.class) } { (judgement.word) }
+            td class={ "sev " (judgement.level.css_class()) } { (judgement.word) }
             @if let Some(error) = &member.error {
                 td colspan="5" { (strange(error.as_bytes())) }
             } @else {
-                td { (member.role) @if !member.counts && member.role == "voter" { ", does not count towards quorum" } }
+                td { (member.role) @if !member.counts && member.is_voter() { ", does not count towards quorum" } }
                 (cell("revision", member.revision.map(revision)))
                 (cell("last entry", member.last_index.map(grouped)))
                 (cell("entries behind", member.entries_behind.map(grouped)))

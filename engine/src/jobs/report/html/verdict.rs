@@ -10,11 +10,28 @@ use crate::{
     recovery::diagnose::{StartOutcome, Verdict, cluster::Answer},
 };
 
+/// How serious a verdict is, which decides its colour.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VerdictLevel {
+    Good,
+    Warning,
+    Bad,
+}
+
+impl VerdictLevel {
+    pub fn css_class(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Warning => "warn",
+            Self::Bad => "bad",
+        }
+    }
+}
+
 /// A verdict in the words of the page.
 #[derive(Clone, Debug)]
 pub struct Judgement {
-    /// CSS class.
-    pub class: &'static str,
+    pub level: VerdictLevel,
     /// The verdict in a few words.
     pub word: String,
     /// The meaning of the verdict.
@@ -32,15 +49,19 @@ impl Judgement {
 
     /// Returns the verdict on an input that could not be read.
     pub fn unreadable(why: &str) -> Self {
-        Self { class: "bad", word: "Not read".to_owned(), sentence: short(why.as_bytes()) }
+        Self {
+            level: VerdictLevel::Bad,
+            word: "Not read".to_owned(),
+            sentence: short(why.as_bytes()),
+        }
     }
 
     /// Returns the verdict on several inputs together.
     pub fn together(answer: &Answer) -> Self {
-        let class = match answer.typed_verdict {
-            Verdict::Healthy if answer.sound => "good",
-            Verdict::Healthy | Verdict::Recoverable | Verdict::Empty => "warn",
-            _ => "bad",
+        let level = match answer.typed_verdict {
+            Verdict::Healthy if answer.sound => VerdictLevel::Good,
+            Verdict::Healthy | Verdict::Recoverable | Verdict::Empty => VerdictLevel::Warning,
+            _ => VerdictLevel::Bad,
         };
         let mut sentence = match (&answer.recover_from, &answer.reason) {
             (Some(path), Some(reason)) => format!("Recover from {path}: {reason}."),
@@ -73,19 +94,23 @@ impl Judgement {
         if lacks_majority || answer.recovery.as_ref().is_none_or(|recovery| !recovery.is_whole()) {
             sentence = format!("{}. {sentence}", titled_sentence(&answer.summary));
         }
-        let class = if lacks_majority && class == "good" { "warn" } else { class };
+        let level = if lacks_majority && level == VerdictLevel::Good {
+            VerdictLevel::Warning
+        } else {
+            level
+        };
         let damage = answer.findings.iter().find(|found| found.severity == Severity::Damage);
         if let Some(damage) = damage {
             sentence += &format!(" But {}.", damage.message_for_people());
         }
         let sentence = cut(sentence.as_bytes(), PATH);
-        Self { class, word: titled(answer.verdict), sentence }
+        Self { level, word: titled(answer.verdict), sentence }
     }
 
     /// Renders the verdict.
     pub fn shown(&self) -> Markup {
         html! {
-            div class={ "verdict " (self.class) } {
+            div class={ "verdict " (self.level.css_class()) } {
                 span.dot {}
                 div {
                     b { (self.word) }
@@ -118,31 +143,33 @@ fn first(facts: &Facts<'_>) -> String {
 }
 
 fn of_member(verdict: Verdict, facts: &Facts<'_>) -> Judgement {
-    let (class, meaning) = match verdict {
+    let (level, meaning) = match verdict {
         Verdict::Healthy => match facts.start.as_ref().map(|start| start.outcome) {
             Some(StartOutcome::Starts) => {
-                ("good", "etcd can start from these files without data loss.")
+                (VerdictLevel::Good, "etcd can start from these files without data loss.")
             }
-            None => ("good", "No damage was found."),
+            None => (VerdictLevel::Good, "No damage was found."),
             Some(_) => (
-                "warn",
+                VerdictLevel::Warning,
                 "No damage was found, but it is unknown whether etcd can start without data loss.",
             ),
         },
         Verdict::Recoverable => (
-            "warn",
+            VerdictLevel::Warning,
             "All data is present, but extra steps are required before or after you start etcd with these files.",
         ),
         Verdict::RecoverableWithLoss => (
-            "bad",
+            VerdictLevel::Bad,
             "A snapshot can be created, but it may be missing writes that this member acknowledged.",
         ),
-        Verdict::SalvageOnly => ("bad", "The db is damaged: only parts of it can be read."),
-        Verdict::Empty => ("warn", "No data was ever stored in this member."),
+        Verdict::SalvageOnly => {
+            (VerdictLevel::Bad, "The db is damaged: only parts of it can be read.")
+        }
+        Verdict::Empty => (VerdictLevel::Warning, "No data was ever stored in this member."),
     };
     let word = titled(verdict.as_str());
     let sentence = format!("{meaning} {}", first(facts)).trim().to_owned();
-    Judgement { class, word, sentence }
+    Judgement { level, word, sentence }
 }
 
 /// Converts an identifier such as `salvage-only` to words.
@@ -152,7 +179,7 @@ fn titled(word: &str) -> String {
 
 /// Whether each input is a healthy member or an intact snapshot, and they agree.
 pub(super) fn is_healthy(answer: &Answer) -> bool {
-    answer.sound && answer.members.iter().all(|it| it.verdict == "healthy" || it.role == "snapshot")
+    answer.sound && answer.members.iter().all(|member| member.is_healthy() || member.is_snapshot())
 }
 
 /// Whether a cluster of several voters has no intact majority among the inputs.
@@ -167,17 +194,17 @@ pub(super) fn titled_sentence(sentence: &str) -> String {
 }
 
 fn of_file(input: &Input, facts: &Facts<'_>) -> Judgement {
-    let (class, word) = if facts.count(Severity::Damage) > 0 {
-        ("bad", "Damaged")
+    let (level, word) = if facts.count(Severity::Damage) > 0 {
+        (VerdictLevel::Bad, "Damaged")
     } else if facts.count(Severity::Warning) > 0 {
-        ("warn", "OK, with warnings")
+        (VerdictLevel::Warning, "OK, with warnings")
     } else {
-        ("good", "OK")
+        (VerdictLevel::Good, "OK")
     };
     let sentence = match input.image().trailer() {
-        _ if class != "good" => first(facts),
+        _ if level != VerdictLevel::Good => first(facts),
         Trailer::Present(_) => "The SHA-256 checksum matches, so no byte has changed since the snapshot was taken. The pages, records, history and member list are valid.".to_owned(),
         _ => "The pages, records, history and member list are valid. A db file has no SHA-256 checksum, so a changed value cannot be detected.".to_owned(),
     };
-    Judgement { class, word: word.to_owned(), sentence }
+    Judgement { level, word: word.to_owned(), sentence }
 }

@@ -10,6 +10,7 @@ use crate::{
     recovery::diagnose::{
         ServerStart, Verdict,
         cluster::{
+            Role,
             choice::best_state::{Choice, Recovery},
             comparison::release::Refusal,
         },
@@ -232,6 +233,27 @@ pub struct MemberAnswer {
     /// Findings about this path alone.
     #[serde(serialize_with = "finding::alone")]
     pub findings: Vec<Finding>,
+    /// `None` if the path is unreadable.
+    #[serde(skip)]
+    pub(super) typed_verdict: Option<Verdict>,
+    /// `None` for a snapshot.
+    #[serde(skip)]
+    pub(super) typed_role: Option<Role>,
+}
+
+#[cfg_attr(not(feature = "report"), expect(dead_code, reason = "only the HTML report asks"))]
+impl MemberAnswer {
+    pub(crate) fn is_healthy(&self) -> bool {
+        self.typed_verdict == Some(Verdict::Healthy)
+    }
+
+    pub(crate) fn is_snapshot(&self) -> bool {
+        self.typed_role.is_none()
+    }
+
+    pub(crate) fn is_voter(&self) -> bool {
+        self.typed_role == Some(Role::Voter)
+    }
 }
 
 /// Differences between two paths.

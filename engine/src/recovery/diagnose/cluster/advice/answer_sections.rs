@@ -108,6 +108,8 @@ fn member_answer(
         refused_by: Vec::new(),
         start: checked.starts.for_input(index).cloned().flatten(),
         rebuilt: None,
+        typed_verdict: verdict,
+        typed_role: (!facts.is_file).then_some(standing.role),
         role: match standing.role {
             _ if facts.is_file => "snapshot",
             Role::Voter => "voter",
