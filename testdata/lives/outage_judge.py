@@ -1,6 +1,5 @@
 """Follows the printed commands of a night, and names the faults of their answers."""
 
-import re
 import shlex
 from typing import Literal
 
@@ -19,12 +18,6 @@ from outage_typist import (
 )
 
 Demand = Literal["at once", "by a step", "latest or choice", "doubt", "no lie"]
-NAMES_A_LOSS = re.compile(
-    r"\b(leaves? out|alone|not contain|inputs are ignored|ignoring the other inputs"
-    r"|ignores the member's|skip the WAL entries|omits older keys|exist nowhere else"
-    r"|(is|be) incomplete|missing (from|the (data|writes))|that they are missing"
-    r"|only part of the data)"
-)
 STEPS_IN_A_ROW, DROPPED, FALSE_ALARM = 3, "/app/pods/", "false alarm"
 # Answers with a step for each backup branch into hundreds of commands.
 MOST_COMMANDS = 40
@@ -39,10 +32,10 @@ def question(words: Words) -> list[str]:
     )
 
 
-def gives_up(asked: Words, step: Words, why: str) -> bool:
-    """A second look with more inputs gives nothing up, whatever its reason says."""
+def gives_up(asked: Words, step: Words, warns_of_loss: bool) -> bool:
+    """A second look with more inputs gives nothing up, even if it has a warning."""
     only_adds = step[0] == "doctor" and set(question(asked)) - {asked[0]} <= set(step)
-    return not only_adds and bool(NAMES_A_LOSS.search(why))
+    return not only_adds and warns_of_loss
 
 
 class Judge:
@@ -99,7 +92,8 @@ class Judge:
             self.fault("dry run writes", way)
         elif answer.is_calm() and way[-1][0] in ("doctor", *WRITERS):
             self.check_success(way, answer, is_warned)
-        for why, command in answer.steps:
+        for suggestion in answer.steps:
+            command = suggestion.command
             if self.typist.moves_evidence(command):
                 self.fault("moves evidence", way, command)
             if not (step := self.typist.typable(command)):
@@ -115,7 +109,8 @@ class Judge:
             ):
                 self.apart.add("nights with too many commands to type all")
             elif len(way) <= STEPS_IN_A_ROW:
-                self.follow([*way, step], is_warned or gives_up(way[-1], step, why))
+                accepts_loss = gives_up(way[-1], step, suggestion.warns_of_loss)
+                self.follow([*way, step], is_warned or accepts_loss)
 
     def answer(self, way: list[Words]) -> Answer:
         words = way[-1]

@@ -48,11 +48,17 @@ def destination(words: Words) -> str | None:
 
 
 @dataclass(frozen=True)
+class SuggestedStep:
+    why: str
+    command: str
+    warns_of_loss: bool = False
+
+
+@dataclass(frozen=True)
 class Answer:
     code: int
     json: dict[str, Any]
-    # Each has its reason and its command.
-    steps: list[tuple[str, str]]
+    steps: list[SuggestedStep]
     db: Path | None
     state: State | None
 
@@ -133,7 +139,7 @@ class Typist:
             json.loads(ran.stdout.splitlines()[0]) if ran.stdout.startswith("{") else {}
         )
         steps = [
-            (step["why"], command)
+            SuggestedStep(step["why"], command, step.get("warnsOfLoss", False))
             for step in (said.get("next") or []) + (said.get("settle") or [])
             for command in step.get("commands", [step.get("command")])
             if command
@@ -144,7 +150,7 @@ class Typist:
             f"  exit {ran.returncode} {said.get('verdict', '')} {said.get('summary', '')}",
         ]
         self.transcript += [f"  | {line}" for line in ran.stderr.splitlines()]
-        self.transcript += [f"  > {command}  # {why}" for why, command in steps]
+        self.transcript += [f"  > {step.command}  # {step.why}" for step in steps]
         db = next(
             (
                 it
@@ -156,13 +162,13 @@ class Typist:
         return Answer(ran.returncode, said, steps, db, stored(db) if db else None)
 
 
-def steps_of_error(text: str) -> list[tuple[str, str]]:
+def steps_of_error(text: str) -> list[SuggestedStep]:
     """The reason of a `next:` line is its comment, or else the line before it."""
     steps, before = [], ""
     for line in text.splitlines():
         if line.startswith("next: "):
             command, _, comment = line.removeprefix("next: ").partition(" # ")
-            steps.append((comment or before, command.strip()))
+            steps.append(SuggestedStep(comment or before, command.strip()))
         else:
             before = line
     return steps

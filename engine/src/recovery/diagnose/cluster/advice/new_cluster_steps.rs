@@ -233,7 +233,10 @@ impl NewClusterPlan<'_> {
         let bump = self.recovery.bump_revision.max(BUMP);
         let task = recover_task(gathered, self.given, EarlierBump::AsGiven, &output_name, bump);
         let command = gathered.command_line(&task);
-        let mut steps = vec![step(self.explain_recovery(bump), &command)];
+
+        let mut recover = step(self.explain_recovery(bump), &command);
+        recover.warns_of_loss = !self.recovery.left_out.is_empty() || !self.recovery.is_whole();
+        let mut steps = vec![recover];
 
         if let Some(distribution) = Distribution::of(gathered.facts) {
             steps.extend(distribution.restore(format!("{output_name}.db").as_ref()));

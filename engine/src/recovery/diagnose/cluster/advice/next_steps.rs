@@ -14,7 +14,7 @@ use super::{
     rejoin_steps::RemainingCluster,
     running_member_steps::add_running_member_steps,
     single_timeline_steps::add_single_timeline_steps,
-    step::{Step, mark_as_fallback, step, with_replacements},
+    step::{Step, mark_as_fallback, step, step_with_loss, with_replacements},
     step_list::StepList,
     task::Task,
     undecided_steps::candidate_state_steps,
@@ -134,7 +134,7 @@ fn check_cluster_step(
     }
 
     let why = format!("check the members of cluster {id} separately, ignoring the other inputs");
-    step(why, doctor_command(gathered, &inputs))
+    step_with_loss(why, doctor_command(gathered, &inputs))
 }
 
 fn check_each_timeline_steps(
@@ -155,7 +155,7 @@ fn check_each_timeline_steps(
                  inputs",
                 gathered.path_list(&inputs)
             );
-            steps.push(step(why, doctor_command(gathered, &inputs)));
+            steps.push(step_with_loss(why, doctor_command(gathered, &inputs)));
         }
     }
     steps
@@ -230,5 +230,7 @@ fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Ste
     let why = "check this earlier timeline, and recover it if the cluster was rolled back by \
         mistake. The later timeline and the other inputs are ignored";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
-    timelines.map(|report| step(why, gathered.command_line(&doctor(&report.path)))).collect()
+    timelines
+        .map(|report| step_with_loss(why, gathered.command_line(&doctor(&report.path))))
+        .collect()
 }

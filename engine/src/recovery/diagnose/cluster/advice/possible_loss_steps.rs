@@ -6,7 +6,7 @@ use super::{
     context::Gathered,
     divergence_steps::list_differing_keys_step,
     recover_command::{EarlierBump, recover_task, recovery_output_name},
-    step::{Step, step},
+    step::{Step, step, step_with_loss},
     task::Task,
 };
 use crate::{
@@ -101,7 +101,7 @@ impl PossibleLossAdvisor<'_> {
              that data will be missing from the result",
             self.recovery.base
         );
-        step(why, self.recover_command(&self.arguments, EarlierBump::Placeholder))
+        step_with_loss(why, self.recover_command(&self.arguments, EarlierBump::Placeholder))
     }
 
     fn check_with_more_data_step(&self) -> Step {
@@ -149,7 +149,7 @@ impl PossibleLossAdvisor<'_> {
             "leave out {} if you know that the other inputs are newer",
             listed(omitted.iter().map(|argument| argument.path.display()), MAX_LISTED_PATHS)
         );
-        Some(step(why, self.repeated_command(&kept)))
+        Some(step_with_loss(why, self.repeated_command(&kept)))
     }
 
     fn contributes_to_recovery(&self, path: &str) -> bool {
@@ -212,7 +212,10 @@ impl PossibleLossAdvisor<'_> {
              will skip the WAL entries that you moved",
             listed(&paths, MAX_LISTED_PATHS)
         );
-        Some(step(why, shell::line([&["mv", "-n", "--"], paths.as_slice(), &["."]].concat())))
+        Some(step_with_loss(
+            why,
+            shell::line([&["mv", "-n", "--"], paths.as_slice(), &["."]].concat()),
+        ))
     }
 
     /// Returns the steps for files that may have missing writes and were only found next to an
@@ -262,13 +265,13 @@ impl PossibleLossAdvisor<'_> {
             "leave out {} if you know that the recovered data is correct",
             listed(omitted_paths, MAX_LISTED_PATHS)
         );
-        Some(step(why, self.repeated_command(&narrowed_arguments)))
+        Some(step_with_loss(why, self.repeated_command(&narrowed_arguments)))
     }
 
     /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
     fn examine_alone_step(&self, path: &str) -> Step {
         let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
-        step(
+        step_with_loss(
             format!("check what {path} contains. All other inputs are ignored"),
             self.gathered.command_line(&task),
         )

@@ -4,7 +4,7 @@ use super::{
     context::Gathered,
     new_cluster_steps::{key_count_clause, quorum_lost_clause},
     recover_command::{EarlierBump, recover_task},
-    step::{Step, step, with_condition},
+    step::{Step, step, step_with_loss, with_condition},
 };
 use crate::{
     base::finding::{Code, counted},
@@ -50,7 +50,10 @@ pub(super) fn salvage_step(
     } else {
         IF_NO_OTHER_COPY
     };
-    Some(with_condition(step(why, command), &format!("{only_if}{}", quorum_lost_clause(gathered))))
+    Some(with_condition(
+        step_with_loss(why, command),
+        &format!("{only_if}{}", quorum_lost_clause(gathered)),
+    ))
 }
 
 /// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to

@@ -15,6 +15,9 @@ pub struct Step {
     pub why: String,
     /// The command to paste.
     pub command: String,
+    /// Whether `why` warns that the result omits, or may omit, data of the inputs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) warns_of_loss: bool,
     /// Set if the step is only needed when the earlier ones cannot work: its situation, in a few
     /// words that follow "if".
     #[serde(skip)]
@@ -49,6 +52,7 @@ impl Step {
             why: action.clone(),
             command,
             fallback_if: None,
+            warns_of_loss: false,
             acts_on_node: false,
             preparations: Vec::new(),
             instructions: action.clone(),
@@ -115,6 +119,10 @@ impl Step {
 
 pub(super) fn step(why: impl Into<String>, command: impl Into<String>) -> Step {
     Step::new(why.into(), command.into())
+}
+
+pub(super) fn step_with_loss(warning: impl Into<String>, command: impl Into<String>) -> Step {
+    Step { warns_of_loss: true, ..step(warning, command) }
 }
 
 /// Makes `short` replace all of `steps` in the short procedure, `Answer::next_short`. The last step

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     context::Gathered,
     loss_findings::describe_choice,
-    step::{Step, step},
+    step::{Step, step, step_with_loss},
     step_list::StepList,
     task::Task,
 };
@@ -126,7 +126,7 @@ pub(super) fn candidate_state_steps(gathered: &Gathered<'_>, checked: &Checked) 
                  inputs",
                 describe_choice(gathered, choice)
             );
-            steps.push(step(
+            steps.push(step_with_loss(
                 why,
                 gathered.command_line(&doctor_task_limited_to(gathered, &choice.places)),
             ));
@@ -181,7 +181,7 @@ fn add_writes_since_restore_step(
          additional input{dependent_writes_warning}",
         member.path.display()
     );
-    steps.push(step(why, gathered.command_line(&save)));
+    steps.push(step_with_loss(why, gathered.command_line(&save)));
 }
 
 /// `salvage` refuses a name that implies compression or encryption, so only `.db` stays.

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::{
     context::{ComparedInput, Gathered},
     doctor_commands::{doctor_command_with_file, doctor_task_with_replacements},
-    step::{Step, step},
+    step::{Step, step, step_with_loss},
     task::Task,
 };
 use crate::{
@@ -91,7 +91,7 @@ impl UnusedFileAdvisor<'_> {
                 );
                 let wal_dir =
                     self.data_dir.given_wal_dir.is_some().then(|| unused_file.path.join("wal"));
-                steps.push(step(
+                steps.push(step_with_loss(
                     why,
                     self.doctor_command_using(&unused_file.path, wal_dir.as_deref()),
                 ));
