@@ -168,7 +168,7 @@ impl Request {
         Ok(self)
     }
 
-    /// Like [`NodeRequest::sibling`].
+    /// Like [`NodeRequest::with_command`].
     pub fn with_command(&self, command: &str) -> Self {
         let flags = self.flags.iter().filter(|it| role(it) == Role::Reaches).cloned().collect();
         Self { command: command.to_owned(), operands: Vec::new(), flags }

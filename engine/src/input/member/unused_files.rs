@@ -140,7 +140,7 @@ impl Opened {
             in_wal: wal_entries.iter().map(EntryId::of).collect(),
             last_index: last_wal_index.max(db_index),
             has_wal: self.files().is_some_and(|files| !files.segments.is_empty()),
-            is_only_member: self.report().is_some_and(|report| report.target.alone),
+            is_only_voter: self.report().is_some_and(|report| report.target.alone),
         }
     }
 }
@@ -179,7 +179,7 @@ struct MemberEntries {
     /// Of its WAL or its db.
     last_index: u64,
     has_wal: bool,
-    is_only_member: bool,
+    is_only_voter: bool,
 }
 
 impl MemberEntries {
@@ -193,7 +193,7 @@ impl MemberEntries {
         // term did.
         let was_overwritten =
             self.in_wal.get(position).is_some_and(|known| known.term != entry.term);
-        self.is_only_member && was_overwritten
+        self.is_only_voter && was_overwritten
     }
 }
 

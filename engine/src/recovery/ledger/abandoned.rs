@@ -305,7 +305,7 @@ impl NearbyFiles<'_> {
     }
 
     /// Whether `path` may be a member dir that an admin has renamed to make room for a new one,
-    /// such as `member.old_db`: it is not called `member`, and its folder also has a member dir
+    /// such as `member.old`: it is not called `member`, and its folder also has a member dir
     /// with that name.
     fn is_next_to_current_member_dir(&self, path: &Path) -> bool {
         let has_member = |dir: &Path| self.options.unpacking.is_member(&dir.join("member"));

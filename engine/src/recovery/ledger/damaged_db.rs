@@ -293,7 +293,7 @@ impl<'a> DamagedDbScan<'a> {
     /// Whether this damaged db is just an earlier version of `recovered_db`, so that its unreadable
     /// pages hide no lost write.
     ///
-    /// Its bbolt `readable_db` must still show its last revision, no scanned page may have a higher
+    /// Its bbolt tree must still show its last revision, no scanned page may have a higher
     /// one, and the recovered data must have an equal record at that revision. One raft log must
     /// also be able to lead from there to the recovered data, without `--force-new-cluster`.
     fn is_earlier_than(&self, recovered_db: &IntactDb<'_>) -> bool {

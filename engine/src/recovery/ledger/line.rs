@@ -92,7 +92,7 @@ pub struct LedgerLine {
     pub input: String,
     /// The input again, or the file or folder inside it.
     pub path: String,
-    /// `db`, `wal`, `db and wal`, `history`, `delta` or `file`.
+    /// `db`, `log`, `db and log`, `history`, `delta` or `file`.
     pub part: &'static str,
     /// Whether the recovered data has its writes.
     pub status: LedgerStatus,
@@ -147,7 +147,7 @@ impl LedgerLine {
         self.cause = cause;
     }
 
-    /// Adds to this result the number of `affected_keys` that the lacking writes affect, and the
+    /// Adds to this result the number of keys that the lacking writes affect, and the
     /// names of the first few.
     pub(super) fn with_affected_keys(self, affected_keys: &BTreeSet<impl AsRef<[u8]>>) -> Self {
         let listed_keys =
@@ -166,7 +166,7 @@ impl LedgerLine {
     }
 
     /// Whether the file that this line reports on has writes that the recovered data lacks, or data
-    /// that suggests damage in that state. A mere lack of evidence does not count.
+    /// that suggests damage in the recovered data. A mere lack of evidence does not count.
     pub(super) fn contradicts_recovered_data(&self) -> bool {
         self.cause.suggests_damaged_state() || self.status == LedgerStatus::LeftOut
     }

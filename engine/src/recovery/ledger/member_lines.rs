@@ -171,7 +171,7 @@ impl Ledger {
     }
 
     /// Estimates the highest revision that the member of `input` may have served, so that a new
-    /// cluster can begin above it. `wal_line` is the result of comparing its WAL `wal` with the
+    /// cluster can begin above it. `wal_line` is the result of comparing its `wal` with the
     /// recovered data, and `has_common_entries` says whether the recovered data has some of those
     /// entries.
     fn note_highest_revision_served(

@@ -79,7 +79,7 @@ pub struct ContainmentProof<'p, 'a> {
 }
 
 impl<'p, 'a> ContainmentProof<'p, 'a> {
-    /// Starts to collect evidence of which dbs and WALs of the `inputs` `recovered_db` contains. At
+    /// Starts to collect evidence of which dbs and WALs of the `inputs` are in `recovered_db`. At
     /// first, none is known.
     pub fn new(
         recovered_db: &'p IntactDb<'a>,

@@ -190,7 +190,7 @@ impl NearbyFiles<'_> {
     }
 }
 
-/// The reason to report for a file `file` that should have data, but in whose raw bytes no record
+/// The reason to report for a `file` that should have data, but in whose raw bytes no record
 /// and no WAL entry was found. If it is known to be a WAL segment, it must be a compressed one,
 /// because a plain one would have been read.
 fn reason_for_file_without_records(file: &Entry) -> Reason {

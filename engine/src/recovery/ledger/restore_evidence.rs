@@ -11,7 +11,7 @@ use super::{
 use crate::keyspace::mvcc::{self, Record};
 
 impl ContainmentProof<'_, '_> {
-    /// Whether the recovered data's raft log began with a restore, and the member `old_member` has
+    /// Whether the recovered data's raft log began with a restore, and `old_member` has
     /// nothing of that log, so that it is from before the restore. This finds a restore that has
     /// kept the member ids and the revision.
     pub fn is_before_restored_log(&self, old_member: &DbAndWal<'_>) -> Result<bool, Error> {

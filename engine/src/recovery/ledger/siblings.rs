@@ -167,7 +167,7 @@ impl NearbyFiles<'_> {
     /// Compares `file`, which has a lower revision than the recovered data, in full, and sums the
     /// results up in one line of the ledger. Returns `None` if it has nothing to compare.
     ///
-    /// A contradiction is a possible loss, with the reason `reason_if_diverged` if it shows another
+    /// A contradiction is a possible loss, with `reason_if_diverged` if it shows another
     /// history. A mere lack of evidence is none, because compaction leaves little of any old
     /// backup.
     fn check_backup_with_lower_revision(
@@ -234,12 +234,12 @@ impl NearbyFiles<'_> {
 
         // Leases and users change without a new revision. So at the recovered data's own revision,
         // only a raft index shows that nothing is newer.
-        let ends_before_recovered_db = backup
+        let ends_within_recovered_db = backup
             .index
             .map_or(revision < recovered_db.revision, |index| index <= recovered_db.applied_index);
         chosen_backup_revision <= Some(revision)
             && revision <= recovered_db.revision
-            && ends_before_recovered_db
+            && ends_within_recovered_db
     }
 
     /// Whether `sibling`, an unreadable file in a folder of backups, cannot hold writes that the

@@ -93,6 +93,7 @@ impl Ledger {
         let has_all_writes =
             self.report_nearby_input(proof, &input, Some(&archived_wal), options)?;
 
+        // Without final data, none of the snapshots in the run can be read.
         let Some(final_data) = final_data else {
             // Raft indexes cannot order two timelines, because each counts from 1.
             let is_later_timeline =

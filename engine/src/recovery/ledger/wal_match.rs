@@ -180,8 +180,8 @@ fn match_writes_backwards(
     let have_enough_puts_succeeded =
         |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
 
-    // Has each revision that the db may have had before the writes so far.
     let is_one_put_enough = end_source == EndRevision::FromConsistentIndex;
+    // Has each revision that the db may have had before the writes so far.
     let mut scores_by_revision =
         map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
     let mut records_newest_first = Vec::new();

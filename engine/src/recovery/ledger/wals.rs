@@ -228,8 +228,7 @@ impl ContainmentProof<'_, '_> {
 
     /// Whether the entries of `tail`, the end of a member's WAL, were never known to be committed,
     /// and the recovered data comes from a leader of a later term that lacked them. A db of etcd
-    /// 3.4 stores no term, so there it is enough that the recovered data `has_diverged_revisions`
-    /// than these entries would have made.
+    /// 3.4 stores no term, so there it is enough that the recovered data has other revisions than these entries would have made.
     fn is_superseded_by_later_leader(
         &self,
         tail: &WalTail<'_>,
@@ -244,7 +243,7 @@ impl ContainmentProof<'_, '_> {
         let has_later_leader = has_later_term || (has_diverged_revisions && is_term_unknown);
 
         let may_be_uncommitted = tail.first_differing_index() > tail.wal.commit_index;
-        // The higher term of a forced start proves no election.
+        // A single voter may come from a forced start, whose higher term proves no election.
         let may_have_forced_start =
             tail.follows_forced_start || self.recovered_db.voters.len() <= 1;
         tail.shares_log_entries && has_later_leader && may_be_uncommitted && !may_have_forced_start
@@ -312,7 +311,7 @@ impl ContainmentProof<'_, '_> {
         let last_matched_index = matched_write.map_or(0, |write| write.raft_index);
         let last_applied_index = last_matched_index.max(last_shared_index).max(last_kept_index);
 
-        // The recovered leases and users show directly whether they have a change.
+        // The recovered leases and users show directly whether a change to them was applied.
         let entries_since_forced_start = wal.after(last_kept_index);
         let mut missing_entries = wal_before_forced_start.after(last_applied_index).to_vec();
         missing_entries.retain(|entry| {

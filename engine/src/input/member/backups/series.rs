@@ -133,9 +133,9 @@ pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
 
     for mut files in by_path_pattern.into_values() {
         let times = set_of(files.iter().filter_map(|file| file.time));
-        let are_file_times_distinct =
+        let are_file_times_far_apart =
             is_clearly_later(times.last().copied(), times.first().copied());
-        if are_file_times_distinct {
+        if are_file_times_far_apart {
             continue;
         }
 

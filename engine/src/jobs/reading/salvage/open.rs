@@ -10,7 +10,7 @@ use std::{
 
 use super::{
     Apart, Connected, Filled, FromWal, MemberLog, Salvage, Surveyed, damage::InputDamage,
-    history::MergedHistory, losses::LossTracker, tail::last_reliable_position,
+    history::MergedHistory, losses::LossTracker, tail::position_before_first_unreliable_entry,
 };
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
@@ -173,7 +173,7 @@ fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
         && input.known_revisions().is_some_and(|(revision, _)| revision >= db_revision)
 }
 
-/// Leaves out the compaction mark, which would hide the records from a reader.
+/// Sets no new compaction mark, because that would hide the records from a reader.
 fn save_readable_records(salvage: &Salvage<'_>, plan: Plan<'_>) -> Result<(Source, Report), Error> {
     write_temporary_file(salvage, |file| {
         let txid = plan.txid();
@@ -289,7 +289,8 @@ fn drop_unreliable_revisions(
     }
 
     let db = Db::from_bytes(recovered.db_file.bytes(), limits)?;
-    let Some(last_reliable) = last_reliable_position(db, replay_start, &applied_entries, progress)?
+    let Some(last_reliable) =
+        position_before_first_unreliable_entry(db, replay_start, &applied_entries, progress)?
     else {
         return Ok(recovered);
     };

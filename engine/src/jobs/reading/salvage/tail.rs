@@ -22,7 +22,7 @@ pub(super) struct ReplayPosition {
 
 /// Returns the state before the first of `entries` that can write but has no revision in `db`, or
 /// `None` if all have one. They were applied to `db` after `replay_start`.
-pub(super) fn last_reliable_position(
+pub(super) fn position_before_first_unreliable_entry(
     db: Db<'_>,
     replay_start: ReplayPosition,
     entries: &[LoggedEntry<'_>],

@@ -1,6 +1,10 @@
 //! Writes the data dir of a member that a running cluster has just added.
 
-use std::{fs, io::Write as _, path::Path};
+use std::{
+    fs,
+    io::{self, Write as _},
+    path::Path,
+};
 
 use crate::{
     base::ids::{ClusterId, MemberId},
@@ -21,15 +25,30 @@ pub fn write_joining(data_dir: &Path, cluster: ClusterId, member: MemberId) -> R
     let mut log = Encoder::new(0);
     log.metadata(&Metadata { node_id: Some(member.0), cluster_id: Some(cluster.0) });
     log.snapshot(&walpb::Snapshot { index: Some(0), term: Some(0), conf_state: None });
+    let (records, _) = log.finish();
+
     let stage = Stage::directory(data_dir)?;
-    let wal_dir = stage.path().join("member/wal");
-    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(&wal_dir);
-    created.map_err(IoError::at("create", &wal_dir))?;
+    let member_dir = stage.path().join("member");
+    let wal_dir = member_dir.join("wal");
+    fs::DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(&wal_dir)
+        .map_err(IoError::at("create", &wal_dir))?;
+
     let segment = Stage::file(&wal_dir.join(SEGMENT.to_string()))?;
-    let mut file = segment.handle();
-    let written = file.write_all(&log.finish().0).and_then(|()| os::allocate(file, SEGMENT_BYTES));
-    written.and_then(|()| file.sync_all()).map_err(IoError::at("write", &wal_dir))?;
+    write_and_sync_segment(segment.handle(), &records).map_err(IoError::at("write", &wal_dir))?;
     segment.commit()?;
-    wal_dir.ancestors().skip(1).take(2).try_for_each(sync_directory)?;
+
+    // The new directories must be durable before the data dir gets its name.
+    sync_directory(&member_dir)?;
+    sync_directory(stage.path())?;
+
     Ok(stage.commit_new()?)
+}
+
+fn write_and_sync_segment(mut file: &fs::File, records: &[u8]) -> io::Result<()> {
+    file.write_all(records)?;
+    os::allocate(file, SEGMENT_BYTES)?;
+    file.sync_all()
 }

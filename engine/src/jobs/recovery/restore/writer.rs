@@ -49,6 +49,7 @@ impl StagedDataDirs<'_> {
         }
     }
 
+    /// Call this only after `Input::settle`.
     pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
         match self {
             Self::DryRun(outcome) => Ok(outcome),
