@@ -11,7 +11,7 @@ use std::{
     path::PathBuf,
 };
 
-use super::{Error, Prepared, execute::Site};
+use super::{Error, Prepared, staging_area::StagingArea};
 use crate::{
     base::large_file::{Bulk, Route},
     base::os::{self, FileExt as _},
@@ -21,9 +21,10 @@ use crate::{
 };
 
 /// Number of bytes to copy at a time.
-const STEP: u64 = 4 << 20;
-/// From this length in bytes on, a run of free pages is worth a system call and an extent of its own.
-const LONG_RUN: u64 = 64 << 10;
+const CHUNK_BYTES: u64 = 4 << 20;
+/// From this length in bytes on, a run of free pages is worth a system call and an extent of its
+/// own.
+const MIN_HOLE_BYTES: u64 = 64 << 10;
 
 /// A new db that is not complete yet.
 pub(super) struct DraftDb {
@@ -40,27 +41,33 @@ impl DraftDb {
 
 impl Prepared<'_, '_> {
     /// Copies the pages of the input to all `paths`, and reads them only once.
-    pub(super) fn copy(&self, site: &Site<'_>, paths: &[PathBuf]) -> Result<Vec<DraftDb>, Error> {
-        let progress = site.progress;
+    pub(super) fn copy_input(
+        &self,
+        staging: &StagingArea<'_>,
+        paths: &[PathBuf],
+    ) -> Result<Vec<DraftDb>, Error> {
+        let progress = staging.progress;
         let size_bytes = self.db.size_bytes();
         progress.begin("write", size_bytes);
 
         let mut dbs = Vec::new();
-        if let Some((file, path)) = self.adopted.zip(paths.first()) {
+        if let Some(file) = self.adopted_file
+            && let Some(path) = paths.first()
+        {
             // If a write has failed, the file must not be copied either.
             file.sync_data().map_err(IoError::at("sync", path))?;
-            dbs.extend(site.link(file, path)?.map(DraftDb::without_holes));
+            dbs.extend(staging.link(file, path)?.map(DraftDb::without_holes));
         }
-        let linked = dbs.len();
+        let linked_count = dbs.len();
 
         let holes = self.verified_holes().or_else(|| self.predicted_holes()).unwrap_or_default();
-        for path in paths.iter().skip(linked) {
-            dbs.push(DraftDb { file: site.create(path, 0o600)?, holes: holes.clone() });
+        for path in paths.iter().skip(linked_count) {
+            dbs.push(DraftDb { file: staging.create_file(path, 0o600)?, holes: holes.clone() });
         }
 
         let route = Route::to_reader(size_bytes.saturating_mul(paths.len() as u64));
         let mut writers = Vec::new();
-        for (path, db) in paths.iter().zip(&dbs).skip(linked) {
+        for (path, db) in paths.iter().zip(&dbs).skip(linked_count) {
             progress.step(Step::Write, path);
             let writer = Bulk::routed(route, &db.file, size_bytes);
             writers.push((path, writer.map_err(IoError::at("write", path))?));
@@ -83,14 +90,14 @@ impl Prepared<'_, '_> {
         }
 
         // The disk can empty its cache while the verification is still running.
-        for (path, db) in paths.iter().zip(&dbs).skip(linked) {
+        for (path, db) in paths.iter().zip(&dbs).skip(linked_count) {
             db.file.sync_data().map_err(IoError::at("write", path))?;
         }
         Ok(dbs)
     }
 
     /// Completes a copy, and syncs it.
-    pub(super) fn patch(&self, copy: &DraftDb, patched: &Patched) -> io::Result<()> {
+    pub(super) fn patch_and_sync(&self, copy: &DraftDb, patched: &Patched) -> io::Result<()> {
         let mut file = &copy.file;
         let holes = self.verified_holes().unwrap_or_default();
 
@@ -110,12 +117,12 @@ impl Prepared<'_, '_> {
     }
 
     fn verified_holes(&self) -> Option<Vec<Range<u64>>> {
-        let free = self.used.get()?.gaps().map(|pages| self.byte_range(pages));
-        Some(free.filter(|bytes| bytes.end - bytes.start >= LONG_RUN).collect())
+        let free = self.used_pages.get()?.gaps().map(|pages| self.byte_range(pages));
+        Some(free.filter(|bytes| bytes.end - bytes.start >= MIN_HOLE_BYTES).collect())
     }
 
     fn predicted_holes(&self) -> Option<Vec<Range<u64>>> {
-        let runs = predict_free_runs(&self.db, LONG_RUN.div_ceil(self.db.page_size()))?;
+        let runs = predict_free_runs(&self.db, MIN_HOLE_BYTES.div_ceil(self.db.page_size()))?;
         Some(runs.into_iter().map(|pages| self.byte_range(pages)).collect())
     }
 
@@ -132,14 +139,14 @@ fn has_range(sorted: &[Range<u64>], wanted: &Range<u64>) -> bool {
     sorted.get(sorted.partition_point(|range| range.start < wanted.start)) == Some(wanted)
 }
 
-/// The ranges of a file outside its `holes`. They are split at the multiples of [`STEP`], because
-/// the page cache only gives huge pages to aligned writes.
+/// The ranges of a file outside its `holes`. They are split at the multiples of [`CHUNK_BYTES`],
+/// because the page cache only gives huge pages to aligned writes.
 fn pieces_between(holes: &[Range<u64>], size_bytes: u64) -> Vec<Range<u64>> {
     let mut pieces = Vec::new();
     let mut start = 0;
     for hole in holes.iter().chain([&(size_bytes..size_bytes)]) {
         while start < hole.start {
-            let end = hole.start.min((start + 1).next_multiple_of(STEP));
+            let end = hole.start.min((start + 1).next_multiple_of(CHUNK_BYTES));
             pieces.push(start..end);
             start = end;
         }
@@ -154,10 +161,19 @@ mod tests {
 
     #[test]
     fn the_pieces_cover_everything_except_the_holes() {
-        let holes = [10..20, STEP + 5..3 * STEP];
+        let holes = [10..20, CHUNK_BYTES + 5..3 * CHUNK_BYTES];
 
-        assert_eq!(pieces_between(&[], STEP + 1), [0..STEP, STEP..STEP + 1]);
-        assert_eq!(pieces_between(&holes, 3 * STEP), [0..10, 20..STEP, STEP..STEP + 5]);
-        assert_eq!(pieces_between(&holes, 3 * STEP + 1).pop(), Some(3 * STEP..3 * STEP + 1));
+        assert_eq!(
+            pieces_between(&[], CHUNK_BYTES + 1),
+            [0..CHUNK_BYTES, CHUNK_BYTES..CHUNK_BYTES + 1]
+        );
+        assert_eq!(
+            pieces_between(&holes, 3 * CHUNK_BYTES),
+            [0..10, 20..CHUNK_BYTES, CHUNK_BYTES..CHUNK_BYTES + 5]
+        );
+        assert_eq!(
+            pieces_between(&holes, 3 * CHUNK_BYTES + 1).pop(),
+            Some(3 * CHUNK_BYTES..3 * CHUNK_BYTES + 1)
+        );
     }
 }

@@ -1,5 +1,6 @@
-//! Creates the database of the restored members, which is the same for all of them: with the new members, the end of
-//! the new log, a raised revision if requested, and without what the options exclude.
+//! Creates the database of the restored members, which is the same for all of them: with the new
+//! members, the end of the new log, a raised revision if requested, and without what the options
+//! exclude.
 
 use std::collections::BTreeMap;
 
@@ -17,9 +18,12 @@ use crate::{
     keyspace::schema::{Revision, Store, auth, bucket, json, meta},
 };
 
-/// Number of revisions that must remain for the new cluster after raising the revision. They last thirty years at a
-/// thousand writes per second.
-const LEFT: i64 = 1_000_000_000_000;
+/// Number of revisions that must remain for the new cluster after raising the revision. They last
+/// thirty years at a thousand writes per second.
+const MIN_REMAINING_REVISIONS: i64 = 1_000_000_000_000;
+
+/// The complete new content of each bucket that changes, by its name.
+type ChangedBuckets = BTreeMap<&'static str, Records>;
 
 /// How to create the new database.
 #[derive(Debug)]
@@ -32,8 +36,8 @@ pub(super) enum NewDb<'a> {
 
 /// The new database and its revisions.
 #[derive(Debug)]
-pub(super) struct Edited<'a> {
-    pub(super) new: NewDb<'a>,
+pub(super) struct EditedDb<'a> {
+    pub(super) new_db: NewDb<'a>,
     /// The latest revision, raised if requested.
     pub(super) revision: i64,
     /// The latest revision of the source.
@@ -45,119 +49,153 @@ pub(super) struct Edited<'a> {
 
 /// Creates the database for the members of `plan` from `db`.
 ///
-/// This follows etcd's `v3_snapshot.go`: it replaces the members, creates the bucket `cluster` if it is missing, and
-/// sets the consistent index and term to those of the new log. Everything else stays unless the options say
-/// otherwise.
-pub(super) fn edit<'a>(
+/// This follows etcd's `v3_snapshot.go`: it replaces the members, creates the bucket `cluster` if
+/// it is missing, and sets the consistent index and term to those of the new log. Everything else
+/// stays unless the options say otherwise.
+pub(super) fn prepare_db<'a>(
     db: &Db<'a>,
     plan: &Plan,
     known_cut: Option<Cut<'a>>,
     progress: &dyn Progress,
-) -> Result<Edited<'a>, Error> {
+) -> Result<EditedDb<'a>, Error> {
     let store = Store::new(*db);
-    let space = KeySpace::open(&store)?;
+    let key_space = KeySpace::open(&store)?;
     let rewrite = match known_cut {
         Some(cut) => Some(Rewrite::with_cut(*db, cut)?),
-        None => rewrite(&store, &space, plan, progress)?,
+        None => prepare_rewrite(&store, &key_space, plan, progress)?,
     };
-    let whole = Rewrite::new(*db);
-    let current = rewrite.as_ref().unwrap_or(&whole);
-    let cut = current.cut();
-    let mut compact_revision =
-        cut.and_then(Cut::compaction).map_or_else(|| space.compact_revision(), |mark| mark.main);
-    // For an empty store, servers report revision 1 and `snapshot status` reports 0; this is the revision from which
-    // to raise. etcdutl counts from the last record, but a compaction may have removed later ones.
-    let source_revision = space.last_record().max(space.compact_revision());
+    let unchanged = Rewrite::new(*db);
+    let kept_data = rewrite.as_ref().unwrap_or(&unchanged);
+    let cut = kept_data.cut();
+
+    let mut compact_revision = match cut.and_then(Cut::compaction) {
+        Some(compaction) => compaction.main,
+        None => key_space.compact_revision(),
+    };
+    // For an empty store, servers report revision 1 and `snapshot status` reports 0; this is the
+    // revision from which to raise. etcdutl counts from the last record, but a compaction may have
+    // removed later ones.
+    let source_revision = key_space.last_record().max(key_space.compact_revision());
     let mut revision = cut.map_or(source_revision, |cut| cut.revision().min(source_revision));
 
-    let mut changed: BTreeMap<&str, Records> = BTreeMap::new();
-    let mut records = current.records(bucket::META)?;
+    let mut meta_records = kept_data.records(bucket::META)?;
+    let mut bumped_revision = None;
+    if plan.bump_revision > 0 {
+        revision = raised(revision, plan.bump_revision)?;
+        compact_revision = revision;
+        bumped_revision = Some(Revision { main: revision, sub: 0 });
+    }
+    update_meta_records(&mut meta_records, plan, bumped_revision);
+
+    let mut changed_buckets = ChangedBuckets::new();
+    changed_buckets.insert(bucket::META, meta_records);
+    changed_buckets.insert(bucket::MEMBERS, member_records(plan));
+    changed_buckets.insert(bucket::MEMBERS_REMOVED, Records::new());
+    if store.bucket(bucket::CLUSTER)?.is_none() {
+        changed_buckets.insert(bucket::CLUSTER, Records::new());
+    }
+    change_settings(&store, kept_data, plan, &mut changed_buckets)?;
+
+    let mut alarms_cleared = 0;
+    if plan.contents.clear_alarms {
+        alarms_cleared = kept_data.records(bucket::ALARM)?.len() as u64;
+        if alarms_cleared > 0 {
+            changed_buckets.insert(bucket::ALARM, Records::new());
+        }
+    }
+
+    let new_db = match rewrite {
+        Some(rewrite) => rewritten_db(rewrite, changed_buckets, bumped_revision),
+        None => patched_db(db, changed_buckets, bumped_revision)?,
+    };
+    Ok(EditedDb { new_db, revision, source_revision, compact_revision, alarms_cleared })
+}
+
+fn update_meta_records(records: &mut Records, plan: &Plan, bumped_revision: Option<Revision>) {
     let mut set = |key: &str, value: &[u8]| records.insert(key.into(), value.to_vec());
     set(meta::CONSISTENT_INDEX, &raft::last_index(&plan.cluster).to_be_bytes());
     set(meta::TERM, &raft::TERM.to_be_bytes());
-    let mut raised = None;
-    if plan.bump_revision > 0 {
-        revision = self::raised(revision, plan.bump_revision)?;
-        let key = Revision { main: revision, sub: 0 }.encode();
-        set(meta::SCHEDULED_COMPACT, &key);
-        if plan.drops_history() {
-            set(meta::FINISHED_COMPACT, &key);
-        }
-        raised = Some(key);
-        compact_revision = revision;
-    }
-    changed.insert(bucket::META, records);
-    let members = plan.cluster.members.iter();
-    changed.insert(
-        bucket::MEMBERS,
-        members
-            .map(|member| (member.id.to_string().into(), member_json(member).into()))
-            .collect_map(),
-    );
-    changed.insert(bucket::MEMBERS_REMOVED, Records::new());
-    if store.bucket(bucket::CLUSTER)?.is_none() {
-        changed.insert(bucket::CLUSTER, Records::new());
-    }
-    change_settings(&store, current, plan, &mut changed)?;
-    let mut alarms_cleared = 0;
-    if plan.contents.clear_alarms {
-        alarms_cleared = current.records(bucket::ALARM)?.len() as u64;
-        if alarms_cleared > 0 {
-            changed.insert(bucket::ALARM, Records::new());
-        }
-    }
 
-    // The record is empty, like etcdutl's.
-    let new = match rewrite {
-        Some(mut rewrite) => {
-            changed.into_iter().for_each(|(name, records)| rewrite.replace(name, records));
-            if let Some(key) = raised {
-                rewrite.append(key.to_vec(), Vec::new());
-            }
-            NewDb::Rewritten(Box::new(rewrite.for_server()))
+    if let Some(revision) = bumped_revision {
+        set(meta::SCHEDULED_COMPACT, &revision.encode());
+        if plan.drops_history() {
+            set(meta::FINISHED_COMPACT, &revision.encode());
         }
-        None => {
-            let mut patch = Patch::new(db)?;
-            if let Some(key) = raised {
-                patch.append(bucket::KEY.as_bytes(), &key, &[])?;
-            }
-            for (name, records) in changed {
-                patch.replace_bucket(name.as_bytes(), BucketOptions::default(), records)?;
-            }
-            NewDb::Patched(patch.finish()?)
-        }
-    };
-    Ok(Edited { new, revision, source_revision, compact_revision, alarms_cleared })
+    }
+}
+
+fn member_records(plan: &Plan) -> Records {
+    plan.cluster
+        .members
+        .iter()
+        .map(|member| (member.id.to_string().into(), member_json(member).into()))
+        .collect_map()
+}
+
+fn rewritten_db(
+    mut rewrite: Rewrite<'_>,
+    changed_buckets: ChangedBuckets,
+    bumped_revision: Option<Revision>,
+) -> NewDb<'_> {
+    for (name, records) in changed_buckets {
+        rewrite.replace(name, records);
+    }
+    if let Some(revision) = bumped_revision {
+        // The record is empty, like etcdutl's.
+        rewrite.append(revision.encode().to_vec(), Vec::new());
+    }
+    NewDb::Rewritten(Box::new(rewrite.for_server()))
+}
+
+fn patched_db<'a>(
+    db: &Db<'a>,
+    changed_buckets: ChangedBuckets,
+    bumped_revision: Option<Revision>,
+) -> Result<NewDb<'a>, Error> {
+    let mut patch = Patch::new(db)?;
+    if let Some(revision) = bumped_revision {
+        // The record is empty, like etcdutl's.
+        patch.append(bucket::KEY.as_bytes(), &revision.encode(), &[])?;
+    }
+    for (name, records) in changed_buckets {
+        patch.replace_bucket(name.as_bytes(), BucketOptions::default(), records)?;
+    }
+    Ok(NewDb::Patched(patch.finish()?))
 }
 
 /// Makes the changes to versions and authentication that `plan` asks for.
 fn change_settings(
     store: &Store<'_>,
-    current: &Rewrite<'_>,
+    kept_data: &Rewrite<'_>,
     plan: &Plan,
-    changed: &mut BTreeMap<&str, Records>,
+    changed_buckets: &mut ChangedBuckets,
 ) -> Result<(), Error> {
     let mut set = |name: &'static str, key: &str, value: Option<String>| -> Result<(), Error> {
-        let records = changed.entry(name).or_insert(current.records(name)?);
+        let records = changed_buckets.entry(name).or_insert(kept_data.records(name)?);
         match value {
             Some(value) => records.insert(key.into(), value.into_bytes()),
             None => records.remove(key.as_bytes()),
         };
         Ok(())
     };
+
     let (mut settings, _) = meta::MetaRecords::read(store)?;
-    if plan.contents.ends_downgrade() && settings.downgrade.take().is_some_and(|it| it.enabled) {
+    if plan.contents.ends_downgrade()
+        && settings.downgrade.take().is_some_and(|downgrade| downgrade.enabled)
+    {
         // A server that cancels a downgrade leaves the same record.
         set(bucket::CLUSTER, meta::DOWNGRADE, Some(json::downgrade(&meta::Downgrade::default())))?;
     }
+
     if let Some(release) = plan.contents.for_etcd {
         release.check(store, &settings)?;
         release.lower(&mut settings);
         set(bucket::META, meta::STORAGE_VERSION, settings.storage_version)?;
         set(bucket::CLUSTER, meta::CLUSTER_VERSION, settings.cluster_version)?;
     }
+
     if plan.contents.disable_auth && auth::enabled(store)? {
-        changed.insert(bucket::AUTH, without_auth(current.records(bucket::AUTH)?));
+        changed_buckets.insert(bucket::AUTH, without_auth(kept_data.records(bucket::AUTH)?));
     }
     Ok(())
 }
@@ -166,14 +204,14 @@ fn change_settings(
 pub(crate) fn raised(latest: i64, bump: u64) -> Result<i64, Error> {
     let raised = i64::try_from(bump).ok().and_then(|bump| latest.checked_add(bump));
     raised
-        .filter(|raised| i64::MAX.saturating_sub(*raised) >= LEFT)
+        .filter(|raised| i64::MAX.saturating_sub(*raised) >= MIN_REMAINING_REVISIONS)
         .ok_or(Error::Bump { bump, latest })
 }
 
 /// Prepares a rewrite of the database if the options require one.
-fn rewrite<'a>(
+fn prepare_rewrite<'a>(
     store: &Store<'a>,
-    space: &KeySpace<'a>,
+    key_space: &KeySpace<'a>,
     plan: &Plan,
     progress: &dyn Progress,
 ) -> Result<Option<Rewrite<'a>>, Error> {
@@ -181,15 +219,20 @@ fn rewrite<'a>(
     if !plan.selects() && !plan.drops_history() {
         return Ok(contents.compact.then(|| Rewrite::new(*store.db())));
     }
+
     progress.begin("index", store.db().bytes_in_file());
     let revision = contents.revision.filter(|revision| *revision != 0);
-    let part = Part {
+    let selection = Part {
         revision,
         keys: contents.keys.clone(),
         orphans: contents.orphans.unwrap_or(LeaseOrphans::Keep),
     };
-    let cut =
-        if plan.drops_history() { Cut::live } else { Cut::part }(store, space, &part, progress)?;
+    let cut = if plan.drops_history() {
+        Cut::live(store, key_space, &selection, progress)?
+    } else {
+        Cut::part(store, key_space, &selection, progress)?
+    };
+
     if let Some(prefix) = cut.summary().barren_prefixes.first() {
         return Err(Error::KeepsNothing { prefix: prefix.clone(), revision: cut.revision() });
     }

@@ -7,11 +7,12 @@ use super::{Error, Outcome, Prepared};
 use crate::{base::progress::Progress, formats::bolt};
 
 impl Prepared<'_, '_> {
-    /// Writes the data dirs. Before they get their names, `settled` says whether the input stayed unchanged.
+    /// Writes the data dirs. Before they get their names, `settled` says whether the input stayed
+    /// unchanged.
     ///
     /// # Errors
-    /// Those of `write` and `publish`; [`Error::Unsettled`] with the error of `settled`; [`Error::Bolt`] if the caller
-    /// stopped the operation. Nothing was then created at any target.
+    /// Those of `write` and `publish`; [`Error::Unsettled`] with the error of `settled`;
+    /// [`Error::Bolt`] if the caller stopped the operation. Nothing was then created at any target.
     #[deprecated(note = "call `write`, check the source, and call `Written::publish`")]
     pub fn execute(
         &self,

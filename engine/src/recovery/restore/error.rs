@@ -12,7 +12,8 @@ use crate::{
     keyspace::rewrite,
 };
 
-/// Why a restore could not be planned or executed. In both cases, nothing was created at the target.
+/// Why a restore could not be planned or executed. In both cases, nothing was created at the
+/// target.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -30,7 +31,8 @@ pub enum Error {
         "you must both raise the revision and mark it as compacted, or do neither. Otherwise, watches would silently miss events"
     )]
     BumpWithoutMark,
-    /// The raised revision would exceed the range of revisions, or leave too few for the new cluster.
+    /// The raised revision would exceed the range of revisions, or leave too few for the new
+    /// cluster.
     #[error(
         "revision {latest} cannot be raised by {bump}: to leave room for new writes, at least 10^12 revisions must remain below the limit of 2^63"
     )]
@@ -75,7 +77,8 @@ pub enum Error {
     /// The database cannot be rewritten.
     #[error(transparent)]
     Rewrite(#[from] rewrite::Error),
-    /// Some keys are attached to leases that do not exist, and the options do not say what to do with them.
+    /// Some keys are attached to leases that do not exist, and the options do not say what to do
+    /// with them.
     #[error("{}", counted(orphans.len() as u64, "key is attached to a lease that no longer exists", "keys are attached to leases that no longer exist"))]
     Orphans {
         /// The keys, in order.

@@ -1,8 +1,8 @@
 //! The identity of the restored members: computes ids from names, peer URLs and a token.
 //!
-//! The ids are hashes of the command line's values only, so the same values give the same ids with every version of
-//! etcd. If a backup is restored with the token and URLs of its old cluster, the new members cannot be distinguished
-//! from the old ones.
+//! The ids are hashes of the command line's values only, so the same values give the same ids with
+//! every version of etcd. If a backup is restored with the token and URLs of its old cluster, the
+//! new members cannot be distinguished from the old ones.
 
 use std::collections::BTreeMap;
 
@@ -14,7 +14,8 @@ use crate::{
     base::url::{PeerUrl, UrlError},
 };
 
-/// Why names and URLs do not describe a valid cluster. The checks run in the same order as in etcdutl.
+/// Why names and URLs do not describe a valid cluster. The checks run in the same order as in
+/// etcdutl.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum IdentityError {
@@ -117,8 +118,8 @@ pub struct InitialCluster {
 }
 
 impl InitialCluster {
-    /// Parses `name=url,name=url,…`. A repeated name adds a URL, and empty items are skipped. An item without `=` is
-    /// a name with an empty URL, which is invalid.
+    /// Parses `name=url,name=url,…`. A repeated name adds a URL, and empty items are skipped. An
+    /// item without `=` is a name with an empty URL, which is invalid.
     ///
     /// # Errors
     /// [`IdentityError::Url`] for the first URL that etcd would not accept.
@@ -146,8 +147,9 @@ impl InitialCluster {
         self.members.get(name).map(Vec::as_slice)
     }
 
-    /// Checks that the member to restore is in the cluster and advertises the same URLs there. If the texts differ,
-    /// etcdutl resolves the host names with DNS; this function only normalises IP addresses.
+    /// Checks that the member to restore is in the cluster and advertises the same URLs there. If
+    /// the texts differ, etcdutl resolves the host names with DNS; this function only normalises IP
+    /// addresses.
     ///
     /// # Errors
     /// [`IdentityError::UnknownName`] and [`IdentityError::Advertised`].
@@ -156,13 +158,13 @@ impl InitialCluster {
             name: name.to_owned(),
             known: self.names().map(str::to_owned).collect(),
         })?;
-        if addresses(initial) == addresses(advertised) {
+        if sorted_addresses(initial) == sorted_addresses(advertised) {
             return Ok(());
         }
         Err(IdentityError::Advertised {
             name: name.to_owned(),
-            initial: texts(initial),
-            advertised: texts(advertised),
+            initial: sorted_texts(initial),
+            advertised: sorted_texts(advertised),
         })
     }
 
@@ -176,19 +178,20 @@ impl InitialCluster {
         if self.members.is_empty() {
             return Err(IdentityError::Empty);
         }
+
         let mut by_id: BTreeMap<MemberId, Member> = BTreeMap::new();
         for (name, urls) in &self.members {
-            let peer_urls = texts(urls);
+            let peer_urls = sorted_texts(urls);
             let id = member_id(&peer_urls, token);
             if id == MemberId(0) {
                 return Err(IdentityError::ZeroId { name: name.clone() });
             }
             let member = Member { id, name: name.clone(), peer_urls };
             if let Some(first) = by_id.insert(id, member) {
-                let (first, second) = (first.name, name.clone());
-                return Err(IdentityError::SameId { id, first, second });
+                return Err(IdentityError::SameId { id, first: first.name, second: name.clone() });
             }
         }
+
         let members: Vec<Member> = by_id.into_values().collect();
         let id = cluster_id(members.iter().map(|member| member.id));
         Ok(Cluster { id, members })
@@ -211,27 +214,27 @@ impl InitialCluster {
     }
 }
 
-fn texts(urls: &[PeerUrl]) -> Vec<String> {
+fn sorted_texts(urls: &[PeerUrl]) -> Vec<String> {
     let mut texts: Vec<String> = urls.iter().map(ToString::to_string).collect();
     texts.shared_sort();
     texts
 }
 
-fn addresses(urls: &[PeerUrl]) -> Vec<(&str, Vec<u8>, &[u8])> {
+fn sorted_addresses(urls: &[PeerUrl]) -> Vec<(&str, Vec<u8>, &[u8])> {
     let mut addresses: Vec<_> = urls.iter().map(PeerUrl::address).collect();
     addresses.shared_sort();
     addresses
 }
 
-/// Computes the id that a member gets from its sorted peer URLs and the cluster's token, both when a cluster is
-/// bootstrapped and in a restore.
+/// Computes the id that a member gets from its sorted peer URLs and the cluster's token, both when
+/// a cluster is bootstrapped and in a restore.
 pub fn member_id(peer_urls: &[String], token: &str) -> MemberId {
     let mut hash = Sha1::new();
     for url in peer_urls {
         hash.update(url);
     }
     hash.update(token);
-    MemberId(first_half(&hash.finalize()))
+    MemberId(leading_u64(&hash.finalize()))
 }
 
 /// Computes the id that a cluster gets from the ids of its first members, ascending.
@@ -240,10 +243,10 @@ pub fn cluster_id(members: impl IntoIterator<Item = MemberId>) -> ClusterId {
     for MemberId(id) in members {
         hash.update(id.to_be_bytes());
     }
-    ClusterId(first_half(&hash.finalize()))
+    ClusterId(leading_u64(&hash.finalize()))
 }
 
-fn first_half(digest: &[u8]) -> u64 {
+fn leading_u64(digest: &[u8]) -> u64 {
     digest.iter().take(8).fold(0, |id, &byte| id << 8 | u64::from(byte))
 }
 
@@ -251,7 +254,7 @@ fn first_half(digest: &[u8]) -> u64 {
 mod tests {
     use super::*;
 
-    const TEN: &str = "http://10.0.0.1:1";
+    const PEER_URL: &str = "http://10.0.0.1:1";
 
     /// Does what etcdutl 3.7 does before its first write: returns the cluster, or the error.
     fn identify(
@@ -316,11 +319,11 @@ mod tests {
                 "a",
                 ",,a=http://10.0.0.1:1,,b=http://10.0.0.2:1,",
                 "t",
-                TEN,
+                PEER_URL,
                 0x46e1_6c39_31c2_cc99,
                 0xe184_cf3a_8faf_42d5,
             ),
-            ("", "=http://10.0.0.1:1", "t", TEN, 0xb098_b969_e1b4_9b9a, 0xe184_cf3a_8faf_42d5),
+            ("", "=http://10.0.0.1:1", "t", PEER_URL, 0xb098_b969_e1b4_9b9a, 0xe184_cf3a_8faf_42d5),
             (
                 " a ",
                 " a = http://10.0.0.1:1 ",
@@ -353,7 +356,14 @@ mod tests {
                 0x9ffc_458d_5798_0524,
                 0xfbbb_fca7_d110_2972,
             ),
-            ("é", "é=http://10.0.0.1:1", "ü", TEN, 0x512f_91c3_a78b_73e7, 0xb965_bd1e_9355_5508),
+            (
+                "é",
+                "é=http://10.0.0.1:1",
+                "ü",
+                PEER_URL,
+                0x512f_91c3_a78b_73e7,
+                0xb965_bd1e_9355_5508,
+            ),
         ];
         for (name, initial, token, advertised, cluster_id, member_id) in cases {
             let cluster = identify(name, initial, token, advertised).unwrap();
@@ -369,7 +379,7 @@ mod tests {
             ("a=http://[::1]:2380", "http://[0:0:0:0:0:0:0:1]:2380"),
             ("a=http://[::ffff:10.0.0.1]:2380", "http://10.0.0.1:2380"),
             ("a=http://10.0.0.1:02380", "http://10.0.0.1:2380"),
-            ("a=HTTP://10.0.0.1:1", TEN),
+            ("a=HTTP://10.0.0.1:1", PEER_URL),
             ("a=http://10.0.0.1:1?x=y", "http://10.0.0.1:1?x=z"),
             ("a=unix:///x/y z", "unix:///x/y%20z"),
         ] {
@@ -408,7 +418,7 @@ mod tests {
             "member \"c\" was not found in the initial cluster (members: a, b)"
         );
         assert_eq!(identify("c", twice, "t", "http://h:1"), Err(error));
-        let error = identify("a", ",", "t", TEN).unwrap_err();
+        let error = identify("a", ",", "t", PEER_URL).unwrap_err();
         assert_eq!(
             error.to_string(),
             "member \"a\" was not found in the initial cluster (members: none)"
@@ -417,9 +427,9 @@ mod tests {
 
     #[test]
     fn a_url_given_twice_is_refused_with_its_owners() {
-        let url = || TEN.to_owned();
+        let url = || PEER_URL.to_owned();
         for (initial, advertised, second) in [
-            ("a=http://10.0.0.1:1,b=http://10.0.0.1:1", TEN, "b"),
+            ("a=http://10.0.0.1:1,b=http://10.0.0.1:1", PEER_URL, "b"),
             ("a=http://10.0.0.1:1,a=HTTP://10.0.0.1:1", "http://10.0.0.1:1,http://10.0.0.1:1", "a"),
         ] {
             let (first, second) = ("a".to_owned(), second.to_owned());

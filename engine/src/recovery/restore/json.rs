@@ -14,8 +14,8 @@ struct MemberJson<'a> {
     name: &'a str,
 }
 
-/// Writes a new voting member as etcd stores it, both in the bucket `members` and in the membership change that adds
-/// it. The id may exceed 2^53, so do not parse it as a float.
+/// Writes a new voting member as etcd stores it, both in the bucket `members` and in the membership
+/// change that adds it. The id may exceed 2^53, so do not parse it as a float.
 pub fn member_json(member: &Member) -> String {
     go_json(&MemberJson { id: member.id.0, peer_urls: &member.peer_urls, name: &member.name })
 }

@@ -1,11 +1,12 @@
 //! Restores a snapshot into new data dirs that etcd starts on.
 //!
-//! Most callers need [`jobs::restore`](mod@crate::jobs::restore), which also verifies the input. [`Options`] describes the new
-//! cluster. Clients see the same store as after etcdutl with the same options.
+//! Most callers need [`jobs::restore`](mod@crate::jobs::restore), which also verifies the input.
+//! [`Options`] describes the new cluster. Clients see the same store as after etcdutl with the same
+//! options.
 //!
-//! The work has three steps, so that a failure leaves nothing behind. `Plan` checks the options. `Prepared` reads the input and
-//! computes the content of every file. `Prepared::write` writes the data dirs under temporary names, and `Written::publish` renames
-//! them at the end.
+//! The work has three steps, so that a failure leaves nothing behind. `Plan` checks the options.
+//! `Prepared` reads the input and computes the content of every file. `Prepared::write` writes the
+//! data dirs under temporary names, and `Written::publish` renames them at the end.
 
 mod copy;
 mod db;
@@ -26,6 +27,7 @@ mod plan;
 mod prepare;
 pub mod raft;
 mod rescue;
+mod staging_area;
 mod start;
 mod v2store;
 mod warnings;

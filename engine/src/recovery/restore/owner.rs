@@ -9,15 +9,17 @@ use crate::{
     base::staging::Owner,
 };
 
-/// The owner of `path`, unless that is root.
-fn other_than_root(path: &Path) -> Option<Owner> {
+fn non_root_owner(path: &Path) -> Option<Owner> {
     let file = path.metadata().ok()?;
     (file.uid() != 0).then(|| Owner { uid: file.uid(), gid: file.gid() })
 }
 
-/// If root restores into a directory of another user, that user. Somebody has prepared it for the server.
+/// If root restores into a directory of another user, that user. Somebody has prepared it for the
+/// server.
 pub(crate) fn inherited(directory: &Path) -> Option<Owner> {
-    other_than_root(directory).filter(|_| os::own_ids().0 == 0)
+    let owner = non_root_owner(directory)?;
+    let (process_uid, _) = os::own_ids();
+    (process_uid == 0).then_some(owner)
 }
 
 impl Plan {
@@ -29,12 +31,18 @@ impl Plan {
 
     /// Warns if nobody chose an owner, and one of `neighbours` has another one than the files.
     pub(crate) fn other_owner(&self, neighbours: &[&Path]) -> Option<Finding> {
-        let own = self.effective_owner().uid;
-        let mut others = neighbours.iter().filter_map(|path| Some((path, other_than_root(path)?)));
+        if self.owner.is_some() {
+            return None;
+        }
+
+        let files_uid = self.effective_owner().uid;
+        let mut neighbour_owners =
+            neighbours.iter().filter_map(|path| Some((path, non_root_owner(path)?)));
         let (path, Owner { uid, gid }) =
-            others.find(|(_, other)| self.owner.is_none() && other.uid != own)?;
+            neighbour_owners.find(|(_, other)| other.uid != files_uid)?;
+
         let message = format!(
-            "the files belong to user {own}, but {} belongs to user {uid}. If the server runs as that user, it will not start. Change the owner of the files to {uid}:{gid}",
+            "the files belong to user {files_uid}, but {} belongs to user {uid}. If the server runs as that user, it will not start. Change the owner of the files to {uid}:{gid}",
             path.display()
         );
         Some(Finding::warning(Code::FileOwner, Place::File, message))

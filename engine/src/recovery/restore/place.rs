@@ -11,191 +11,224 @@ use crate::base::staging::{IoError, is_mount_point};
 
 /// A file or directory that gets its final name with a single rename.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unit {
+pub struct RenameUnit {
     /// The final path.
     pub target: PathBuf,
-    /// The type of the unit.
     pub kind: UnitKind,
 }
 
-/// The type of a unit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UnitKind {
     /// A new directory.
-    New,
+    NewDir,
     /// A directory that replaces an empty one, and takes its owner and mode.
-    OverEmpty,
+    ReplacesEmptyDir,
     /// A file in an existing directory.
     File,
 }
 
 /// A path inside a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seat {
-    /// Index of the unit.
-    pub unit: usize,
+pub struct PathInUnit {
+    pub unit_index: usize,
     /// The relative path; empty for the unit itself.
-    pub inside: PathBuf,
+    pub relative_path: PathBuf,
 }
 
-impl Seat {
-    /// Returns the path `inside` relative to this one.
-    pub(super) fn below(&self, inside: &str) -> Seat {
-        Seat { unit: self.unit, inside: self.inside.join(inside) }
+impl PathInUnit {
+    pub(super) fn is_unit_itself(&self) -> bool {
+        self.relative_path.as_os_str().is_empty()
+    }
+
+    /// Returns the full path, given the temporary or final path of the unit.
+    pub(super) fn resolve(&self, unit_path: PathBuf) -> PathBuf {
+        if self.is_unit_itself() { unit_path } else { unit_path.join(&self.relative_path) }
+    }
+
+    /// Returns `relative_path` below this path.
+    pub(super) fn join(&self, relative_path: &str) -> PathInUnit {
+        PathInUnit {
+            unit_index: self.unit_index,
+            relative_path: self.relative_path.join(relative_path),
+        }
     }
 }
 
 /// The paths of a member's files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Seats {
+pub struct MemberPaths {
     /// The directory `snap`.
-    pub snap: Seat,
+    pub snap_dir: PathInUnit,
     /// The WAL segment.
-    pub segment: Seat,
+    pub segment: PathInUnit,
 }
 
-/// All units in the order of their renames. WAL dirs come first, because a data dir must never exist without its WAL.
+/// All units in the order of their renames. WAL dirs come first, because a data dir must never
+/// exist without its WAL.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Layout {
-    units: Vec<Unit>,
+pub struct TargetLayout {
+    units: Vec<RenameUnit>,
     /// The targets that exist as empty directories. The one for data dirs is last.
-    existing: Vec<PathBuf>,
+    existing_dirs: Vec<PathBuf>,
 }
 
-impl Layout {
+impl TargetLayout {
     /// Returns the units in the order of their renames.
-    pub fn units(&self) -> &[Unit] {
+    pub fn units(&self) -> &[RenameUnit] {
         &self.units
     }
 
     /// Returns the targets that exist as empty directories. The one for data dirs is last.
-    pub fn existing(&self) -> &[PathBuf] {
-        &self.existing
+    pub fn existing_dirs(&self) -> &[PathBuf] {
+        &self.existing_dirs
     }
 
-    /// Returns the final path of `seat`.
-    pub fn path(&self, seat: &Seat) -> PathBuf {
-        let target = self.units.get(seat.unit).map(|unit| unit.target.clone()).unwrap_or_default();
-        if seat.inside.as_os_str().is_empty() { target } else { target.join(&seat.inside) }
+    /// Returns the final path of `location`.
+    pub fn final_path(&self, location: &PathInUnit) -> PathBuf {
+        let target =
+            self.units.get(location.unit_index).map(|unit| unit.target.clone()).unwrap_or_default();
+        location.resolve(target)
     }
 
-    fn unit(&mut self, target: PathBuf, kind: UnitKind) -> Seat {
-        self.units.push(Unit { target, kind });
-        Seat { unit: self.units.len() - 1, inside: PathBuf::new() }
+    fn add_unit(&mut self, target: PathBuf, kind: UnitKind) -> PathInUnit {
+        self.units.push(RenameUnit { target, kind });
+        PathInUnit { unit_index: self.units.len() - 1, relative_path: PathBuf::new() }
     }
 
     /// Places one member: its data dir, and its WAL dir if that is separate.
-    pub fn one(data_dir: &Path, wal_dir: Option<&Path>) -> Result<(Layout, Seats), Error> {
-        let mut layout = Layout::default();
-        let segment = raft::SEGMENT.to_string();
-        let apart = wal_dir.map(|wal_dir| apart(data_dir, wal_dir)).transpose()?;
-        let wal = match apart {
-            Some(Apart::Outside) => {
-                let wal_dir = wal_dir.unwrap_or(data_dir);
-                let refused = || Error::WalDir { path: wal_dir.into() };
-                Some(match vacancy(wal_dir, &[&segment], refused)? {
-                    Vacancy::Absent => layout.unit(wal_dir.into(), UnitKind::New).below(&segment),
-                    _ => {
-                        layout.existing.push(wal_dir.into());
-                        layout.unit(wal_dir.join(&segment), UnitKind::File)
-                    }
-                })
-            }
-            _ => None,
+    pub fn for_one_member(
+        data_dir: &Path,
+        wal_dir: Option<&Path>,
+    ) -> Result<(TargetLayout, MemberPaths), Error> {
+        let mut layout = TargetLayout::default();
+        let segment_name = raft::SEGMENT.to_string();
+        let wal_position = wal_dir.map(|wal_dir| locate_wal_dir(data_dir, wal_dir)).transpose()?;
+
+        let mut external_segment = None;
+        if let Some(wal_dir) = wal_dir
+            && matches!(wal_position, Some(WalPosition::Outside))
+        {
+            external_segment = Some(layout.add_external_wal(wal_dir, &segment_name)?);
+        }
+
+        let occupied_error = || Error::DataDir { path: data_dir.into() };
+        let is_new_data_dir =
+            check_vacant(data_dir, &["member"], occupied_error)? == VacantTarget::Absent;
+        let member_dir = if is_new_data_dir {
+            layout.add_unit(data_dir.into(), UnitKind::NewDir).join("member")
+        } else {
+            layout.existing_dirs.push(data_dir.into());
+            layout.add_unit(data_dir.join("member"), UnitKind::NewDir)
         };
-        let refused = || Error::DataDir { path: data_dir.into() };
-        let (data, member) = match vacancy(data_dir, &["member"], refused)? {
-            Vacancy::Absent => {
-                let data = layout.unit(data_dir.into(), UnitKind::New);
-                (Some(data.clone()), data.below("member"))
+
+        let segment = if let Some(segment) = external_segment {
+            segment
+        } else if let Some(WalPosition::Inside(wal_in_data_dir)) = wal_position {
+            let wal_in_unit = if is_new_data_dir {
+                wal_in_data_dir.as_path()
+            } else {
+                // In an existing directory, only `member` is renamed.
+                wal_in_data_dir.strip_prefix("member").map_err(|_| Error::Nested {
+                    outer: data_dir.into(),
+                    inner: data_dir.join(&wal_in_data_dir),
+                })?
+            };
+            PathInUnit {
+                unit_index: member_dir.unit_index,
+                relative_path: wal_in_unit.join(&segment_name),
             }
-            _ => {
-                layout.existing.push(data_dir.into());
-                (None, layout.unit(data_dir.join("member"), UnitKind::New))
-            }
+        } else {
+            member_dir.join("wal").join(&segment_name)
         };
-        let segment = match (wal, apart, data) {
-            (Some(segment), ..) => segment,
-            (None, Some(Apart::Inside(inside)), Some(data)) => {
-                let mut seat = data;
-                seat.inside = inside.join(&segment);
-                seat
-            }
-            // In an existing directory, only `member` is renamed.
-            (None, Some(Apart::Inside(inside)), None) => match inside.strip_prefix("member") {
-                Ok(rest) => Seat { unit: member.unit, inside: rest.join(&segment) },
-                Err(_) => {
-                    let inner = data_dir.join(inside);
-                    return Err(Error::Nested { outer: data_dir.into(), inner });
-                }
-            },
-            (None, ..) => member.below("wal").below(&segment),
-        };
-        Ok((layout, Seats { snap: member.below("snap"), segment }))
+
+        Ok((layout, MemberPaths { snap_dir: member_dir.join("snap"), segment }))
+    }
+
+    /// Places a WAL dir that is outside its data dir. Returns the path of the segment.
+    fn add_external_wal(
+        &mut self,
+        wal_dir: &Path,
+        segment_name: &str,
+    ) -> Result<PathInUnit, Error> {
+        let occupied_error = || Error::WalDir { path: wal_dir.into() };
+        if check_vacant(wal_dir, &[segment_name], occupied_error)? == VacantTarget::Absent {
+            return Ok(self.add_unit(wal_dir.into(), UnitKind::NewDir).join(segment_name));
+        }
+
+        self.existing_dirs.push(wal_dir.into());
+        Ok(self.add_unit(wal_dir.join(segment_name), UnitKind::File))
     }
 
     /// Places the members `names` in `root`, and their WAL dirs in `wal_root` if there is one.
-    pub fn all<'n>(
+    pub fn for_all_members<'n>(
         root: &Path,
         wal_root: Option<&Path>,
         names: impl Iterator<Item = &'n str> + Clone,
-    ) -> Result<(Layout, Vec<Seats>), Error> {
+    ) -> Result<(TargetLayout, Vec<MemberPaths>), Error> {
         for name in names.clone() {
-            let mut components = Path::new(name).components();
-            let plain = matches!(
-                (components.next(), components.next()),
-                (Some(Component::Normal(only)), None) if only == name
-            );
-            if !plain || name == LOST_AND_FOUND {
+            if !is_plain_file_name(name) || name == LOST_AND_FOUND {
                 return Err(Error::DirectoryName { name: name.to_owned(), root: root.into() });
             }
         }
         if let Some(wal_root) = wal_root
-            && !matches!(apart(root, wal_root)?, Apart::Outside)
+            && !matches!(locate_wal_dir(root, wal_root)?, WalPosition::Outside)
         {
             return Err(Error::Nested { outer: root.into(), inner: wal_root.into() });
         }
-        let mut layout = Layout::default();
-        let wals =
-            wal_root.map(|wal_root| layout.directories_in(wal_root, names.clone())).transpose()?;
-        let data = layout.directories_in(root, names)?;
-        let seats = data.into_iter().enumerate().map(|(index, data)| {
-            let own = || data.below("member").below("wal");
-            let wal = wals.as_ref().and_then(|wals| wals.get(index)).cloned().unwrap_or_else(own);
-            Seats {
-                snap: data.below("member").below("snap"),
-                segment: wal.below(&raft::SEGMENT.to_string()),
-            }
-        });
-        let seats = seats.collect();
-        Ok((layout, seats))
+
+        let mut layout = TargetLayout::default();
+        let wal_dirs =
+            wal_root.map(|wal_root| layout.add_member_dirs(wal_root, names.clone())).transpose()?;
+        let data_dirs = layout.add_member_dirs(root, names)?;
+
+        let mut member_paths = Vec::new();
+        for (index, data_dir) in data_dirs.iter().enumerate() {
+            let member_dir = data_dir.join("member");
+            let external_wal_dir = wal_dirs.as_ref().and_then(|dirs| dirs.get(index)).cloned();
+            let wal_dir = external_wal_dir.unwrap_or_else(|| member_dir.join("wal"));
+            member_paths.push(MemberPaths {
+                snap_dir: member_dir.join("snap"),
+                segment: wal_dir.join(&raft::SEGMENT.to_string()),
+            });
+        }
+        Ok((layout, member_paths))
     }
 
     /// Places one directory for each name, with a single rename for all of them if possible.
-    fn directories_in<'n>(
+    fn add_member_dirs<'n>(
         &mut self,
         root: &Path,
         names: impl Iterator<Item = &'n str> + Clone,
-    ) -> Result<Vec<Seat>, Error> {
-        // An interrupted restore can only leave files in the directory if the members are renamed individually.
-        let work: Vec<&str> = if is_volume(root) { names.clone().collect() } else { Vec::new() };
-        let vacancy = vacancy(root, &work, || Error::Root { path: root.into() })?;
-        self.existing.extend((!matches!(vacancy, Vacancy::Absent)).then(|| root.into()));
-        let kind = match vacancy {
-            Vacancy::Absent => UnitKind::New,
-            Vacancy::Empty => UnitKind::OverEmpty,
+    ) -> Result<Vec<PathInUnit>, Error> {
+        // An interrupted restore can only leave files in the directory if the members are renamed
+        // individually.
+        let staged_names: Vec<&str> =
+            if is_volume(root) { names.clone().collect() } else { Vec::new() };
+        let root_state = check_vacant(root, &staged_names, || Error::Root { path: root.into() })?;
+        if root_state != VacantTarget::Absent {
+            self.existing_dirs.push(root.into());
+        }
+
+        let kind = match root_state {
+            VacantTarget::Absent => UnitKind::NewDir,
+            VacantTarget::Empty => UnitKind::ReplacesEmptyDir,
             // A rename cannot replace it.
-            Vacancy::Volume => {
-                return Ok(names.map(|name| self.unit(root.join(name), UnitKind::New)).collect());
+            VacantTarget::Volume => {
+                return Ok(names
+                    .map(|name| self.add_unit(root.join(name), UnitKind::NewDir))
+                    .collect());
             }
         };
+
         // If this is a symbolic link, the link stays and its target is replaced.
         let root = match kind {
-            UnitKind::OverEmpty => fs::canonicalize(root).map_err(IoError::at("find", root))?,
+            UnitKind::ReplacesEmptyDir => {
+                fs::canonicalize(root).map_err(IoError::at("find", root))?
+            }
             _ => root.into(),
         };
-        let root = self.unit(root, kind);
-        Ok(names.map(|name| root.below(name)).collect())
+        let root = self.add_unit(root, kind);
+        Ok(names.map(|name| root.join(name)).collect())
     }
 }
 
@@ -203,7 +236,8 @@ impl Layout {
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// What exists at a target.
-enum Vacancy {
+#[derive(PartialEq, Eq)]
+enum VacantTarget {
     /// Nothing.
     Absent,
     /// An empty directory.
@@ -212,30 +246,41 @@ enum Vacancy {
     Volume,
 }
 
-/// Checks that `directory` is free. `work` lists the files that a killed restore may have left in it.
-fn vacancy(directory: &Path, work: &[&str], refused: impl Fn() -> Error) -> Result<Vacancy, Error> {
+/// Checks that `directory` is free. `staged_names` lists the files that a killed restore may have
+/// left in it.
+fn check_vacant(
+    directory: &Path,
+    staged_names: &[&str],
+    occupied_error: impl Fn() -> Error,
+) -> Result<VacantTarget, Error> {
     match fs::symlink_metadata(directory) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vacancy::Absent),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(VacantTarget::Absent),
         Err(error) => return Err(IoError::at("open", directory)(error).into()),
         Ok(_) => {}
     }
 
-    let unreadable = |error: io::Error| match error.kind() {
+    let listing_error = |error: io::Error| match error.kind() {
         // A file, or a link to nothing.
-        io::ErrorKind::NotADirectory | io::ErrorKind::NotFound => refused(),
+        io::ErrorKind::NotADirectory | io::ErrorKind::NotFound => occupied_error(),
         _ => IoError::at("open", directory)(error).into(),
     };
-    for entry in fs::read_dir(directory).map_err(unreadable)? {
-        let name = entry.map_err(unreadable)?.file_name();
+    for entry in fs::read_dir(directory).map_err(listing_error)? {
+        let name = entry.map_err(listing_error)?.file_name();
         let name = name.as_encoded_bytes();
-        let remains = work.iter().any(|work| {
-            name.strip_prefix(work.as_bytes()).is_some_and(|rest| rest.starts_with(b".tmp-"))
+        let is_leftover = staged_names.iter().any(|staged| {
+            name.strip_prefix(staged.as_bytes()).is_some_and(|rest| rest.starts_with(b".tmp-"))
         });
-        if !remains && name != LOST_AND_FOUND.as_bytes() {
-            return Err(refused());
+        if !is_leftover && name != LOST_AND_FOUND.as_bytes() {
+            return Err(occupied_error());
         }
     }
-    Ok(if is_volume(directory) { Vacancy::Volume } else { Vacancy::Empty })
+    Ok(if is_volume(directory) { VacantTarget::Volume } else { VacantTarget::Empty })
+}
+
+fn is_plain_file_name(name: &str) -> bool {
+    let mut components = Path::new(name).components();
+    let Some(Component::Normal(component)) = components.next() else { return false };
+    component == name && components.next().is_none()
 }
 
 fn is_volume(directory: &Path) -> bool {
@@ -244,23 +289,27 @@ fn is_volume(directory: &Path) -> bool {
 
 /// Names what is in the way, if `error` is about a target that is not empty.
 pub(crate) fn obstacle(error: &Error) -> Option<String> {
-    const NAMED: usize = 3;
+    const MAX_LISTED_ENTRIES: usize = 3;
     let (Error::DataDir { path } | Error::WalDir { path } | Error::Root { path }) = error else {
         return None;
     };
     let Ok(entries) = fs::read_dir(path) else {
         return Some(format!("{} is not a directory", path.display()));
     };
+
     let entries = entries.flatten().filter(|entry| entry.file_name() != LOST_AND_FOUND);
     let mut names: Vec<String> = entries.map(|entry| entry.path().display().to_string()).collect();
     names.shared_sort();
-    let first =
-        crate::base::finding::first_of(names.len() as u64, names.get(..NAMED).unwrap_or(&names));
-    Some(format!("{first} {} in the way", if names.len() == 1 { "is" } else { "are" }))
+
+    let listed = crate::base::finding::first_of(
+        names.len() as u64,
+        names.get(..MAX_LISTED_ENTRIES).unwrap_or(&names),
+    );
+    Some(format!("{listed} {} in the way", if names.len() == 1 { "is" } else { "are" }))
 }
 
 /// The position of a WAL dir relative to its data dir.
-enum Apart {
+enum WalPosition {
     /// Neither directory contains the other.
     Outside,
     /// The WAL dir is at this path in the data dir.
@@ -268,12 +317,16 @@ enum Apart {
 }
 
 /// Compares the paths only, without following symbolic links.
-fn apart(data_dir: &Path, wal_dir: &Path) -> Result<Apart, Error> {
+fn locate_wal_dir(data_dir: &Path, wal_dir: &Path) -> Result<WalPosition, Error> {
     let absolute = |path: &Path| std::path::absolute(path).map_err(IoError::at("find", path));
-    let (data, wal) = (absolute(data_dir)?, absolute(wal_dir)?);
-    match wal.strip_prefix(&data) {
-        Ok(inside) if !inside.as_os_str().is_empty() => Ok(Apart::Inside(inside.to_path_buf())),
-        Err(_) if !data.starts_with(&wal) => Ok(Apart::Outside),
+    let absolute_data_dir = absolute(data_dir)?;
+    let absolute_wal_dir = absolute(wal_dir)?;
+
+    match absolute_wal_dir.strip_prefix(&absolute_data_dir) {
+        Ok(relative_path) if !relative_path.as_os_str().is_empty() => {
+            Ok(WalPosition::Inside(relative_path.to_path_buf()))
+        }
+        Err(_) if !absolute_data_dir.starts_with(&absolute_wal_dir) => Ok(WalPosition::Outside),
         _ => Err(Error::Nested { outer: wal_dir.into(), inner: data_dir.into() }),
     }
 }

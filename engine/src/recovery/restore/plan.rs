@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     Cluster, Error, IdentityError, InitialCluster, Member, PeerUrl, ReleaseLine,
     owner::inherited,
-    place::{Layout, Seats},
+    place::{MemberPaths, TargetLayout},
 };
 use crate::{
     base::staging::{Owner, check_parent, followed},
@@ -15,10 +15,11 @@ use crate::{
 /// The new cluster and its data dirs. Options that etcdutl has too have etcdutl's names.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// All members of the new cluster, such as `m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380`. The default is
-    /// `default=http://localhost:2380`.
+    /// All members of the new cluster, such as `m1=http://10.0.0.1:2380,m2=http://10.0.0.2:2380`.
+    /// The default is `default=http://localhost:2380`.
     pub initial_cluster: String,
-    /// The cluster's token. All ids depend on it, so members of the old cluster cannot join a cluster with a new token.
+    /// The cluster's token. All ids depend on it, so members of the old cluster cannot join a
+    /// cluster with a new token.
     pub initial_cluster_token: String,
     /// Which members get a data dir, and where.
     pub target: Target,
@@ -26,10 +27,11 @@ pub struct Options {
     pub contents: Contents,
     /// How much to raise the revision; 0 keeps it.
     pub bump_revision: u64,
-    /// Whether to mark the raised revision as compacted. The restore then writes only the newest record of each live key.
+    /// Whether to mark the raised revision as compacted. The restore then writes only the newest
+    /// record of each live key.
     pub mark_compacted: bool,
-    /// Owner of all created files and directories, and of an empty target that exists. `None` for the user of this process; if
-    /// that is root, for the owner of such a target.
+    /// Owner of all created files and directories, and of an empty target that exists. `None` for
+    /// the user of this process; if that is root, for the owner of such a target.
     pub owner: Option<Owner>,
 }
 
@@ -76,7 +78,8 @@ pub enum Target {
     One {
         /// The member's name, which must be one of the names in [`Options::initial_cluster`].
         name: String,
-        /// The member's peer URLs, separated by commas. They must be those in [`Options::initial_cluster`].
+        /// The member's peer URLs, separated by commas. They must be those in
+        /// [`Options::initial_cluster`].
         initial_advertise_peer_urls: String,
         /// The data dir to create. It must not exist.
         data_dir: PathBuf,
@@ -87,7 +90,8 @@ pub enum Target {
     All {
         /// The directory in which the data dirs are created.
         root: PathBuf,
-        /// The directory in which the WAL dirs are created; `None` for `member/wal` in each data dir.
+        /// The directory in which the WAL dirs are created; `None` for `member/wal` in each data
+        /// dir.
         wal_root: Option<PathBuf>,
     },
 }
@@ -98,14 +102,15 @@ pub enum Target {
 pub struct Contents {
     /// Restore the key space as of this revision; `None` for the latest.
     pub revision: Option<i64>,
-    /// How to treat keys attached to leases that no longer exist. With `None` such keys are an error if `revision` is
-    /// given, and are restored unchanged otherwise.
+    /// How to treat keys attached to leases that no longer exist. With `None` such keys are an
+    /// error if `revision` is given, and are restored unchanged otherwise.
     pub orphans: Option<LeaseOrphans>,
     /// Which keys to restore.
     pub keys: Prefixes,
     /// Whether to write the live pages only.
     pub compact: bool,
-    /// Whether to leave the compaction of [`Options::mark_compacted`] to the server, as etcdutl does.
+    /// Whether to leave the compaction of [`Options::mark_compacted`] to the server, as etcdutl
+    /// does.
     pub keep_history: bool,
     /// Whether to leave out alarms.
     pub clear_alarms: bool,
@@ -113,7 +118,8 @@ pub struct Contents {
     pub cancel_downgrade: bool,
     /// Whether to turn authentication off. Users and roles stay.
     pub disable_auth: bool,
-    /// The release that must start on the data, although a later one wrote it. This also ends a downgrade.
+    /// The release that must start on the data, although a later one wrote it. This also ends a
+    /// downgrade.
     pub for_etcd: Option<ReleaseLine>,
     /// The oldest release that the manifests of the nodes name.
     pub(crate) server: Option<crate::keyspace::schema::servers::Server>,
@@ -138,7 +144,7 @@ pub struct Plan {
     pub bump_revision: u64,
     /// The owner of all created files; `None` for the current user.
     pub owner: Option<Owner>,
-    pub(super) layout: Layout,
+    pub(super) layout: TargetLayout,
 }
 
 /// A member that gets a data dir.
@@ -150,62 +156,44 @@ pub struct Restoring {
     pub data_dir: PathBuf,
     /// The WAL dir, if it is not in the usual place.
     pub wal_dir: Option<PathBuf>,
-    pub(super) seats: Seats,
+    pub(super) member_paths: MemberPaths,
 }
 
 impl Plan {
     /// Makes all checks that do not need the input, in etcdutl's order.
     ///
     /// # Errors
-    /// If the options contradict each other or do not describe a valid cluster, or if a target already exists.
+    /// If the options contradict each other or do not describe a valid cluster, or if a target
+    /// already exists.
     pub fn new(options: &Options) -> Result<Self, Error> {
         if (options.bump_revision > 0) != options.mark_compacted {
             return Err(Error::BumpWithoutMark);
         }
-        let token = &options.initial_cluster_token;
-        let (cluster, members, layout) = match &options.target {
+
+        let PlacedCluster { cluster, members, layout } = match &options.target {
             Target::One { name, initial_advertise_peer_urls, data_dir, wal_dir } => {
-                let advertised =
-                    PeerUrl::parse_list(initial_advertise_peer_urls).map_err(Error::Advertised)?;
-                let initial = InitialCluster::parse(&options.initial_cluster)?;
-                initial.check_member(name, &advertised)?;
-                let cluster = initial.cluster(token)?;
-                let usual = data_dir.join("member").join("wal");
-                let wal_dir = wal_dir.clone().filter(|wal_dir| *wal_dir != usual);
-                let wal_at = wal_dir.as_deref().map(followed).transpose()?;
-                let (layout, seats) = Layout::one(&followed(data_dir)?, wal_at.as_deref())?;
-                let member = named(&cluster, &initial, name)?;
-                let one = Restoring { member, data_dir: data_dir.clone(), wal_dir, seats };
-                (cluster, vec![one], layout)
+                place_one_member(
+                    options,
+                    name,
+                    initial_advertise_peer_urls,
+                    data_dir,
+                    wal_dir.as_deref(),
+                )?
             }
             Target::All { root, wal_root } => {
-                let initial = InitialCluster::parse(&options.initial_cluster)?;
-                let cluster = initial.cluster(token)?;
-                let names: Vec<&str> = initial.names().collect();
-                let wals_at = wal_root.as_deref().map(followed).transpose()?;
-                let (layout, seats) =
-                    Layout::all(&followed(root)?, wals_at.as_deref(), names.iter().copied())?;
-                let members = names.iter().zip(seats).map(|(name, seats)| {
-                    Ok(Restoring {
-                        member: named(&cluster, &initial, name)?,
-                        data_dir: root.join(name),
-                        wal_dir: wal_root.as_ref().map(|root| root.join(name)),
-                        seats,
-                    })
-                });
-                let members = members.collect::<Result<Vec<_>, Error>>()?;
-                (cluster, members, layout)
+                place_all_members(options, root, wal_root.as_deref())?
             }
         };
         for unit in layout.units() {
             check_parent(&unit.target)?;
         }
+
         Ok(Self {
             cluster,
             members,
             contents: options.contents.clone(),
             bump_revision: options.bump_revision,
-            owner: options.owner.or_else(|| inherited(layout.existing().last()?)),
+            owner: options.owner.or_else(|| inherited(layout.existing_dirs().last()?)),
             layout,
         })
     }
@@ -218,7 +206,7 @@ impl Plan {
     /// Whether the options choose among the keys or their revisions.
     pub(crate) fn selects(&self) -> bool {
         let Contents { revision, orphans, keys, .. } = &self.contents;
-        revision.is_some_and(|it| it != 0) || orphans.is_some() || !keys.is_empty()
+        revision.is_some_and(|revision| revision != 0) || orphans.is_some() || !keys.is_empty()
     }
 
     /// Whether the restore compacts the history to the raised revision itself.
@@ -239,9 +227,75 @@ impl Restoring {
     }
 }
 
-fn named(cluster: &Cluster, initial: &InitialCluster, name: &str) -> Result<Member, Error> {
+/// The new cluster, and where the files of its restored members go.
+struct PlacedCluster {
+    cluster: Cluster,
+    members: Vec<Restoring>,
+    layout: TargetLayout,
+}
+
+fn place_one_member(
+    options: &Options,
+    name: &str,
+    advertised_urls: &str,
+    data_dir: &Path,
+    wal_dir: Option<&Path>,
+) -> Result<PlacedCluster, Error> {
+    let advertised_urls = PeerUrl::parse_list(advertised_urls).map_err(Error::Advertised)?;
+    let initial_cluster = InitialCluster::parse(&options.initial_cluster)?;
+    initial_cluster.check_member(name, &advertised_urls)?;
+    let cluster = initial_cluster.cluster(&options.initial_cluster_token)?;
+
+    let default_wal_dir = data_dir.join("member").join("wal");
+    let custom_wal_dir = wal_dir.filter(|wal_dir| *wal_dir != default_wal_dir);
+    let resolved_wal_dir = custom_wal_dir.map(followed).transpose()?;
+    let (layout, member_paths) =
+        TargetLayout::for_one_member(&followed(data_dir)?, resolved_wal_dir.as_deref())?;
+
+    let restoring = Restoring {
+        member: find_member(&cluster, &initial_cluster, name)?,
+        data_dir: data_dir.to_path_buf(),
+        wal_dir: custom_wal_dir.map(Path::to_path_buf),
+        member_paths,
+    };
+    Ok(PlacedCluster { cluster, members: vec![restoring], layout })
+}
+
+fn place_all_members(
+    options: &Options,
+    root: &Path,
+    wal_root: Option<&Path>,
+) -> Result<PlacedCluster, Error> {
+    let initial_cluster = InitialCluster::parse(&options.initial_cluster)?;
+    let cluster = initial_cluster.cluster(&options.initial_cluster_token)?;
+    let names: Vec<&str> = initial_cluster.names().collect();
+
+    let resolved_wal_root = wal_root.map(followed).transpose()?;
+    let (layout, paths_per_member) = TargetLayout::for_all_members(
+        &followed(root)?,
+        resolved_wal_root.as_deref(),
+        names.iter().copied(),
+    )?;
+
+    let mut members = Vec::new();
+    for (name, member_paths) in names.iter().zip(paths_per_member) {
+        members.push(Restoring {
+            member: find_member(&cluster, &initial_cluster, name)?,
+            data_dir: root.join(name),
+            wal_dir: wal_root.map(|wal_root| wal_root.join(name)),
+            member_paths,
+        });
+    }
+    Ok(PlacedCluster { cluster, members, layout })
+}
+
+fn find_member(
+    cluster: &Cluster,
+    initial_cluster: &InitialCluster,
+    name: &str,
+) -> Result<Member, Error> {
     cluster.member_named(name).cloned().ok_or_else(|| {
-        let known = initial.names().map(str::to_owned).collect();
+        let known = initial_cluster.names().map(str::to_owned).collect();
         IdentityError::UnknownName { name: name.to_owned(), known }.into()
     })
 }

@@ -4,8 +4,8 @@ use std::{fs::File, path::PathBuf, sync::OnceLock};
 
 use super::{
     Error, Plan,
-    db::{self, Edited, NewDb},
-    place::Seat,
+    db::{self, EditedDb, NewDb},
+    place::PathInUnit,
     raft,
 };
 use crate::{
@@ -24,21 +24,22 @@ use crate::{
 pub struct Prepared<'p, 'a> {
     pub(super) plan: &'p Plan,
     pub(super) db: Db<'a>,
-    pub(super) edited: Edited<'a>,
-    pub(super) snapfile: (SnapfileName, Vec<u8>),
-    /// The filesystem of each file, in the order of [`Prepared::files`].
+    pub(super) edited: EditedDb<'a>,
+    pub(super) snapfile_name: SnapfileName,
+    pub(super) snapfile_bytes: Vec<u8>,
+    /// The filesystem of each file, in the order of [`Prepared::planned_files`].
     filesystems: Vec<Filesystem>,
     /// An unnamed file with the bytes of `db`, which becomes the first member's db.
-    pub(super) adopted: Option<&'a File>,
+    pub(super) adopted_file: Option<&'a File>,
     /// The pages of `db` that are not free. They become known after the copy.
-    pub(super) used: OnceLock<PageSet>,
+    pub(super) used_pages: OnceLock<PageSet>,
 }
 
 /// Describes what a restore creates, or would create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Outcome {
-    /// The latest revision, which is that of the last record or compaction, raised if requested; 0 for an empty
-    /// store.
+    /// The latest revision, which is that of the last record or compaction, raised if requested; 0
+    /// for an empty store.
     pub revision: i64,
     /// The latest revision of the source.
     pub source_revision: i64,
@@ -60,13 +61,12 @@ pub struct Outcome {
 
 /// A file to create.
 pub(super) struct NewFile {
-    pub(super) seat: Seat,
-    pub(super) content: Content,
+    pub(super) location: PathInUnit,
+    pub(super) content: FileContent,
 }
 
-/// The content of a file.
 #[derive(Clone, Copy)]
-pub(super) enum Content {
+pub(super) enum FileContent {
     Db,
     Segment(MemberId),
     Snapfile,
@@ -76,8 +76,8 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// Reads from `db` what the plan depends on. The caller must have verified `db`.
     ///
     /// # Errors
-    /// If the revision does not exist, keys are attached to missing leases and the options do not say what to do with
-    /// them, or the input cannot be edited.
+    /// If the revision does not exist, keys are attached to missing leases and the options do not
+    /// say what to do with them, or the input cannot be edited.
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         Self::with_cut(plan, db, None, progress)
     }
@@ -89,36 +89,44 @@ impl<'p, 'a> Prepared<'p, 'a> {
         known_cut: Option<Cut<'a>>,
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
-        let edited = db::edit(db, plan, known_cut, progress)?;
-        let snapfile = raft::snapfile(&plan.cluster);
+        let edited = db::prepare_db(db, plan, known_cut, progress)?;
+        let (snapfile_name, snapfile_bytes) = raft::snapfile(&plan.cluster);
         let mut prepared = Self {
             plan,
             db: *db,
             edited,
-            snapfile,
+            snapfile_name,
+            snapfile_bytes,
             filesystems: Vec::new(),
-            adopted: None,
-            used: OnceLock::new(),
+            adopted_file: None,
+            used_pages: OnceLock::new(),
         };
-        let files = prepared.files();
-        prepared.filesystems =
-            files.iter().map(|file| Filesystem::of(&plan.layout.path(&file.seat))).collect();
+
+        let files = prepared.planned_files();
+        prepared.filesystems = files
+            .iter()
+            .map(|file| Filesystem::of(&plan.layout.final_path(&file.location)))
+            .collect();
         Ok(prepared)
     }
 
-    /// Makes an unnamed `file` that holds the verified input the first member's db, instead of copying it. This changes its
-    /// meta pages and its end. For an abridged input, the file has only leaves.
+    /// Makes an unnamed `file` that holds the verified input the first member's db, instead of
+    /// copying it. This changes its meta pages and its end. For an abridged input, the file has
+    /// only leaves.
     pub(crate) fn adopting(mut self, file: Option<&'a File>) -> Self {
         if let Some(file) = file {
-            self.filesystems.iter_mut().for_each(|on| on.count_as_free(file));
+            for filesystem in &mut self.filesystems {
+                filesystem.count_as_free(file);
+            }
         }
-        Self { adopted: file, ..self }
+        Self { adopted_file: file, ..self }
     }
 
-    /// Takes the pages of the input that a check has found in use. A copy then needs no check of its own.
+    /// Takes the pages of the input that a check has found in use. A copy then needs no check of
+    /// its own.
     pub(crate) fn note_used(&self, used: Option<PageSet>) {
         if let Some(used) = used {
-            self.used.get_or_init(|| used);
+            self.used_pages.get_or_init(|| used);
         }
     }
 
@@ -128,56 +136,68 @@ impl<'p, 'a> Prepared<'p, 'a> {
         patched: &Patched,
         progress: &dyn Progress,
     ) -> Result<Patched, Error> {
-        if self.used.get().is_none() {
+        if self.used_pages.get().is_none() {
             self.note_used(used_pages(&self.db, progress)?);
         }
-        Ok(match self.used.get() {
+        Ok(match self.used_pages.get() {
             Some(used) => patched.with_freelist(&self.db, used)?,
             None => patched.clone(),
         })
     }
 
-    /// Describes what will be created, with exact sizes. For a database that is rewritten, this needs a pass over the
-    /// input.
+    /// Describes what will be created, with exact sizes. For a database that is rewritten, this
+    /// needs a pass over the input.
     ///
     /// # Errors
     /// If the input cannot be read.
     pub fn outcome(&self, progress: &dyn Progress) -> Result<Outcome, Error> {
-        Ok(self.outcome_of(match &self.edited.new {
+        Ok(self.outcome_with_db(match &self.edited.new_db {
             NewDb::Rewritten(rewrite) => rewrite.measure(progress)?,
-            NewDb::Patched(patched) => of_patched(&self.with_freelist(patched, progress)?),
+            NewDb::Patched(patched) => {
+                summarize_patched_db(&self.with_freelist(patched, progress)?)
+            }
         }))
     }
 
-    /// Checks the free space. A database that is rewritten is only measured if the old one would not fit.
+    /// Checks the free space. A database that is rewritten is only measured if the old one would
+    /// not fit.
     pub(super) fn check_space(&self, progress: &dyn Progress) -> Result<(), Error> {
-        let fits = |outcome: &Outcome| outcome.space.iter().try_for_each(Space::check);
-        let bound = match &self.edited.new {
-            NewDb::Patched(patched) => return Ok(fits(&self.outcome_of(of_patched(patched)))?),
-            NewDb::Rewritten(rewrite) => rewrite.bound(),
-        };
-        if fits(&self.outcome_of(Rewritten { size_bytes: bound, records_removed: 0 })).is_ok() {
-            return Ok(());
+        let check_fits = |outcome: Outcome| outcome.space.iter().try_for_each(Space::check);
+
+        match &self.edited.new_db {
+            NewDb::Patched(patched) => {
+                check_fits(self.outcome_with_db(summarize_patched_db(patched)))?
+            }
+            NewDb::Rewritten(rewrite) => {
+                let upper_bound = Rewritten { size_bytes: rewrite.bound(), records_removed: 0 };
+                if check_fits(self.outcome_with_db(upper_bound)).is_err() {
+                    let exact_outcome = self.outcome(progress)?;
+                    check_fits(exact_outcome)?;
+                }
+            }
         }
-        Ok(fits(&self.outcome(progress)?)?)
+        Ok(())
     }
 
-    pub(super) fn outcome_of(&self, db: Rewritten) -> Outcome {
+    pub(super) fn outcome_with_db(&self, db: Rewritten) -> Outcome {
         let edited = &self.edited;
-        let cut = match &edited.new {
+        let cut = match &edited.new_db {
             NewDb::Rewritten(rewrite) => rewrite.cut().map(|cut| cut.summary().clone()),
             NewDb::Patched(_) => None,
         };
-        let files = self.files().into_iter().map(|file| {
+
+        let files = self.planned_files().into_iter().map(|file| {
             let bytes = match file.content {
-                Content::Db => db.size_bytes,
-                Content::Segment(_) => SEGMENT_BYTES,
-                Content::Snapfile => self.snapfile.1.len() as u64,
+                FileContent::Db => db.size_bytes,
+                FileContent::Segment(_) => SEGMENT_BYTES,
+                FileContent::Snapfile => self.snapfile_bytes.len() as u64,
             };
-            (self.plan.layout.path(&file.seat), bytes)
+            (self.plan.layout.final_path(&file.location), bytes)
         });
         let files: Vec<(PathBuf, u64)> = files.collect();
-        let space = Space::of(self.filesystems.iter().zip(files.iter().map(|(_, bytes)| *bytes)));
+        let file_sizes = files.iter().map(|(_, bytes)| *bytes);
+        let space = Space::of(self.filesystems.iter().zip(file_sizes));
+
         Outcome {
             revision: edited.revision,
             source_revision: edited.source_revision,
@@ -192,14 +212,17 @@ impl<'p, 'a> Prepared<'p, 'a> {
     }
 
     /// Returns every file of every member.
-    pub(super) fn files(&self) -> Vec<NewFile> {
-        let files = self.plan.members.iter().flat_map(|one| {
-            let seats = &one.seats;
-            let file = |seat, content| NewFile { seat, content };
+    pub(super) fn planned_files(&self) -> Vec<NewFile> {
+        let files = self.plan.members.iter().flat_map(|restoring| {
+            let member_paths = &restoring.member_paths;
+            let file = |location, content| NewFile { location, content };
             [
-                file(seats.snap.below("db"), Content::Db),
-                file(seats.snap.below(&self.snapfile.0.to_string()), Content::Snapfile),
-                file(seats.segment.clone(), Content::Segment(one.member.id)),
+                file(member_paths.snap_dir.join("db"), FileContent::Db),
+                file(
+                    member_paths.snap_dir.join(&self.snapfile_name.to_string()),
+                    FileContent::Snapfile,
+                ),
+                file(member_paths.segment.clone(), FileContent::Segment(restoring.member.id)),
             ]
         });
         files.collect()
@@ -209,12 +232,12 @@ impl<'p, 'a> Prepared<'p, 'a> {
 impl Plan {
     /// The path of the first member's db.
     pub(crate) fn first_db(&self) -> Option<PathBuf> {
-        Some(self.layout.path(&self.members.first()?.seats.snap.below("db")))
+        Some(self.layout.final_path(&self.members.first()?.member_paths.snap_dir.join("db")))
     }
 }
 
 /// Returns what is known about a patched database before it is written.
-pub(super) fn of_patched(patched: &Patched) -> Rewritten {
+pub(super) fn summarize_patched_db(patched: &Patched) -> Rewritten {
     let size_bytes = patched.offset + patched.pages.len() as u64;
     Rewritten { size_bytes, records_removed: 0 }
 }

@@ -1,7 +1,8 @@
-//! The raft files of a restored member: a WAL that adds and commits every member, and a snapfile at its end.
+//! The raft files of a restored member: a WAL that adds and commits every member, and a snapfile at
+//! its end.
 //!
-//! The bytes of the WAL equal those of etcdutl 3.5 and 3.6, including fields that are zero, so that 3.4 to 3.7 can
-//! all read it. The WALs of one cluster's members differ only in the member id.
+//! The bytes of the WAL equal those of etcdutl 3.5 and 3.6, including fields that are zero, so that
+//! 3.4 to 3.7 can all read it. The WALs of one cluster's members differ only in the member id.
 
 use prost::Message;
 
@@ -26,18 +27,19 @@ pub const TERM: u64 = 1;
 /// The name of the only segment of a restored WAL.
 pub const SEGMENT: SegmentName = SegmentName { sequence: 0, index: 0 };
 
-/// Returns the index of the last entry in a restored WAL, which has one entry for each member. This is also the
-/// commit index, and the consistent index that the db must have.
+/// Returns the index of the last entry in a restored WAL, which has one entry for each member. This
+/// is also the commit index, and the consistent index that the db must have.
 pub fn last_index(cluster: &Cluster) -> u64 {
     cluster.members.len() as u64
 }
 
-/// Returns the beginning of a restored WAL segment. Servers expect that the rest of the file is allocated with zeros,
-/// up to [`SEGMENT_BYTES`](crate::wal::SEGMENT_BYTES).
-pub fn wal_head(cluster: &Cluster, own: MemberId) -> Vec<u8> {
-    let mut log = Encoder::new(0);
-    log.metadata(&Metadata { node_id: Some(own.0), cluster_id: Some(cluster.id.0) });
-    log.snapshot(&walpb::Snapshot { index: Some(0), term: Some(0), conf_state: None });
+/// Returns the beginning of a restored WAL segment. Servers expect that the rest of the file is
+/// allocated with zeros, up to [`SEGMENT_BYTES`](crate::wal::SEGMENT_BYTES).
+pub fn wal_head(cluster: &Cluster, member_id: MemberId) -> Vec<u8> {
+    let mut encoder = Encoder::new(0);
+    encoder.metadata(&Metadata { node_id: Some(member_id.0), cluster_id: Some(cluster.id.0) });
+    encoder.snapshot(&walpb::Snapshot { index: Some(0), term: Some(0), conf_state: None });
+
     for (index, member) in (1..).zip(&cluster.members) {
         let change = ConfChange {
             id: Some(0),
@@ -45,25 +47,28 @@ pub fn wal_head(cluster: &Cluster, own: MemberId) -> Vec<u8> {
             node_id: Some(member.id.0),
             context: Some(member_json(member).into_bytes()),
         };
-        log.entry(&Entry {
+        encoder.entry(&Entry {
             r#type: Some(EntryType::ConfChange.into()),
             term: Some(TERM),
             index: Some(index),
             data: Some(change.encode_to_vec()),
         });
     }
-    log.state(&HardState {
+
+    encoder.state(&HardState {
         term: Some(TERM),
-        // The vote goes to the smallest id instead of the member's own, so that all members have the same hard state.
+        // The vote goes to the smallest id instead of the member's own, so that all members have
+        // the same hard state.
         vote: cluster.members.first().map(|member| member.id.0),
         commit: Some(last_index(cluster)),
     });
-    log.snapshot(&walpb::Snapshot {
+    encoder.snapshot(&walpb::Snapshot {
         index: Some(last_index(cluster)),
         term: Some(TERM),
         conf_state: Some(conf_state(cluster)),
     });
-    let (bytes, _) = log.finish();
+
+    let (bytes, _) = encoder.finish();
     bytes
 }
 

@@ -1,4 +1,5 @@
-//! The two changes that let a user back into a store: authentication off, and the version marks of an earlier release.
+//! The two changes that let a user back into a store: authentication off, and the version marks of
+//! an earlier release.
 
 use std::{fmt, str::FromStr};
 
@@ -11,7 +12,8 @@ use crate::{
     },
 };
 
-/// A release line of etcd, from 3.4 to 3.7. It is parsed from a text such as `3.6`, `3.6.16` or `v3.6.5-0`.
+/// A release line of etcd, from 3.4 to 3.7. It is parsed from a text such as `3.6`, `3.6.16` or
+/// `v3.6.5-0`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct ReleaseLine {
     minor: u64,
@@ -26,41 +28,49 @@ impl ReleaseLine {
     }
 
     fn is_before(self, version: &str) -> bool {
-        Version::parse(version).is_some_and(|it| (it.major, it.minor) > (3, self.minor))
+        Version::parse(version)
+            .is_some_and(|version| (version.major, version.minor) > (3, self.minor))
     }
 
-    /// Lowers the versions in `meta` to this line, as a downgrade does. No record changed its form between these lines. Source:
-    /// etcd `server/storage/schema/schema.go`.
+    /// Lowers the versions in `meta` to this line, as a downgrade does. No record changed its form
+    /// between these lines. Source: etcd `server/storage/schema/schema.go`.
     pub(super) fn lower(self, meta: &mut MetaRecords) {
-        let own = format!("{self}.0");
-        if meta.storage_version.as_deref().is_some_and(|it| self.is_before(it)) {
-            meta.storage_version = (self.minor >= 6).then(|| own.clone());
+        let target_version = format!("{self}.0");
+        if meta.storage_version.as_deref().is_some_and(|version| self.is_before(version)) {
+            meta.storage_version = (self.minor >= 6).then(|| target_version.clone());
         }
-        if meta.cluster_version.as_deref().is_some_and(|it| self.is_before(it)) {
-            meta.cluster_version = Some(own);
+        if meta.cluster_version.as_deref().is_some_and(|version| self.is_before(version)) {
+            meta.cluster_version = Some(target_version);
         }
     }
 
     /// Refuses a store with anything that this line would ignore or misread.
     pub(super) fn check(self, store: &Store<'_>, meta: &MetaRecords) -> Result<(), Error> {
-        let lacks = |what: String| Err(Error::ReleaseLacks { release: self, what });
+        let unsupported = |what: String| Err(Error::ReleaseLacks { release: self, what });
         let mut versions = meta.storage_version.iter().chain(&meta.cluster_version);
-        if let Some(version) = versions.find(|it| Self::NEWEST.is_before(it)) {
-            return lacks(format!("the format of etcd {version}"));
+        if let Some(version) = versions.find(|version| Self::NEWEST.is_before(version)) {
+            return unsupported(format!("the format of etcd {version}"));
         }
-        let is_among = |all: &[&str], key: &[u8]| all.iter().any(|one| one.as_bytes() == key);
+
+        let is_among = |known_names: &[&str], key: &[u8]| {
+            known_names.iter().any(|known| known.as_bytes() == key)
+        };
         for item in store.db().root().items() {
             let name = item?.key;
             if !is_among(&bucket::ALL, name) {
-                return lacks(format!("the bucket \"{}\"", name.escape_ascii()));
+                return unsupported(format!("the bucket \"{}\"", name.escape_ascii()));
             }
         }
+
         for name in [bucket::META, bucket::CLUSTER, bucket::AUTH] {
             let Some(settings) = store.bucket(name)? else { continue };
             for item in settings.items() {
                 let key = item?.key;
                 if !is_among(&SETTINGS, key) {
-                    return lacks(format!("the setting \"{}\" in {name}", key.escape_ascii()));
+                    return unsupported(format!(
+                        "the setting \"{}\" in {name}",
+                        key.escape_ascii()
+                    ));
                 }
             }
         }
@@ -83,7 +93,8 @@ impl fmt::Display for ReleaseLine {
     }
 }
 
-/// Changes the bucket `auth` as `etcdctl auth disable` does. The new auth revision invalidates all tokens.
+/// Changes the bucket `auth` as `etcdctl auth disable` does. The new auth revision invalidates all
+/// tokens.
 pub(super) fn without_auth(mut records: Records) -> Records {
     let revision = records.get(auth::REVISION.as_bytes());
     let revision = revision.map_or(0, |value| Raw::new(value).u64_be(0).unwrap_or_default());

@@ -6,15 +6,16 @@ use crate::{
     recovery::start_command::{Node, Start},
 };
 
-/// Returns the command line for each member of `plan`. `options` and `outcome` must belong to this plan. `old` are
-/// the members in the source: a new member with the name of an old one keeps its client URLs.
+/// Returns the command line for each member of `plan`. `options` and `outcome` must belong to this
+/// plan. `old_members` are the members in the source: a new member with the name of an old one
+/// keeps its client URLs.
 pub fn start(
     plan: &Plan,
     options: &Options,
     outcome: &Outcome,
-    old: &[members::Member],
+    old_members: &[members::Member],
 ) -> Vec<Vec<String>> {
-    start_with_quota(plan, options, outcome, old, None)
+    start_with_quota(plan, options, outcome, old_members, None)
 }
 
 /// Like [`start`], with the quota that the old servers had.
@@ -22,22 +23,28 @@ pub(crate) fn start_with_quota(
     plan: &Plan,
     options: &Options,
     outcome: &Outcome,
-    old: &[members::Member],
+    old_members: &[members::Member],
     quota_bytes: Option<u64>,
 ) -> Vec<Vec<String>> {
-    let node = |member: &super::Member| Node {
+    let to_node = |member: &super::Member| Node {
         id: member.id,
         name: member.name.clone(),
         peer_urls: member.peer_urls.clone(),
     };
-    let nodes: Vec<Node> = plan.cluster.members.iter().map(node).collect();
-    let mut start = Start::new(&nodes, old, &options.initial_cluster);
+    let nodes: Vec<Node> = plan.cluster.members.iter().map(to_node).collect();
+    let mut start = Start::new(&nodes, old_members, &options.initial_cluster);
     start.token = Some(&options.initial_cluster_token);
     start.db_bytes = outcome.db_bytes;
+
     let members = plan.members.iter();
     members
-        .map(|one| {
-            start.with_quota(&node(&one.member), &one.data_dir, one.wal_dir.as_deref(), quota_bytes)
+        .map(|restoring| {
+            start.with_quota(
+                &to_node(&restoring.member),
+                &restoring.data_dir,
+                restoring.wal_dir.as_deref(),
+                quota_bytes,
+            )
         })
         .collect()
 }

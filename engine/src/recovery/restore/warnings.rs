@@ -18,12 +18,12 @@ use crate::{
     recovery::voters::Decided,
 };
 
-/// Maximum number of members to name.
-const NAMED: usize = 9;
+const MAX_LISTED_MEMBERS: usize = 9;
 
-/// Returns a finding for everything in `store` that survives the restore and changes how the new cluster behaves.
+/// Returns a finding for everything in `store` that survives the restore and changes how the new
+/// cluster behaves.
 ///
-/// `origin` is the cluster id in the source's WAL, if it has one.
+/// `old_cluster_id` is the cluster id in the source's WAL, if it has one.
 ///
 /// # Errors
 /// If a page is damaged.
@@ -31,80 +31,75 @@ pub fn warnings(
     store: &Store<'_>,
     plan: &Plan,
     outcome: &Outcome,
-    origin: Option<ClusterId>,
+    old_cluster_id: Option<ClusterId>,
 ) -> Result<Vec<Finding>, bolt::Error> {
-    warnings_with_highest(store, plan, outcome, origin, outcome.source_revision)
+    warnings_with_highest(store, plan, outcome, old_cluster_id, outcome.source_revision)
 }
 
-/// The same for a state that is not the newest: the old cluster may have reached the revision `highest`.
+/// The same for a state that is not the newest: the old cluster may have reached the revision
+/// `highest`.
 pub(crate) fn warnings_with_highest(
     store: &Store<'_>,
     plan: &Plan,
     outcome: &Outcome,
-    origin: Option<ClusterId>,
+    old_cluster_id: Option<ClusterId>,
     highest: i64,
 ) -> Result<Vec<Finding>, bolt::Error> {
     let (mut meta, _) = MetaRecords::read(store)?;
-    let mut found = Vec::new();
-    found.extend(lower_revision(plan, outcome, highest));
+    let mut findings = Vec::new();
+    findings.extend(check_revision_drop(plan, outcome, highest));
     if outcome.source_revision <= 1 {
-        found.push(Finding::warning(
+        findings.push(Finding::warning(
             Code::EmptyStore,
             Place::File,
             "no keys were ever written to the input, so the new cluster is empty",
         ));
     }
-    found.extend(cut(plan, outcome));
-    if same_cluster(store, &meta, plan, origin)? {
+    findings.extend(check_key_selection(plan, outcome));
+
+    if reuses_cluster_id(store, &meta, plan, old_cluster_id)? {
         let message = format!(
             "the new cluster would reuse the old cluster id {}, so any old members that are still running would join it: use a new cluster token",
             plan.cluster.id
         );
-        found.push(Finding::warning(Code::SameClusterId, Place::File, message));
+        findings.push(Finding::warning(Code::SameClusterId, Place::File, message));
     }
+
     if !plan.contents.clear_alarms {
-        alarms(store, &mut found)?;
+        check_alarms(store, &mut findings)?;
     }
-    users(store, plan, &mut found)?;
-    let leases = small::leases(store)?.records.len() as u64;
-    let leases = leases.saturating_sub(outcome.cut.leases_dropped);
-    if leases > 0 {
-        let message = format!(
-            "{} a full TTL again when the member starts",
-            counted(leases, "lease gets", "leases get")
-        );
-        found.push(Finding::note(
-            Code::Leases,
-            Place::Record { bucket: bucket::LEASE, key: Vec::new() },
-            message,
-        ));
-    }
+    check_auth(store, plan, &mut findings)?;
+    check_leases(store, outcome, &mut findings)?;
+
     if meta.compaction_pending() && outcome.compact_revision == meta.compact_revision() {
         let message = format!(
             "the compaction at revision {} will resume when the member starts",
             meta.compact_revision()
         );
-        found.push(Finding::note(Code::CompactionPending, Place::File, message));
+        findings.push(Finding::note(Code::CompactionPending, Place::File, message));
     }
+
     if let Some(release) = plan.contents.for_etcd {
         release.lower(&mut meta);
     }
     if plan.contents.ends_downgrade() {
         meta.downgrade = None;
     }
-    found.extend(downgrade(&meta));
-    found.extend(refusing_servers(&meta, plan.contents.server));
-    Ok(found)
+    findings.extend(check_downgrade(&meta));
+    findings.extend(check_server_releases(&meta, plan.contents.server));
+    Ok(findings)
 }
 
-/// Warns if the new cluster has fewer members than `old` has voters. Also returns these voters, as `name=url,…`.
+/// Warns if the new cluster has fewer members than `old` has voters. Also returns these voters, as
+/// `name=url,…`.
 pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, String)> {
     let mut voters: Vec<&String> = old.members.iter().map(|member| &member.name).collect();
     voters.shared_sort();
     if voters.len() <= plan.cluster.members.len() {
         return None;
     }
-    let names: Vec<String> = voters.iter().take(NAMED).copied().cloned().collect();
+
+    let names: Vec<String> = voters.iter().take(MAX_LISTED_MEMBERS).copied().cloned().collect();
     let message = format!(
         "the snapshot has {} members ({}), but the new cluster has {}. Each node restored this way becomes a separate cluster. If only one member is lost, do not restore. Replace that member with `etcdctl member remove` and `member add`",
         voters.len(),
@@ -115,7 +110,7 @@ pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, St
 }
 
 /// Warns if the revision becomes lower, because clients then treat the store as corrupt.
-fn lower_revision(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Finding> {
+fn check_revision_drop(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Finding> {
     let Outcome { revision, source_revision, .. } = *outcome;
     let bound = if highest > source_revision { "up to " } else { "" };
     let highest = highest.max(source_revision);
@@ -129,12 +124,13 @@ fn lower_revision(plan: &Plan, outcome: &Outcome, highest: i64) -> Option<Findin
 }
 
 /// Warns about removed keys, and about prefixes without keys.
-fn cut(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
-    let mut found = Vec::new();
+fn check_key_selection(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
+    let mut findings = Vec::new();
     for prefix in &outcome.cut.idle_prefixes {
         let message = format!("no key has the prefix {}", prefix.escape_ascii());
-        found.push(Finding::warning(Code::IdlePrefix, Place::File, message));
+        findings.push(Finding::warning(Code::IdlePrefix, Place::File, message));
     }
+
     let orphans = outcome.cut.orphans.len();
     if orphans > 0 {
         let effect = match plan.contents.orphans {
@@ -152,32 +148,34 @@ fn cut(plan: &Plan, outcome: &Outcome) -> Vec<Finding> {
                 "keys are attached to leases that no longer exist"
             )
         );
-        found.push(Finding::warning(Code::LeaseMissing, Place::File, message));
+        findings.push(Finding::warning(Code::LeaseMissing, Place::File, message));
     }
-    found
+    findings
 }
 
-/// Returns whether the new cluster would have the ids of the old one. This is so if the source's WAL has the same
-/// cluster id, or if the source has the ids of all new members, which only the same URLs and token can give.
-fn same_cluster(
+/// Returns whether the new cluster would have the ids of the old one. This is so if the source's
+/// WAL has the same cluster id, or if the source has the ids of all new members, which only the
+/// same URLs and token can give.
+fn reuses_cluster_id(
     store: &Store<'_>,
     meta: &MetaRecords,
     plan: &Plan,
-    origin: Option<ClusterId>,
+    old_cluster_id: Option<ClusterId>,
 ) -> Result<bool, bolt::Error> {
-    if origin == Some(plan.cluster.id) {
+    if old_cluster_id == Some(plan.cluster.id) {
         return Ok(true);
     }
-    let mut known: BTreeSet<u64> = BTreeSet::new();
-    known.extend(members::members(store)?.records.iter().map(|member| member.id.0));
-    known.extend(members::removed(store)?.records.iter().map(|id| id.0));
+
+    let mut old_member_ids: BTreeSet<u64> = BTreeSet::new();
+    old_member_ids.extend(members::members(store)?.records.iter().map(|member| member.id.0));
+    old_member_ids.extend(members::removed(store)?.records.iter().map(|id| id.0));
     if let Some(conf) = &meta.conf_state {
-        known.extend([&conf.voters, &conf.learners].into_iter().flatten());
+        old_member_ids.extend([&conf.voters, &conf.learners].into_iter().flatten());
     }
-    Ok(plan.cluster.members.iter().all(|member| known.contains(&member.id.0)))
+    Ok(plan.cluster.members.iter().all(|member| old_member_ids.contains(&member.id.0)))
 }
 
-fn alarms(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error> {
+fn check_alarms(store: &Store<'_>, findings: &mut Vec<Finding>) -> Result<(), bolt::Error> {
     for alarm in small::alarms(store)?.records {
         // These are etcd's names, which an administrator will search for.
         let (name, effect) = match alarm.alarm() {
@@ -189,7 +187,7 @@ fn alarms(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error
             "alarm {name} of member {:x} survives the restore: the new cluster {effect}",
             alarm.member_id
         );
-        found.push(Finding::warning(
+        findings.push(Finding::warning(
             Code::Alarm,
             Place::Record { bucket: bucket::ALARM, key: Vec::new() },
             message,
@@ -198,15 +196,41 @@ fn alarms(store: &Store<'_>, found: &mut Vec<Finding>) -> Result<(), bolt::Error
     Ok(())
 }
 
-fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(), bolt::Error> {
+fn check_leases(
+    store: &Store<'_>,
+    outcome: &Outcome,
+    findings: &mut Vec<Finding>,
+) -> Result<(), bolt::Error> {
+    let source_leases = small::leases(store)?.records.len() as u64;
+    let leases = source_leases.saturating_sub(outcome.cut.leases_dropped);
+    if leases > 0 {
+        let message = format!(
+            "{} a full TTL again when the member starts",
+            counted(leases, "lease gets", "leases get")
+        );
+        findings.push(Finding::note(
+            Code::Leases,
+            Place::Record { bucket: bucket::LEASE, key: Vec::new() },
+            message,
+        ));
+    }
+    Ok(())
+}
+
+fn check_auth(
+    store: &Store<'_>,
+    plan: &Plan,
+    findings: &mut Vec<Finding>,
+) -> Result<(), bolt::Error> {
     if !auth::enabled(store)? {
         return Ok(());
     }
     if plan.contents.disable_auth {
         let message = "authentication is disabled, so every client has full access. Users and roles are kept. Before clients connect, run `etcdctl user passwd root` and `etcdctl auth enable`";
-        found.push(Finding::warning(Code::AuthDisabled, Place::File, message));
+        findings.push(Finding::warning(Code::AuthDisabled, Place::File, message));
         return Ok(());
     }
+
     let names: Vec<String> = auth::users(store)?
         .records
         .iter()
@@ -216,7 +240,7 @@ fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(),
         "authentication is enabled, so clients must log in with their existing credentials. The users are: {}",
         names.join(", ")
     );
-    found.push(Finding::warning(
+    findings.push(Finding::warning(
         Code::AuthEnabled,
         Place::Record { bucket: bucket::AUTH, key: Vec::new() },
         message,
@@ -225,7 +249,7 @@ fn users(store: &Store<'_>, plan: &Plan, found: &mut Vec<Finding>) -> Result<(),
 }
 
 /// Warns if a downgrade continues in the new cluster.
-fn downgrade(meta: &MetaRecords) -> Option<Finding> {
+fn check_downgrade(meta: &MetaRecords) -> Option<Finding> {
     let target = meta.downgrade.as_ref().and_then(Downgrade::target)?;
     let place = Place::Record { bucket: bucket::CLUSTER, key: meta::DOWNGRADE.as_bytes().to_vec() };
     let message = format!(
@@ -235,18 +259,20 @@ fn downgrade(meta: &MetaRecords) -> Option<Finding> {
 }
 
 /// Lists the tested servers that do not start on the restored data.
-fn refusing_servers(meta: &MetaRecords, own: Option<Server>) -> Option<Finding> {
-    if let Some(Err(why)) = own.map(|server| server.starts_on_restored(meta)) {
+fn check_server_releases(meta: &MetaRecords, manifest_server: Option<Server>) -> Option<Finding> {
+    if let Some(Err(why)) = manifest_server.map(|server| server.starts_on_restored(meta)) {
         let message = format!(
             "the etcd release in the manifest's image will not start with the restored data because {why}. Change the image, or specify that release when you restore"
         );
         return Some(Finding::warning(Code::RefusingServers, Place::File, message));
     }
+
     let starts = Server::ALL.map(|server| (server, server.starts_on_restored(meta)));
     let is_supported = |server: &Server| server.unsupported_downgrade(meta).is_none();
     let accepting = starts.iter().filter(|(server, starts)| starts.is_ok() && is_supported(server));
     let accepting: Vec<&str> = accepting.map(|(server, _)| server.version()).collect();
     let refusing = servers::refusing(starts)?;
+
     let mut message =
         format!("these tested etcd releases do not start with the restored data: {refusing}");
     if !accepting.is_empty() {

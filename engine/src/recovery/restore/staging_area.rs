@@ -1,0 +1,224 @@
+//! Creates and syncs the files of a restore under temporary names.
+
+use std::{
+    collections::BTreeSet,
+    fs::{self, DirBuilder, File, OpenOptions},
+    io::{self, Read as _},
+    path::{Path, PathBuf},
+};
+
+use super::{
+    Error,
+    owner::inherited,
+    place::{PathInUnit, RenameUnit, UnitKind},
+};
+use crate::{
+    base::os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
+    base::progress::{Progress, Step},
+    base::source::begin_writeback,
+    base::staging::{IoError, Owner, Stage, parent, sync_directory},
+};
+
+pub(super) struct StagingArea<'s> {
+    /// One for each unit, in the same order.
+    pub stages: Vec<Stage>,
+    pub owner: Option<Owner>,
+    pub progress: &'s dyn Progress,
+}
+
+impl StagingArea<'_> {
+    /// Creates the temporary file or directory of a unit, and missing parent directories.
+    pub fn add_stage(&mut self, unit: &RenameUnit) -> Result<(), Error> {
+        // A loss of power must not take a new parent away, and the unit with it.
+        for created in self.create_missing_dirs(parent(&unit.target))? {
+            sync_directory(parent(created))?;
+        }
+
+        self.progress.step(Step::Create, &unit.target);
+        let stage = match unit.kind {
+            UnitKind::File => Stage::file(&unit.target)?,
+            UnitKind::NewDir | UnitKind::ReplacesEmptyDir => Stage::directory(&unit.target)?,
+        };
+
+        let keeps_existing_owner = unit.kind == UnitKind::ReplacesEmptyDir
+            && (self.owner.is_none() || self.owner == inherited(&unit.target));
+        if keeps_existing_owner {
+            copy_owner_and_mode(&stage, &unit.target)?;
+        } else {
+            self.set_owner(stage.handle(), stage.path())?;
+        }
+
+        self.stages.push(stage);
+        Ok(())
+    }
+
+    pub fn temporary_path(&self, location: &PathInUnit) -> PathBuf {
+        let stage_path =
+            self.stages.get(location.unit_index).map(|stage| stage.path().to_path_buf());
+        location.resolve(stage_path.unwrap_or_default())
+    }
+
+    /// Creates the directory `path` and its missing parents. Returns those that were missing.
+    fn create_missing_dirs<'p>(&self, path: &'p Path) -> Result<Vec<&'p Path>, Error> {
+        let missing: Vec<_> = path
+            .ancestors()
+            .take_while(|ancestor| !ancestor.as_os_str().is_empty() && !ancestor.is_dir())
+            .collect();
+
+        for &directory in missing.iter().rev() {
+            self.progress.step(Step::Create, directory);
+            let create_error = |source| IoError::at("create", directory)(source);
+            match DirBuilder::new().mode(0o700).create(directory) {
+                // A path with `..` can refer to a directory that was just created.
+                Err(_) if directory.is_dir() => continue,
+                created => created.map_err(create_error)?,
+            }
+            if let Some(owner) = self.owner {
+                let handle = File::open(directory).map_err(create_error)?;
+                owner.take(&handle).map_err(IoError::at("set the owner of", directory))?;
+            }
+        }
+        Ok(missing)
+    }
+
+    pub fn create_file(&self, path: &Path, mode: u32) -> Result<File, Error> {
+        self.create_missing_dirs(parent(path))?;
+        self.progress.step(Step::Create, path);
+        let file = OpenOptions::new()
+            .read(true)
+            .write(true)
+            .create_new(true)
+            .mode(mode)
+            .open(path)
+            .map_err(IoError::at("create", path))?;
+
+        self.set_owner(&file, path)?;
+        Ok(file)
+    }
+
+    /// Gives an unnamed `file` the name `path`. Returns `None` if the system refuses, as it does
+    /// without `/proc`.
+    pub fn link(&self, file: &File, path: &Path) -> Result<Option<File>, Error> {
+        self.create_missing_dirs(parent(path))?;
+        self.progress.step(Step::Create, path);
+        let file = file.try_clone().map_err(IoError::at("create", path))?;
+        if os::link(&file, path).is_err() {
+            return Ok(None);
+        }
+
+        self.set_owner(&file, path)?;
+        Ok(Some(file))
+    }
+
+    fn set_owner(&self, file: &File, path: &Path) -> Result<(), Error> {
+        if let Some(owner) = self.owner {
+            owner.take(file).map_err(IoError::at("set the owner of", path))?;
+        }
+        Ok(())
+    }
+
+    pub fn write_and_sync_file(
+        &self,
+        path: &Path,
+        mode: u32,
+        write: impl FnOnce(&mut File) -> io::Result<()>,
+    ) -> Result<(), Error> {
+        let mut file = self.create_file(path, mode)?;
+        self.progress.step(Step::Write, path);
+        write(&mut file).map_err(IoError::at("write", path))?;
+
+        self.progress.step(Step::Sync, path);
+        Ok(file.sync_all().map_err(IoError::at("sync", path))?)
+    }
+
+    /// Writes a unit that is a single file.
+    pub fn write_and_sync_file_unit(
+        &self,
+        location: &PathInUnit,
+        write: impl FnOnce(&mut File) -> io::Result<()>,
+    ) -> Result<(), Error> {
+        let Some(stage) = self.stages.get(location.unit_index) else { return Ok(()) };
+        let mut file = stage.handle().try_clone().map_err(IoError::at("open", stage.path()))?;
+        self.progress.step(Step::Write, stage.path());
+        write(&mut file).map_err(IoError::at("write", stage.path()))?;
+        file.sync_all().map_err(IoError::at("write", stage.path()))?;
+        Ok(())
+    }
+
+    /// Copies a finished db for another member, inside the kernel if the filesystem supports it.
+    pub fn copy_and_sync_db(
+        &self,
+        original: &Path,
+        path: &Path,
+        size_bytes: u64,
+    ) -> Result<(), Error> {
+        const CHUNK_BYTES: u64 = 64 << 20;
+        self.progress.begin("copy", size_bytes);
+        let source = File::open(original).map_err(IoError::at("open", original))?;
+        let file = self.create_file(path, 0o600)?;
+        self.progress.step(Step::Write, path);
+
+        let mut copied_bytes = 0;
+        loop {
+            self.progress.go_on()?;
+            let chunk_bytes = io::copy(&mut (&source).take(CHUNK_BYTES), &mut &file)
+                .map_err(IoError::at("write", path))?;
+            if chunk_bytes == 0 {
+                break;
+            }
+            begin_writeback(&file, copied_bytes, chunk_bytes);
+            copied_bytes += chunk_bytes;
+            self.progress.advance(chunk_bytes);
+        }
+
+        if copied_bytes != size_bytes {
+            let truncated = io::Error::from(io::ErrorKind::UnexpectedEof);
+            return Err(IoError::at("read back", original)(truncated).into());
+        }
+
+        self.progress.step(Step::Sync, path);
+        Ok(file.sync_all().map_err(IoError::at("sync", path))?)
+    }
+
+    /// Syncs every directory, the innermost first.
+    pub fn sync_directories(&self) -> Result<(), Error> {
+        for stage in &self.stages {
+            let mut directories = BTreeSet::new();
+            collect_directories(stage.path(), &mut directories)
+                .map_err(IoError::at("list", stage.path()))?;
+            for directory in directories.iter().rev() {
+                self.progress.step(Step::Sync, directory);
+                sync_directory(directory)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Gives a stage the owner and mode of the empty directory that it replaces.
+fn copy_owner_and_mode(stage: &Stage, replaced: &Path) -> Result<(), Error> {
+    let original = fs::metadata(replaced).map_err(IoError::at("open", replaced))?;
+    let staged = stage.handle().metadata().map_err(IoError::at("open", stage.path()))?;
+    if original.uid() != staged.uid() || original.gid() != staged.gid() {
+        let owner = Owner { uid: original.uid(), gid: original.gid() };
+        owner.take(stage.handle()).map_err(IoError::at("keep the owner of", replaced))?;
+    }
+    Ok(os::set_mode(stage.handle(), original.mode() & 0o7777)
+        .map_err(IoError::at("keep the mode of", replaced))?)
+}
+
+/// Collects `directory` and all directories in it, in path order, which puts the outermost first.
+/// Does nothing for a file.
+fn collect_directories(directory: &Path, directories: &mut BTreeSet<PathBuf>) -> io::Result<()> {
+    if !fs::metadata(directory)?.is_dir() {
+        return Ok(());
+    }
+    directories.insert(directory.to_path_buf());
+    for entry in fs::read_dir(directory)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            collect_directories(&entry.path(), directories)?;
+        }
+    }
+    Ok(())
+}
