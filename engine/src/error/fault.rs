@@ -104,7 +104,8 @@ mod tests {
             assert_eq!(fault(restore::Error::Io(write(call()))), expected);
             assert_eq!(fault(Cause::Sink(call())), expected);
             assert_eq!(fault(Cause::Sink(archive::Error::Io(call()).into())), expected);
-            let open = member::Error::of_archive(Path::new("db.gz"), archive::Error::Io(call()));
+            let open =
+                member::Error::from_archive_error(Path::new("db.gz"), archive::Error::Io(call()));
             assert_eq!(fault(serve::Error::Unpack(open)), expected);
         }
     }

@@ -43,7 +43,7 @@ fn words_after_path(cause: &Cause) -> Option<&str> {
         Cause::Io(error)
         | Cause::Locate(datadir::Error::Io(error))
         | Cause::Open(member::Error::Locate(datadir::Error::Io(error))) => Some(error.action),
-        Cause::Open(error) => error.words_after_path(),
+        Cause::Open(error) => error.message_after_path(),
         _ => None,
     }
 }
@@ -97,7 +97,7 @@ mod tests {
             Error::new(Cause::NoSegments).at(path),
             Error::new(Cause::NoSegments).at(path).while_doing("list the entries"),
             Error::new(IoError::at("open", path)(io::ErrorKind::NotFound.into())),
-            Error::new(member::Error::of_archive(path, archive::Error::Truncated)),
+            Error::new(member::Error::from_archive_error(path, archive::Error::Truncated)),
             Error::new(member::Error::Digest { path: path.into() }),
             Error::new(member::Error::NoMoment { path: path.into(), why: "too early".into() }),
         ] {

@@ -75,4 +75,4 @@ pub use search::{find, trace};
 pub use undo::{archive, deletion, put_back};
 pub use writing::{Output, Planned, Removed};
 
-use reading::ask::{ask_container, not_negative};
+use reading::ask::{ask_without_decompressing, require_non_negative_revision};

@@ -13,7 +13,7 @@ use crate::{
     base::progress::{Progress, Silent},
     base::source::{Access, FaultGuard},
     error::Error,
-    input::member::{Options, Unpack},
+    input::member::{NeededContent, Options},
 };
 
 /// A data dir, a db file or a backup that stays open for any number of queries.
@@ -92,7 +92,7 @@ impl<'p> Reader<'p> {
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
         let reading = Options { indexes_at_once: true, ..reading.keeping_open() };
-        ask(path.as_ref(), &reading.needing(Unpack::Records), progress, |_| Ok(()))?;
+        ask(path.as_ref(), &reading.needing(NeededContent::Records), progress, |_| Ok(()))?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
     }
 

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use super::{
     Answered, Input, Output,
-    reading::ask::{named, not_negative},
-    reading::input::{of_archive, refused},
+    reading::ask::{add_path_and_hint, require_non_negative_revision},
+    reading::input::{archive_error_at, explain_open_error},
     require_enough_memory,
     writing::{
         file_or_object, file_target, new_object, require_plain_name, require_staging, sources,
@@ -18,7 +18,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::archive::is_url,
-    input::member::{self, Unpack},
+    input::member::{self, NeededContent},
     keyspace::{mvcc::Versions, snapshot::Digest},
     serve::{self, Served},
 };
@@ -69,7 +69,7 @@ pub fn serve(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Served>, Error> {
-    not_negative(options.revision)?;
+    require_non_negative_revision(options.revision)?;
     if let Some(out) = &options.save {
         check_output(path, out, &options.reading, progress)?;
     }
@@ -81,10 +81,12 @@ pub fn serve(
         Ok((versions, shown, space.current_revision()))
     };
     // Saving needs the pages. If there is no space for them, that must show before clients write anything.
-    let unpack = if options.save.is_some() { Unpack::Pages(None) } else { Unpack::Records };
+    let unpack =
+        if options.save.is_some() { NeededContent::Pages(None) } else { NeededContent::Records };
     let reading = options.reading.at_revision(options.revision).needing(unpack);
     let (input, indexed) = require_enough_memory(|| {
-        member::with(path, &reading, progress, index).map_err(|error| refused(path, error))
+        member::with(path, &reading, progress, index)
+            .map_err(|error| explain_open_error(path, error))
     })?;
     let unpacking = &options.reading.unpacking;
     // A refusal at the end would lose what clients have written.
@@ -92,7 +94,7 @@ pub fn serve(
     {
         require_staging(out, unpacking)?;
     }
-    let (versions, shown, newest) = indexed.map_err(|error| named(&input, error))?;
+    let (versions, shown, newest) = indexed.map_err(|error| add_path_and_hint(&input, error))?;
     let Answered { committed, state, .. } = Answered::of(&input, ());
     let served = Served::new(input.into_opened(), versions, shown, newest);
     let served = served.map_err(|error| Error::new(error).at(path))?;
@@ -115,7 +117,7 @@ fn check_output(
     require_plain_name(out)?;
     match new_object(out, &reading.unpacking)? {
         // Only a list tells a missing bucket from a missing object.
-        Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(of_archive(out)),
+        Some(stores) => unless_denied(stores.list(out)).map(drop).map_err(archive_error_at(out)),
         None => file_target(&sources(path, reading), out, progress).map(drop),
     }
 }

@@ -170,7 +170,8 @@ impl Served {
     fn unpacked(&self) -> Result<Option<Arc<Opened>>, Error> {
         let mut known = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
         if known.is_none() {
-            *known = self.opened.unpack(&Silent).map_err(Error::Unpack)?.map(Arc::new);
+            *known =
+                self.opened.decompress_if_outline(&Silent).map_err(Error::Unpack)?.map(Arc::new);
         }
         Ok(known.clone())
     }
@@ -231,11 +232,11 @@ impl Served {
         if self.is_past {
             return Err(Error::PastSnapshot);
         }
-        let changed = opened.changed(&patch_with(store.db(), content)?);
+        let changed = opened.patched_copy(&patch_with(store.db(), content)?);
         let changed = changed.map_err(Error::Moved)?;
         let db = Image::of_member(changed.bytes()).db(Limits::default())?;
         let answer = read(Whole { store: Store::new(db), header, is_file: false });
-        changed.check().map_err(|source| Error::Moved(self.opened.moved(source)))?;
+        changed.check().map_err(|source| Error::Moved(self.opened.file_changed_error(source)))?;
         settled(answer)
     }
 

@@ -17,7 +17,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     base::progress::Progress,
     base::time::Time,
-    input::member::{Archived, Opened, WalFacts},
+    input::member::{ArchivePosition, Opened, WalFacts},
     keyspace::mvcc::{
         Error, KeySpace, Record,
         abridged::Locator,
@@ -39,7 +39,7 @@ pub struct Clock {
     made: Vec<Option<MadeBy>>,
     starts: Vec<Start>,
     /// Its times are measured, so they take the place of other evidence.
-    archived: Option<Archived>,
+    archived: Option<ArchivePosition>,
     findings: Vec<Finding>,
 }
 
@@ -105,7 +105,7 @@ impl Clock {
     /// Returns when `revision` was written.
     pub fn written(&self, revision: i64) -> Bounds {
         if let Some((earliest, latest)) =
-            self.archived.as_ref().and_then(|archived| archived.written(revision))
+            self.archived.as_ref().and_then(|archived| archived.write_time_bounds(revision))
         {
             let bound = |time| Some(Bound { time, source: Source::Archive });
             return Bounds { not_before: bound(earliest), not_after: bound(latest) };

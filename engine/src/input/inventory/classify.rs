@@ -12,8 +12,8 @@ use crate::base::os::FlattenedError;
 use crate::input::{
     archive::{Holds, Stored},
     shelf::{
-        NameHint, has_other_extension, is_about_keys, is_node_files, is_unfinished,
-        may_name_failed_backup, shape,
+        NameHint, has_non_backup_extension, is_named_like_credentials, is_node_files,
+        is_unfinished, mask_varying_parts, may_name_failed_backup,
     },
 };
 
@@ -35,7 +35,7 @@ pub(super) struct ReadFile {
 pub(super) fn classify_files(files: Vec<ReadFile>, top: &Path) -> Vec<Entry> {
     let series_of = |file: &ReadFile| {
         let path = &file.stored.path;
-        is_standalone(path).then(|| shape(path.strip_prefix(top).unwrap_or(path)))
+        is_standalone(path).then(|| mask_varying_parts(path.strip_prefix(top).unwrap_or(path)))
     };
     let mut backup_series = BTreeSet::new();
     for file in &files {
@@ -152,7 +152,7 @@ fn kind_by_content(content: Holds, file: &Stored, hint: NameHint) -> EntryKind {
 /// ambiguous: it raises a doubt unless the WALs are complete.
 fn kind_of_locked_file(needs: Needs, file: &Stored, hint: NameHint) -> EntryKind {
     let path = &file.path;
-    let may_have_only_keys = is_about_keys(path) && file.bytes <= LARGEST_KEYS;
+    let may_have_only_keys = is_named_like_credentials(path) && file.bytes <= LARGEST_KEYS;
     if hint == NameHint::Backup || (hint > NameHint::Other && !may_have_only_keys) {
         EntryKind::Locked(needs)
     } else if hint >= NameHint::Possible || is_named_as_data(path) {
@@ -175,7 +175,7 @@ fn should_have_bytes(path: &Path, hint: NameHint) -> bool {
 fn is_named_as_data(path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let has_word = name.split(['.', '-', '_']).any(|word| matches!(word, "db" | "wal"));
-    let is_about_data = name.starts_with('.') || has_other_extension(path);
+    let is_about_data = name.starts_with('.') || has_non_backup_extension(path);
     (has_word || NameHint::of(path) == NameHint::Backup) && !is_about_data && !is_server_copy(path)
 }
 

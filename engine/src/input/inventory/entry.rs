@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::{
     base::os::{FlattenedError, SystemFault},
     base::time::Time,
-    input::shelf::Link,
+    input::shelf::ChainFileName,
 };
 
 /// What a file or folder is. `classify` decides that once, and no later step looks at its content or its name again.
@@ -157,7 +157,7 @@ impl Entry {
 
     /// Whether this entry belongs to a continuous archive, or to a chain of a full snapshot and its deltas.
     pub fn is_part_of_archive(&self) -> bool {
-        self.kind == EntryKind::Run || Link::of(&self.path).is_some()
+        self.kind == EntryKind::Run || ChainFileName::parse(&self.path).is_some()
     }
 
     /// Whether this entry is a file that belongs to no member and no chain of deltas.
@@ -170,7 +170,7 @@ impl Entry {
 pub(super) fn is_standalone(path: &Path) -> bool {
     let is_in = |folder: &str| path.parent().is_some_and(|parent| parent.ends_with(folder));
     let is_of_member = is_left_by_server(path) || is_in("member/snap") || is_in("member/wal");
-    !is_of_member && Link::of(path).is_none()
+    !is_of_member && ChainFileName::parse(path).is_none()
 }
 
 /// Whether `path` names a file that etcd has renamed because of damage, or a copy of its db in `snap`.

@@ -45,7 +45,7 @@ pub(super) fn apply_wal(
     let DbAndWal { located, db_file, outline, member_files, is_db_foreign } = input;
 
     let (raft_files, page_findings) = parallel::join(
-        || options.raft_files(&member_files),
+        || options.open_raft_files(&member_files),
         || check_pages_before_replay(&member_files, db_file.as_ref(), progress),
     );
     let raft_files = raft_files.map_err(Error::Wal)?;
@@ -196,7 +196,8 @@ impl SelectedDb {
         base_file: Option<BaseFile>,
         outline: Option<Arc<Outline>>,
     ) -> Opened {
-        let mut opened = Opened { origin: self.origin, ..Opened::alone(located, self.source) };
+        let mut opened =
+            Opened { origin: self.origin, ..Opened::without_wal(located, self.source) };
         if let Some(received_db_path) = self.received_db_path {
             opened.located.db = received_db_path;
             return opened;

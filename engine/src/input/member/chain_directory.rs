@@ -7,14 +7,14 @@ use std::{
 
 use crate::input::{
     archive::{self, Stored, Unapplied, Unpacking},
-    shelf::{Chain, Link, chains},
+    shelf::{ChainFileName, DeltaChain, group_into_chains},
 };
 
 /// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
 #[derive(Debug, Default)]
 pub(crate) struct ChainDirectory {
     /// In the order of their revisions.
-    pub chains: Vec<Chain>,
+    pub chains: Vec<DeltaChain>,
     orphaned_deltas: Vec<Stored>,
     upload_chunk_dirs: Vec<PathBuf>,
 }
@@ -40,36 +40,37 @@ impl ChainDirectory {
             let with_subdirs = true;
             let Ok(listing) = unpacking.folder(&dir.path, with_subdirs) else { continue };
             files.extend(listing.files);
-            let linked_snapshots = listing.others.iter().filter(|path| Link::of(path).is_some());
+            let linked_snapshots =
+                listing.others.iter().filter(|path| ChainFileName::parse(path).is_some());
             files.extend(linked_snapshots.filter_map(|path| unpacking.stored(path).ok()?));
 
             for subdir in listing.folders {
                 let name = subdir.file_name().unwrap_or_default().as_encoded_bytes();
                 if dir.may_have_v1_layout && name.starts_with(b"Backup-") {
                     pending_dirs.push(PendingDir { path: subdir, may_have_v1_layout: false });
-                } else if Link::of_chunks(&subdir).is_some() {
+                } else if ChainFileName::parse_chunk_dir(&subdir).is_some() {
                     upload_chunk_dirs.push(subdir);
                 }
             }
         }
 
-        let (chains, orphaned_deltas) = chains(&files);
+        let (chains, orphaned_deltas) = group_into_chains(&files);
         (!chains.is_empty()).then_some(Self { chains, orphaned_deltas, upload_chunk_dirs })
     }
 
     pub(super) fn files(&self) -> impl Iterator<Item = &Stored> {
-        self.chains.iter().flat_map(Chain::files).chain(&self.orphaned_deltas)
+        self.chains.iter().flat_map(DeltaChain::files).chain(&self.orphaned_deltas)
     }
 
     /// The files outside `opened_chain` that its state at `reached_revision` may lack.
     pub(super) fn unapplied_files(
         &self,
-        opened_chain: &Chain,
+        opened_chain: &DeltaChain,
         reached_revision: i64,
     ) -> Vec<Unapplied> {
         let mut unapplied = Vec::new();
         for chain in &self.chains {
-            let reason = match chain.history.cmp(&opened_chain.history) {
+            let reason = match chain.timeline.cmp(&opened_chain.timeline) {
                 Ordering::Equal => continue,
                 Ordering::Less => {
                     "belongs to an earlier timeline, which ended when the cluster's revision went backwards; to read that timeline, specify its newest snapshot file"
@@ -82,11 +83,11 @@ impl ChainDirectory {
         }
 
         // Deltas outlive their full snapshot when old files are removed.
-        let is_superseded = |delta: Link| {
-            delta.last <= reached_revision && delta.created <= opened_chain.time.seconds()
+        let is_superseded = |delta: ChainFileName| {
+            delta.last_revision <= reached_revision && delta.created <= opened_chain.time.seconds()
         };
         for delta in &self.orphaned_deltas {
-            if !Link::of(&delta.path).is_some_and(is_superseded) {
+            if !ChainFileName::parse(&delta.path).is_some_and(is_superseded) {
                 let reason = "a delta whose full snapshot is missing";
                 unapplied.push(Unapplied::unknown(&delta.path, reason));
             }
@@ -94,7 +95,7 @@ impl ChainDirectory {
 
         let covered_revision = reached_revision.max(*opened_chain.revisions().end());
         for dir in &self.upload_chunk_dirs {
-            let last_revision = Link::of_chunks(dir).map(|name| name.last);
+            let last_revision = ChainFileName::parse_chunk_dir(dir).map(|name| name.last_revision);
             if last_revision > Some(covered_revision) {
                 let reason = "the chunks of an upload that was not finished";
                 unapplied.push(Unapplied { last_revision, ..Unapplied::unknown(dir, reason) });
@@ -104,14 +105,20 @@ impl ChainDirectory {
     }
 }
 
-pub(super) fn list_chains(dir: &Path, unpacking: &Unpacking) -> Result<Vec<Chain>, archive::Error> {
+pub(super) fn list_chains(
+    dir: &Path,
+    unpacking: &Unpacking,
+) -> Result<Vec<DeltaChain>, archive::Error> {
     let with_subdirs = false;
-    let (chains, _orphaned_deltas) = chains(&unpacking.folder(dir, with_subdirs)?.files);
+    let (chains, _orphaned_deltas) = group_into_chains(&unpacking.folder(dir, with_subdirs)?.files);
     Ok(chains)
 }
 
-pub(super) fn chain_ending_with_delta(delta_path: &Path, unpacking: &Unpacking) -> Option<Chain> {
-    if Link::of(delta_path)?.is_full {
+pub(super) fn chain_ending_with_delta(
+    delta_path: &Path,
+    unpacking: &Unpacking,
+) -> Option<DeltaChain> {
+    if ChainFileName::parse(delta_path)?.is_full {
         return None;
     }
 

@@ -29,10 +29,10 @@ pub(super) fn open_member(
 
     let Some(member_files) = member_files else {
         let db_file = db_file.ok_or_else(|| Error::NoDb { path: located.db.clone() })?;
-        return Ok(Opened::alone(located, db_file));
+        return Ok(Opened::without_wal(located, db_file));
     };
 
-    let db_file = db_file.map(|file| replace_values(file, &options.values)).transpose()?;
+    let db_file = db_file.map(|file| replace_values(file, &options.replaced_values)).transpose()?;
     let input = DbAndWal { located, db_file, outline: None, member_files, is_db_foreign: false };
     apply_wal(input, options, progress)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    Commit, Error, Opened, Options, Unpack,
+    Commit, Error, NeededContent, Opened, Options,
     chain_directory::{ChainDirectory, list_chains},
     db_file::{patch_in_memory, verify_and_strip_checksum},
     origin::StateOrigin,
@@ -17,7 +17,7 @@ use crate::{
     input::archive::{Stored, Unapplied, Unpacked, Unpacking, is_url},
     input::datadir::Located,
     input::replay::Deltas,
-    input::shelf::{Chain, Link, last_revision_by_name},
+    input::shelf::{ChainFileName, DeltaChain, last_revision_by_name},
     keyspace::snapshot::Image,
 };
 
@@ -30,16 +30,17 @@ pub(super) fn open_furthest_chain(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let target_revision = target_revision(options);
-    let timeline = directory.chains.last().map(|chain| chain.history);
-    let timeline_chains = directory.chains.iter().filter(|chain| Some(chain.history) == timeline);
-    let begins_by_target = |chain: &&Chain| *chain.revisions().start() <= target_revision;
+    let timeline = directory.chains.last().map(|chain| chain.timeline);
+    let timeline_chains = directory.chains.iter().filter(|chain| Some(chain.timeline) == timeline);
+    let begins_by_target = |chain: &&DeltaChain| *chain.revisions().start() <= target_revision;
     let Some(chain) = timeline_chains.clone().rfind(begins_by_target) else {
         let why = format!("all full snapshots are newer than revision {target_revision}");
         return Err(Error::NoMoment { path: path.to_owned(), why });
     };
 
     let mut opened = open_chain(path, chain, options, progress)?;
-    opened.stored_by = timeline_chains.flat_map(revision_times_from_names).collect();
+    opened.revision_times_from_names =
+        timeline_chains.flat_map(revision_times_from_names).collect();
 
     let ignores_later_revisions = options.to.is_some();
     let covered_revision = if ignores_later_revisions {
@@ -54,14 +55,14 @@ pub(super) fn open_furthest_chain(
 /// Opens `chain`, which the caller named by `path`. [`Options::to`] is the last revision to apply.
 pub(super) fn open_chain(
     path: &Path,
-    chain: &Chain,
+    chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let needs_wal =
         options.from_wal || options.wal_dir.is_some() || options.commit != Commit::default();
     if needs_wal {
-        return Err(Error::NoMember { path: chain.full.path.clone() });
+        return Err(Error::NoMember { path: chain.full_snapshot.path.clone() });
     }
 
     let mut opened = open_full_snapshot(chain, options, progress)?;
@@ -71,7 +72,7 @@ pub(super) fn open_chain(
         opened = apply_deltas(opened, chain, options, progress)?;
     }
 
-    opened.stored_by = revision_times_from_names(chain).collect();
+    opened.revision_times_from_names = revision_times_from_names(chain).collect();
     opened.remarks.extend(exclude_tag_warning(path, chain, &options.unpacking));
     report_missed_target(&mut opened, chain, options);
     opened.report_unapplied(overlapping_deltas(chain, target_revision(options)));
@@ -83,33 +84,33 @@ fn target_revision(options: &Options) -> i64 {
 }
 
 fn open_full_snapshot(
-    chain: &Chain,
+    chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     // Deltas change pages.
-    let unpack = match options.unpack.sufficient_outline() {
-        Some(wanted) if chain.deltas.is_empty() => Unpack::Outline(wanted, None),
-        _ => Unpack::Pages(None),
+    let unpack = match options.needed_content.sufficient_outline() {
+        Some(wanted) if chain.deltas.is_empty() => NeededContent::Outline(wanted, None),
+        _ => NeededContent::Pages(None),
     };
 
-    let snapshot_options = Options { to: None, unpack, ..options.clone() };
-    open_file(Located::file(&chain.full.path), &snapshot_options, progress)
+    let snapshot_options = Options { to: None, needed_content: unpack, ..options.clone() };
+    open_file(Located::file(&chain.full_snapshot.path), &snapshot_options, progress)
 }
 
 fn apply_deltas(
     full_snapshot: Opened,
-    chain: &Chain,
+    chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let base_file = full_snapshot.base_file();
     let Opened { located, source, unpacked, mut remarks, .. } = full_snapshot;
-    let db_file = verify_and_strip_checksum(&chain.full.path, source, unpacked.as_ref())?;
+    let db_file = verify_and_strip_checksum(&chain.full_snapshot.path, source, unpacked.as_ref())?;
     let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
 
     let replay_error =
-        |source| Error::Deltas { path: chain.full.path.clone(), source: Box::new(source) };
+        |source| Error::Deltas { path: chain.full_snapshot.path.clone(), source: Box::new(source) };
     let mut replay = Deltas::new(db).map_err(replay_error)?;
     let applied = replay_until_target_or_damage(&mut replay, chain, options, progress)?;
     let (patch, new_lease_count) = replay.finish().map_err(replay_error)?;
@@ -121,9 +122,9 @@ fn apply_deltas(
         // The metadata describes the full snapshot alone.
         unpacked: unpacked.map(|unpacked| Unpacked { manifest: None, ..unpacked }),
         remarks,
-        deltas_lost_to: applied.damage.is_some().then(|| *chain.revisions().end()),
+        last_lost_revision: applied.damage.is_some().then(|| *chain.revisions().end()),
         origin: StateOrigin::from_deltas(applied.paths),
-        ..Opened::alone(located, patched_db)
+        ..Opened::without_wal(located, patched_db)
     })
 }
 
@@ -135,11 +136,11 @@ struct AppliedDeltas {
 }
 
 impl AppliedDeltas {
-    fn findings(&self, chain: &Chain, new_lease_count: u64) -> Vec<Finding> {
+    fn findings(&self, chain: &DeltaChain, new_lease_count: u64) -> Vec<Finding> {
         let message = format!(
             "applied {} to {}, from revision {} to {}",
             counted(self.paths.len() as u64, "delta", "deltas"),
-            file_name(&chain.full),
+            file_name(&chain.full_snapshot),
             self.snapshot_revision,
             self.reached_revision
         );
@@ -160,7 +161,7 @@ impl AppliedDeltas {
 
 fn replay_until_target_or_damage(
     replay: &mut Deltas<'_>,
-    chain: &Chain,
+    chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<AppliedDeltas, Error> {
@@ -182,7 +183,7 @@ fn replay_until_target_or_damage(
         let outcome = match options.unpacking.read_whole(&delta.path, progress) {
             Ok(bytes) => replay.apply(&bytes, (delta_revision, target_revision)),
             Err(error) if error.is_damage() => Err(format!("cannot be read: {error}")),
-            Err(error) => return Err(Error::of_archive(&delta.path, error)),
+            Err(error) => return Err(Error::from_archive_error(&delta.path, error)),
         };
         if let Err(reason) = outcome {
             let message = format!(
@@ -202,14 +203,14 @@ fn replay_until_target_or_damage(
 }
 
 /// The last revision of each file, and the end of the second in which the file was named.
-fn revision_times_from_names(chain: &Chain) -> impl Iterator<Item = (i64, Time)> {
-    let names = chain.files().filter_map(|file| Link::of(&file.path));
-    names.map(|name| (name.last, Time::from_seconds(name.created.saturating_add(1))))
+fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = (i64, Time)> {
+    let names = chain.files().filter_map(|file| ChainFileName::parse(&file.path));
+    names.map(|name| (name.last_revision, Time::from_seconds(name.created.saturating_add(1))))
 }
 
 /// A warning for objects, which can have the tag. A copy in a file system has lost it.
-fn exclude_tag_warning(path: &Path, chain: &Chain, unpacking: &Unpacking) -> Option<Finding> {
-    let is_in_object_store = is_url(&chain.full.path)
+fn exclude_tag_warning(path: &Path, chain: &DeltaChain, unpacking: &Unpacking) -> Option<Finding> {
+    let is_in_object_store = is_url(&chain.full_snapshot.path)
         && !path.starts_with("file://")
         && unpacking.series_in(path).is_none();
     let message =
@@ -217,7 +218,7 @@ fn exclude_tag_warning(path: &Path, chain: &Chain, unpacking: &Unpacking) -> Opt
     is_in_object_store.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
 }
 
-fn report_missed_target(opened: &mut Opened, chain: &Chain, options: &Options) {
+fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Options) {
     let reached_revision = opened.known_current_revision();
     let target_revision = target_revision(options);
 
@@ -242,15 +243,15 @@ fn report_missed_target(opened: &mut Opened, chain: &Chain, options: &Options) {
     }
 }
 
-fn overlapping_deltas(chain: &Chain, target_revision: i64) -> Vec<Unapplied> {
+fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied> {
     let reason = "some revisions are in both this delta snapshot and the previous one, and the two copies were not compared";
 
     let mut overlapping = Vec::new();
     for (previous, delta) in chain.deltas.iter().zip(chain.deltas.iter().skip(1)) {
-        if let Some(previous_name) = Link::of(&previous.path)
-            && let Some(name) = Link::of(&delta.path)
+        if let Some(previous_name) = ChainFileName::parse(&previous.path)
+            && let Some(name) = ChainFileName::parse(&delta.path)
             && name != previous_name
-            && name.first <= previous_name.last.min(target_revision)
+            && name.first_revision <= previous_name.last_revision.min(target_revision)
         {
             overlapping.push(Unapplied::unknown(&delta.path, reason));
         }
@@ -260,7 +261,7 @@ fn overlapping_deltas(chain: &Chain, target_revision: i64) -> Vec<Unapplied> {
 
 /// If the caller has named one file of a chain, records the deltas after it.
 pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &Unpacking) {
-    let Some(opened_name) = Link::of(path) else { return };
+    let Some(opened_name) = ChainFileName::parse(path) else { return };
     let Some(dir) = path.parent() else { return };
     let chains = match list_chains(dir, unpacking) {
         Ok(chains) => chains,
@@ -275,11 +276,11 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
         return;
     };
     let Some(opened_revision) = opened.known_current_revision() else { return };
-    let covered_revision = opened_revision.max(opened_name.last);
+    let covered_revision = opened_revision.max(opened_name.last_revision);
 
     let later_deltas: Vec<_> = chains
         .iter()
-        .filter(|chain| chain.history == opened_chain.history)
+        .filter(|chain| chain.timeline == opened_chain.timeline)
         .flat_map(|chain| &chain.deltas)
         .filter(|delta| last_revision_by_name(delta) > covered_revision)
         .collect();

@@ -120,7 +120,7 @@ bolt::from_read_error!(Error);
 impl Error {
     /// Converts an error of the archive at `path`. Errors that every file can have get their usual
     /// variants.
-    pub(crate) fn of_archive(path: &Path, error: archive::Error) -> Self {
+    pub(crate) fn from_archive_error(path: &Path, error: archive::Error) -> Self {
         let path = path.to_path_buf();
         match error {
             archive::Error::Interrupted(interrupted) => interrupted.into(),
@@ -131,7 +131,7 @@ impl Error {
 
     /// If the message is a path and a colon with further words, returns these words. They are empty
     /// if the source has them.
-    pub(crate) fn words_after_path(&self) -> Option<&str> {
+    pub(crate) fn message_after_path(&self) -> Option<&str> {
         match self {
             Self::Archive { .. } | Self::Moved { .. } => Some(""),
             Self::Digest { .. } => Some(WRONG_CHECKSUM),

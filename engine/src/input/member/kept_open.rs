@@ -78,9 +78,9 @@ pub(crate) fn open_shared_by<E>(
     options: &Options,
     open: &dyn Fn(&Options) -> Result<Opened, E>,
 ) -> Result<Arc<Opened>, E> {
-    let Some(kept_inputs) = &options.kept else { return open(options).map(Arc::new) };
+    let Some(kept_inputs) = &options.kept_inputs else { return open(options).map(Arc::new) };
     let key = InputKey::new(path, options);
-    let needed_outline = options.unpack.sufficient_outline();
+    let needed_outline = options.needed_content.sufficient_outline();
 
     let mut widened_options = None;
     if let Some(kept) = kept_inputs.find(&key, options.depth) {
@@ -91,7 +91,7 @@ pub(crate) fn open_shared_by<E>(
         if let Some(needed) = needed_outline
             && let Some(kept_outline) = kept.outline()
         {
-            widened_options = Some(options.outlined(needed.and(kept_outline.wanted)));
+            widened_options = Some(options.needing_outline(needed.and(kept_outline.wanted)));
         }
     }
 
@@ -122,7 +122,7 @@ fn is_up_to_date(opened: &Opened) -> bool {
 impl Options {
     /// Whether an earlier job has left the intact compressed snapshot at `path` open.
     pub(crate) fn has_open_outline(&self, path: &Path) -> bool {
-        let Some(kept_inputs) = &self.kept else { return false };
+        let Some(kept_inputs) = &self.kept_inputs else { return false };
         let inputs = kept_inputs.lock();
         inputs
             .iter()

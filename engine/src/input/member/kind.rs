@@ -10,7 +10,7 @@ use super::{
 use crate::input::{
     archive::{self, PackedMember, Unpacking, is_url},
     datadir::{self, Located, locate},
-    shelf::Chain,
+    shelf::DeltaChain,
 };
 
 /// What a path is.
@@ -22,7 +22,7 @@ pub(crate) enum InputKind {
     Member(Located),
     PackedMember(Arc<PackedMember>),
     /// A chain of etcd-backup-restore, named by one of its files.
-    Chain(Arc<Chain>),
+    Chain(Arc<DeltaChain>),
     /// A folder of such chains.
     Chains(ChainDirectory),
     /// A continuous archive, or one of its runs.
@@ -42,7 +42,7 @@ impl InputKind {
 
     /// Whether `path` is a directory or a prefix that has none of these kinds.
     #[cfg(feature = "search")]
-    pub fn is_plain_folder(path: &Path, options: &Options) -> bool {
+    pub fn is_plain_directory(path: &Path, options: &Options) -> bool {
         match Self::of(path, options) {
             Ok(Self::File) => is_url_without_object(path, &options.unpacking),
             kind => matches!(kind, Err(Error::Locate(datadir::Error::NoDatabase { .. }))),
@@ -106,7 +106,7 @@ impl InputKind {
     pub(super) fn detect_packed_series(path: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
         Self::detect_series(path, unpacking).ok_or_else(|| {
             let message = "the tar or zip file contains deltas but no full snapshot";
-            Error::of_archive(path, archive::Error::NoBackup(message.to_owned()))
+            Error::from_archive_error(path, archive::Error::NoBackup(message.to_owned()))
         })
     }
 }
@@ -117,14 +117,14 @@ fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
 
 /// How strong the claim of an input to the options about a log is, among several inputs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum LogClaim {
+pub(crate) enum WalOptionsPriority {
     File,
     Folder,
     /// A data dir, or a directory that may have been one.
     Member,
 }
 
-impl LogClaim {
+impl WalOptionsPriority {
     pub fn of(path: &Path, options: &Options) -> Self {
         if archive::is_file(path) {
             return Self::File;

@@ -55,32 +55,33 @@ mod wal_state;
 #[cfg(feature = "kube")]
 pub(crate) use archived::KeyFilter;
 pub use archived::Moment;
-pub(crate) use archived::{Archived, Changes, Goal, RunLog, Start};
+pub(crate) use archived::{ArchivePosition, ArchivedWal, ReplayGoal, ReplayStart, WantedChanges};
 #[cfg(feature = "search")]
 pub(crate) use backups::may_share_members;
 pub(crate) use backups::{
-    BackupFacts, BackupOrder, Grouping, group_into_series, is_clearly_later, set_times_from_paths,
+    BackupFacts, BackupOrder, SeriesGrouping, group_into_series, is_clearly_later,
+    set_times_from_paths,
 };
 pub use committed::Committed;
 pub use db_check::DbState;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kept_open::{open_shared, open_shared_by};
-pub(crate) use kind::{InputKind, LogClaim};
+pub(crate) use kind::{InputKind, WalOptionsPriority};
 #[cfg(feature = "kube")]
 pub(crate) use new_wal::began_beside_db;
 pub use on_disk::Rebuilt;
 pub(crate) use on_disk::{DbOnDisk, WalComparison};
 pub use open::open;
 pub use opened::Opened;
+pub(crate) use options::NeededContent;
 pub use options::Options;
-pub(crate) use options::Unpack;
 pub use received::ReceivedDb;
 pub use retry::with;
-pub(crate) use retry::{still, until_still};
+pub(crate) use retry::{ask_until_unchanged, retry_while_files_change};
 pub use salvaged::Losses;
 pub(crate) use salvaged::SalvagedDb;
 pub(crate) use unapplied::may_be_continued;
-pub(crate) use unused_files::lacks_writes;
+pub(crate) use unused_files::db_lacks_writes_of_wal;
 pub use unused_files::{Stray, StrayKind};
 pub use wal_state::WalFacts;
 

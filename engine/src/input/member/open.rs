@@ -32,8 +32,9 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
 
     // The kind of a packed series only lasts as long as something holds it.
     let _series_guard = unpacking.series_in(path);
-    let enclosing_tree =
-        unpacking.tree_around(path, progress).map_err(|error| Error::of_archive(path, error))?;
+    let enclosing_tree = unpacking
+        .tree_around(path, progress)
+        .map_err(|error| Error::from_archive_error(path, error))?;
 
     let kind = InputKind::detect_without_probing_url(path, options)
         .map_err(unapplied::mention_continuous_archives)?;
@@ -42,7 +43,7 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let member_tree = opened.packed_member().map(|member| Arc::clone(&member.tree));
     opened.packed_tree = member_tree.or(enclosing_tree);
     opened.unpacking = unpacking.clone();
-    opened.doubts.clone_from(&options.doubts);
+    opened.time_warnings.clone_from(&options.time_warnings);
     Ok(opened)
 }
 

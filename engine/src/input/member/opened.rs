@@ -45,9 +45,9 @@ pub struct Opened {
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a WAL chunk is lost: the last revision that those after it can have.
-    pub(crate) deltas_lost_to: Option<i64>,
+    pub(crate) last_lost_revision: Option<i64>,
     /// Revisions, each with a time by which the name of a delta shows that it was written.
-    pub(crate) stored_by: Vec<(i64, Time)>,
+    pub(crate) revision_times_from_names: Vec<(i64, Time)>,
     /// The parts of the input that may hold data, and were not read or not applied. Sidecar files
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.
@@ -59,7 +59,7 @@ pub struct Opened {
     /// Opens the files around it.
     pub(crate) unpacking: Unpacking,
     /// What was uncertain when the caller's time became a revision.
-    pub(crate) doubts: Vec<Finding>,
+    pub(crate) time_warnings: Vec<Finding>,
 }
 
 impl AsRef<Opened> for Opened {
@@ -70,7 +70,7 @@ impl AsRef<Opened> for Opened {
 
 impl Opened {
     /// A file without a log.
-    pub(crate) fn alone(located: Located, source: Source) -> Self {
+    pub(crate) fn without_wal(located: Located, source: Source) -> Self {
         Self {
             located,
             source,
@@ -83,13 +83,13 @@ impl Opened {
             cached_revisions: OnceLock::new(),
             read_cache: ReadCache::default(),
             remarks: Vec::new(),
-            deltas_lost_to: None,
-            stored_by: Vec::new(),
+            last_lost_revision: None,
+            revision_times_from_names: Vec::new(),
             unapplied: Vec::new(),
             packed_series: None,
             packed_tree: None,
             unpacking: Unpacking::default(),
-            doubts: Vec::new(),
+            time_warnings: Vec::new(),
         }
     }
 
@@ -102,12 +102,16 @@ impl Opened {
 
     /// The copy `source` of an earlier revision of `original`. `remark` says what it still has of
     /// later ones.
-    pub(crate) fn earlier(original: &Arc<Self>, source: Source, remark: Finding) -> Self {
+    pub(crate) fn from_earlier_revision(
+        original: &Arc<Self>,
+        source: Source,
+        remark: Finding,
+    ) -> Self {
         let remarks = original.remarks.iter().cloned().chain([remark]).collect();
         Self {
             remarks,
             origin: StateOrigin::EarlierRevision { original: Arc::clone(original) },
-            ..Self::alone(Located::file(&original.located.path), source)
+            ..Self::without_wal(Located::file(&original.located.path), source)
         }
     }
 
@@ -134,7 +138,11 @@ impl Opened {
     }
 
     /// Opens another file of the member.
-    pub(crate) fn open_beside(&self, path: &Path, access: Access) -> Result<Source, source::Error> {
+    pub(crate) fn open_member_file(
+        &self,
+        path: &Path,
+        access: Access,
+    ) -> Result<Source, source::Error> {
         let packed = self.packed_tree.as_ref().and_then(|tree| tree.source(path, access));
         packed.unwrap_or_else(|| Source::open(path, access))
     }
@@ -206,7 +214,7 @@ impl Opened {
 
     /// Another view of its db, without the entries of a member's WAL. It is empty if there is no
     /// db.
-    pub(crate) fn db_file(&self, access: Access) -> Result<Source, Error> {
+    pub(crate) fn reopen_db_file(&self, access: Access) -> Result<Source, Error> {
         let member_replay = if self.has_member_dir() { self.report() } else { None };
 
         let db_file = match member_replay.map(|replay| replay.base) {
@@ -214,38 +222,39 @@ impl Opened {
                 Some(replaced_db) => replaced_db.try_clone(),
                 None => Ok(Source::from_bytes(Vec::new())),
             },
-            Some(Base::Db | Base::Received(_)) => self.open_beside(&self.located.db, access),
+            Some(Base::Db | Base::Received(_)) => self.open_member_file(&self.located.db, access),
             None => self.salvaged_file().unwrap_or(&self.source).try_clone(),
         };
-        db_file.map_err(|source| self.moved(source))
+        db_file.map_err(|source| self.file_changed_error(source))
     }
 
     /// The size of the file in bytes, including what follows the database.
     pub fn file_size(&self) -> u64 {
-        self.located.db.metadata().map_or(self.plain_bytes(), |file| file.len())
+        self.located.db.metadata().map_or(self.uncompressed_size(), |file| file.len())
     }
 
     /// A copy of [`Opened::bytes`] with further changes. The files stay as they are.
     ///
     /// # Errors
     /// If the file cannot be read any more, or there is not enough memory.
-    pub(crate) fn changed(&self, patch: &Patched) -> Result<Source, Error> {
+    pub(crate) fn patched_copy(&self, patch: &Patched) -> Result<Source, Error> {
         let copy = self.clone_source()?;
-        copy.overlaid(patch.offset, &patch.writes()).map_err(|source| self.moved(source))
+        copy.overlaid(patch.offset, &patch.writes())
+            .map_err(|source| self.file_changed_error(source))
     }
 
     /// A copy of this state without its log, as if it were a backup at `path`.
-    pub(crate) fn as_backup(&self, path: &Path) -> Result<Self, Error> {
+    pub(crate) fn copy_as_backup(&self, path: &Path) -> Result<Self, Error> {
         let copy = self.clone_source()?;
         Ok(Self {
             outline: self.outline.clone(),
             base_file: self.base_file(),
-            ..Self::alone(Located::file(path), copy)
+            ..Self::without_wal(Located::file(path), copy)
         })
     }
 
     pub(super) fn clone_source(&self) -> Result<Source, Error> {
-        self.source.try_clone().map_err(|source| self.moved(source))
+        self.source.try_clone().map_err(|source| self.file_changed_error(source))
     }
 
     /// Returns the bytes of the data, and closes all other files.

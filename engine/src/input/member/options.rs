@@ -5,7 +5,7 @@ use std::{
     sync::Arc,
 };
 
-use super::{Changes, Moment, kept_open::KeptInputs, replaced_values::ReplacedValues};
+use super::{Moment, WantedChanges, kept_open::KeptInputs, replaced_values::ReplacedValues};
 use crate::{
     base::finding::Finding,
     base::source::{self, Access},
@@ -13,7 +13,7 @@ use crate::{
     input::datadir::MemberFiles,
     input::in_place::Wanted,
     input::replay::{Commit, RaftFiles},
-    input::shelf::Chain,
+    input::shelf::DeltaChain,
     keyspace::snapshot::Depth,
 };
 
@@ -53,26 +53,26 @@ pub struct Options {
     /// [`jobs::at::select`](crate::jobs::at::select) sets it for any input.
     pub moment: Option<Moment>,
     /// What was uncertain when a time became the revision of `moment`.
-    pub(crate) doubts: Vec<Finding>,
+    pub(crate) time_warnings: Vec<Finding>,
     /// For a continuous archive: the changes that the job lists.
-    pub(crate) changes: Option<Changes>,
+    pub(crate) changes: Option<WantedChanges>,
     /// Whether the job searches the WAL for changes that the db no longer has.
     pub(crate) searches_past: bool,
     /// What the job needs of a compressed or packed backup.
-    pub(crate) unpack: Unpack,
+    pub(crate) needed_content: NeededContent,
     /// The records of a member's db that get another value.
-    pub(crate) values: ReplacedValues,
+    pub(crate) replaced_values: ReplacedValues,
     /// The chain to read instead of the path, which is its full snapshot.
-    pub(crate) chain: Option<Arc<Chain>>,
+    pub(crate) chain: Option<Arc<DeltaChain>>,
     /// The inputs that stay open between jobs.
-    pub(crate) kept: Option<Arc<KeptInputs>>,
+    pub(crate) kept_inputs: Option<Arc<KeptInputs>>,
     /// Whether the first query about keys builds the index for all later ones.
     pub(crate) indexes_at_once: bool,
 }
 
 /// What a job needs of a compressed or packed backup.
 #[derive(Clone, Debug)]
-pub(crate) enum Unpack {
+pub(crate) enum NeededContent {
     /// Its pages. If the job names a directory, it can make the unpacked file its output there.
     Pages(Option<PathBuf>),
     /// Only its records. The job must read every value of the key space through
@@ -83,7 +83,7 @@ pub(crate) enum Unpack {
     Outline(Wanted, Option<PathBuf>),
 }
 
-impl Unpack {
+impl NeededContent {
     pub(super) fn sufficient_outline(&self) -> Option<Wanted> {
         match self {
             Self::Pages(_) => None,
@@ -122,13 +122,13 @@ impl Options {
             any_program: false,
             salvage: false,
             moment: None,
-            doubts: Vec::new(),
+            time_warnings: Vec::new(),
             changes: None,
             searches_past: false,
-            unpack: Unpack::Pages(None),
-            values: ReplacedValues::new(),
+            needed_content: NeededContent::Pages(None),
+            replaced_values: ReplacedValues::new(),
             chain: None,
-            kept: None,
+            kept_inputs: None,
             indexes_at_once: false,
         }
     }
@@ -138,19 +138,20 @@ impl Options {
     /// the options about the log afterwards.
     #[must_use]
     pub fn keeping_open(&self) -> Self {
-        Self { kept: Some(Arc::default()), ..self.clone() }
+        Self { kept_inputs: Some(Arc::default()), ..self.clone() }
     }
 
     /// The same for a job that must see the damage of an input, and never its salvaged data.
-    pub(crate) fn unsalvaged(&self) -> Self {
+    pub(crate) fn without_salvage(&self) -> Self {
         Self { salvage: false, ..self.clone() }
     }
 
     /// The same for a job that writes. It must not turn a file that stays open into its output.
     pub(crate) fn for_writing_job(&self) -> Self {
-        let mut options = self.unsalvaged();
-        if let Unpack::Pages(directory) | Unpack::Outline(_, directory) = &mut options.unpack
-            && self.kept.is_some()
+        let mut options = self.without_salvage();
+        if let NeededContent::Pages(directory) | NeededContent::Outline(_, directory) =
+            &mut options.needed_content
+            && self.kept_inputs.is_some()
         {
             *directory = None;
         }
@@ -164,14 +165,14 @@ impl Options {
 
     /// The same for a job that needs this of an archive. A log is only applied to pages, and
     /// changes them.
-    pub(crate) fn needing(&self, unpack: Unpack) -> Self {
-        let unpack = if self.asks_for_log() { Unpack::Pages(None) } else { unpack };
-        Self { unpack, ..self.clone() }
+    pub(crate) fn needing(&self, unpack: NeededContent) -> Self {
+        let unpack = if self.requires_wal() { NeededContent::Pages(None) } else { unpack };
+        Self { needed_content: unpack, ..self.clone() }
     }
 
     /// The same for a job that needs only this outline of a compressed snapshot.
-    pub(crate) fn outlined(&self, wanted: Wanted) -> Self {
-        self.needing(Unpack::Outline(wanted, None))
+    pub(crate) fn needing_outline(&self, wanted: Wanted) -> Self {
+        self.needing(NeededContent::Outline(wanted, None))
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.
@@ -186,12 +187,12 @@ impl Options {
 
     /// The same for a job that lists changes, also those that a compaction has removed from the
     /// member.
-    pub(crate) fn with_changes(&self, changes: Changes) -> Self {
+    pub(crate) fn with_changes(&self, changes: WantedChanges) -> Self {
         Self { changes: Some(changes), ..self.clone() }
     }
 
     /// Opens the raft files among `files`, which may be in an archive.
-    pub(crate) fn raft_files(&self, files: &MemberFiles) -> Result<RaftFiles, source::Error> {
+    pub(crate) fn open_raft_files(&self, files: &MemberFiles) -> Result<RaftFiles, source::Error> {
         RaftFiles::open_with(files, self.access, &|path, access| {
             self.unpacking.source(path, access)
         })
@@ -202,7 +203,7 @@ impl Options {
     }
 
     /// Whether one of the options needs a member's log.
-    pub(crate) fn asks_for_log(&self) -> bool {
+    pub(crate) fn requires_wal(&self) -> bool {
         self.from_wal
             || self.wal_dir.is_some()
             || self.to.is_some()

@@ -6,7 +6,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use self::StateOrigin::{Archive, Deltas, EarlierRevision, File, Rebuilt, Salvaged};
-use super::{Archived, Losses, Opened};
+use super::{ArchivePosition, Losses, Opened};
 use crate::base::source::Source;
 
 /// Where the data of an [`Opened`] came from. [`Opened::report`] says whether a WAL was then
@@ -20,7 +20,7 @@ pub(super) enum StateOrigin {
     /// A point in time of a continuous archive.
     Archive {
         /// Describes the data before any WAL was applied to it.
-        archived: Box<Archived>,
+        archived: Box<ArchivePosition>,
         /// The data of the archive, if a WAL has replaced it instead of continuing it.
         replaced_db: Option<Source>,
     },
@@ -33,7 +33,7 @@ pub(super) enum StateOrigin {
 }
 
 impl StateOrigin {
-    pub fn from_archive(archived: Archived) -> Self {
+    pub fn from_archive(archived: ArchivePosition) -> Self {
         Archive { archived: Box::new(archived), replaced_db: None }
     }
 
@@ -71,7 +71,7 @@ impl StateOrigin {
         }
     }
 
-    pub fn archived_mut(&mut self) -> Option<&mut Archived> {
+    pub fn archived_mut(&mut self) -> Option<&mut ArchivePosition> {
         match self {
             Archive { archived, .. } => Some(archived),
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,
@@ -111,7 +111,7 @@ impl Opened {
     }
 
     /// The point in time of a continuous archive that the data comes from, before any WAL.
-    pub(crate) fn archived(&self) -> Option<&Archived> {
+    pub(crate) fn archived(&self) -> Option<&ArchivePosition> {
         match &self.origin {
             Archive { archived, .. } => Some(archived),
             File | Deltas(_) | Rebuilt { .. } | Salvaged { .. } | EarlierRevision { .. } => None,

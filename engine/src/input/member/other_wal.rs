@@ -55,7 +55,12 @@ pub(super) fn retry_as_restored_backup(
         _ => return Ok(backup),
     };
 
-    let replayed = backup.restored(&wal.member_files.wal_dir, start_revision, options, progress)?;
+    let replayed = backup.copy_with_wal_after_restore(
+        &wal.member_files.wal_dir,
+        start_revision,
+        options,
+        progress,
+    )?;
     Ok(replayed.unwrap_or(backup))
 }
 
@@ -85,13 +90,13 @@ impl Opened {
             unapplied: self.unapplied,
             packed_series: self.packed_series,
             packed_tree: self.packed_tree,
-            doubts: self.doubts,
+            time_warnings: self.time_warnings,
             ..replayed
         })
     }
 
     /// A copy of this state with the WAL in `wal_dir` applied, which must continue from it.
-    pub(crate) fn extended(
+    pub(crate) fn copy_with_wal(
         &self,
         wal_dir: &Path,
         options: &Options,
@@ -111,7 +116,7 @@ impl Opened {
 
     /// This file as a restore that began at `start_revision` left it, with the WAL in `wal_dir`
     /// applied. Returns `None` if its pages cannot be changed.
-    pub(crate) fn restored(
+    pub(crate) fn copy_with_wal_after_restore(
         &self,
         wal_dir: &Path,
         start_revision: i64,
@@ -119,7 +124,7 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let member_files = options.unpacking.log_files(&self.located.db, wal_dir)?;
-        let raft_files = options.raft_files(&member_files).map_err(Error::Wal)?;
+        let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let Ok(restore_patch) =
             restored::image(&self.database()?, raft_files.as_log(), start_revision)
         else {
@@ -128,7 +133,7 @@ impl Opened {
 
         let input = DbAndWal {
             located: Located { member: None, ..self.located.clone() },
-            db_file: Some(self.changed(&restore_patch)?),
+            db_file: Some(self.patched_copy(&restore_patch)?),
             outline: self.outline.clone(),
             member_files,
             is_db_foreign: false,
@@ -138,7 +143,7 @@ impl Opened {
     }
 
     /// The state that its WAL gives alone. `options` must be those that it was opened with.
-    pub(crate) fn log_alone(
+    pub(crate) fn rebuild_from_wal(
         &self,
         last_index: u64,
         options: &Options,
@@ -147,7 +152,7 @@ impl Opened {
         let wal_only = &Options { from_wal: true, to: Some(last_index), ..options.clone() };
         match self.files() {
             Some(files) if !self.has_member_dir() => {
-                self.extended(&files.wal_dir, wal_only, progress)
+                self.copy_with_wal(&files.wal_dir, wal_only, progress)
             }
             _ => open(&self.located.path, wal_only, progress),
         }

@@ -19,7 +19,7 @@ impl Opened {
     }
 
     /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
-    pub(crate) fn plain_bytes(&self) -> u64 {
+    pub(crate) fn uncompressed_size(&self) -> u64 {
         match self.outline() {
             Some(outline) => outline.container.plain_bytes() + outline.added_bytes(self.bytes()),
             None => self.bytes().len() as u64,
@@ -27,10 +27,13 @@ impl Opened {
     }
 
     /// Decompresses the snapshot if the database is only its outline.
-    pub(crate) fn unpack(&self, progress: &dyn Progress) -> Result<Option<Self>, Error> {
+    pub(crate) fn decompress_if_outline(
+        &self,
+        progress: &dyn Progress,
+    ) -> Result<Option<Self>, Error> {
         let Some(outline) = self.outline() else { return Ok(None) };
         let decompressed = self.decompress_snapshot(outline, progress);
-        decompressed.map(Some).map_err(|error| Error::of_archive(&self.located.db, error))
+        decompressed.map(Some).map_err(|error| Error::from_archive_error(&self.located.db, error))
     }
 
     fn decompress_snapshot(
@@ -56,13 +59,16 @@ impl Opened {
         }
 
         let source = temp_file.source(&self.located.db, outline.access)?;
-        Ok(Self::alone(self.located.clone(), source))
+        Ok(Self::without_wal(self.located.clone(), source))
     }
 
     /// Replaces an outline with the pages of its snapshot.
-    pub(crate) fn require_pages(&mut self, progress: &dyn Progress) -> Result<(), Error> {
+    pub(crate) fn replace_outline_with_pages(
+        &mut self,
+        progress: &dyn Progress,
+    ) -> Result<(), Error> {
         let Some(outline) = &self.outline else { return Ok(()) };
-        let archive_error = |error| Error::of_archive(&self.located.db, error);
+        let archive_error = |error| Error::from_archive_error(&self.located.db, error);
         let decompressed = self.decompress_snapshot(outline, progress).map_err(archive_error);
 
         if let Some(unpacked) = &mut self.unpacked {

@@ -26,7 +26,7 @@ pub struct ReceivedDb {
 
 impl ReceivedDb {
     /// The same as data that no server reads, or `None` if it cannot be read.
-    pub(crate) fn as_stray(&self) -> Option<Stray> {
+    pub(crate) fn as_unused_file(&self) -> Option<Stray> {
         let (revision, _) = self.contents?;
         let kind = StrayKind::Db(revision);
         Some(Stray { path: self.path.clone(), kind, is_needed: self.is_newer })
@@ -49,7 +49,7 @@ impl Opened {
         let mut received_dbs = Vec::new();
         for (index, path) in &files.received {
             let db_file = self
-                .open_beside(path, access)
+                .open_member_file(path, access)
                 .map_err(|source| Error::Open { path: path.clone(), source })?;
             let contents = read_revision_and_key_count(db_file.bytes(), progress);
             db_file.check().map_err(|source| Error::Moved { path: path.clone(), source })?;

@@ -15,12 +15,12 @@ impl Opened {
             return Vec::new();
         }
 
-        let with_verdict = |server| (server, self.obstacle(server).map_or(Ok(()), Err));
+        let with_verdict = |server| (server, self.start_obstacle(server).map_or(Ok(()), Err));
         Server::ALL.into_iter().map(with_verdict).collect()
     }
 
     /// Why `server` refuses the member's files, as far as they can be read.
-    pub(crate) fn obstacle(&self, server: Server) -> Option<Obstacle> {
+    pub(crate) fn start_obstacle(&self, server: Server) -> Option<Obstacle> {
         let wal = self.wal_state.as_ref()?;
         let empty_meta = MetaRecords::default();
         let meta = wal.db_check.meta.as_ref().unwrap_or(&empty_meta);

@@ -10,7 +10,7 @@ const MAX_ATTEMPTS: usize = 3;
 
 /// Repeats `attempt` while it returns `None`, which means that a file has changed. Its argument
 /// says when to give up on that file.
-pub(crate) fn until_still<T>(mut attempt: impl FnMut(bool) -> Option<T>) -> T {
+pub(crate) fn retry_while_files_change<T>(mut attempt: impl FnMut(bool) -> Option<T>) -> T {
     let mut attempt_count = 0;
     loop {
         attempt_count += 1;
@@ -34,15 +34,15 @@ pub fn with<I: From<Opened> + AsRef<Opened>, T>(
     progress: &dyn Progress,
     question: impl Fn(&I) -> T,
 ) -> Result<(I, T), Error> {
-    still(|| open(path, options, progress).map(I::from), question)
+    ask_until_unchanged(|| open(path, options, progress).map(I::from), question)
 }
 
 /// Like [`with`], for an input that `open` gives.
-pub(crate) fn still<I: AsRef<Opened>, T>(
+pub(crate) fn ask_until_unchanged<I: AsRef<Opened>, T>(
     open: impl Fn() -> Result<I, Error>,
     mut question: impl FnMut(&I) -> T,
 ) -> Result<(I, T), Error> {
-    until_still(|is_last_attempt| {
+    retry_while_files_change(|is_last_attempt| {
         let result = open().and_then(|input| {
             let answer = question(&input);
             input.as_ref().check()?;

@@ -79,7 +79,7 @@ pub(crate) struct SalvagedDb {
 
 impl Opened {
     /// Replaces the data with what was salvaged from `damaged_db`. The WAL stays open.
-    pub(crate) fn salvaged(mut self, damaged_db: Source, salvaged_db: SalvagedDb) -> Self {
+    pub(crate) fn with_salvaged_db(mut self, damaged_db: Source, salvaged_db: SalvagedDb) -> Self {
         let SalvagedDb { source, report, losses, findings } = salvaged_db;
         self.remarks.extend(findings);
 

@@ -23,10 +23,10 @@ pub(super) fn open_file(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let unpacked_input = unpack_if_packed(&located, options, progress)
-        .map_err(|error| Error::of_archive(&located.db, error))?;
+        .map_err(|error| Error::from_archive_error(&located.db, error))?;
     let opened = match unpacked_input {
         Some(opened) => opened,
-        None => Opened::alone(located.clone(), open_db_file(&located.db, options)?),
+        None => Opened::without_wal(located.clone(), open_db_file(&located.db, options)?),
     };
 
     if let Some(member) = opened.packed_member().cloned() {
@@ -40,7 +40,7 @@ pub(super) fn open_file(
     }
 
     let wal_dir = options.wal_dir_to_apply();
-    if wal_dir.is_none() && options.asks_for_log() {
+    if wal_dir.is_none() && options.requires_wal() {
         return Err(Error::NoMember { path: located.path });
     }
     // Without some of its pages, a database may look like that of another program.
@@ -74,13 +74,13 @@ fn unpack_if_packed(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
-    let output_dir = options.unpack.output_directory();
+    let output_dir = options.needed_content.output_directory();
     let unpacking = &options.unpacking.keeping(&located.db, output_dir, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
     };
 
-    if let Some(wanted) = options.unpack.sufficient_outline() {
+    if let Some(wanted) = options.needed_content.sufficient_outline() {
         if wanted.values {
             archive = archive.downloaded(unpacking, progress)?;
         }
@@ -88,12 +88,12 @@ fn unpack_if_packed(
             Outline::read(&archive, options.access, wanted, output_dir, progress)?
         {
             let unpacked = Unpacked::in_place(archive, &outline.container);
-            let opened = Opened::alone(located.clone(), source).unpacked_from(unpacked);
+            let opened = Opened::without_wal(located.clone(), source).unpacked_from(unpacked);
             return Ok(Some(Opened { outline: Some(outline.into()), ..opened }));
         }
     }
 
     let content = archive.unpack(unpacking, output_dir, options.access, progress)?;
     let Some((source, unpacked)) = content else { return Ok(None) };
-    Ok(Some(Opened::alone(located.clone(), source).unpacked_from(unpacked)))
+    Ok(Some(Opened::without_wal(located.clone(), source).unpacked_from(unpacked)))
 }

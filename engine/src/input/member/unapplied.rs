@@ -14,7 +14,7 @@ use crate::{
     input::continuous::{Base, Run, pieces},
     input::datadir::{self, Near},
     input::inventory::{Entry, EntryKind, Inventory},
-    input::shelf::Link,
+    input::shelf::ChainFileName,
 };
 
 const MAX_PATHS_IN_MESSAGE: usize = 3;
@@ -52,7 +52,8 @@ pub(super) fn find_other_backups(
         return Ok(Vec::new());
     }
 
-    let is_upload_chunk = |path: &Path| path.parent().and_then(Link::of_chunks).is_some();
+    let is_upload_chunk =
+        |path: &Path| path.parent().and_then(ChainFileName::parse_chunk_dir).is_some();
     let is_outside_series = |path: &Path| !series_paths.contains(path) && !is_upload_chunk(path);
     let listing = Inventory::new(unpacking, progress).only(&is_outside_series).below(dir);
     progress.go_on()?;
@@ -61,7 +62,8 @@ pub(super) fn find_other_backups(
         Err(error) => return Ok(vec![unlistable_directory(dir, &error)]),
     };
 
-    let may_hold_data = |entry: &Entry| entry.may_hold_data() || Link::of(&entry.path).is_some();
+    let may_hold_data =
+        |entry: &Entry| entry.may_hold_data() || ChainFileName::parse(&entry.path).is_some();
     Ok(entries.into_iter().filter(may_hold_data).map(describe_other_backup).collect())
 }
 
@@ -111,7 +113,7 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
 
 /// Whether files beside `path` may continue it, so that its manifest alone is no answer.
 pub(crate) fn may_be_continued(path: &Path) -> bool {
-    Base::parse(path).is_some() || Link::of(path).is_some()
+    Base::parse(path).is_some() || ChainFileName::parse(path).is_some()
 }
 
 /// Otherwise the error for a directory would recommend a base snapshot, or an older backup.

@@ -20,7 +20,7 @@ impl Opened {
         let replaced_db_unchanged = self.origin.replaced_db().map_or(Ok(()), Source::check);
 
         self.check_state()?;
-        replaced_db_unchanged.and(wal_unchanged).map_err(|source| self.moved(source))
+        replaced_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
     }
 
     /// Like [`Opened::check`], but only for the file that contains the state. This is enough if the
@@ -29,14 +29,14 @@ impl Opened {
     /// # Errors
     /// [`Error::Moved`]
     pub fn check_state(&self) -> Result<(), Error> {
-        self.source.check().map_err(|source| self.moved(source))?;
+        self.source.check().map_err(|source| self.file_changed_error(source))?;
         self.check_compressed_snapshot_unchanged()
     }
 
     /// Like [`Opened::check_state`] once that has passed, but only fails if the bytes of the state
     /// may have changed since.
-    pub(crate) fn check_contents(&self) -> Result<(), Error> {
-        self.source.check_contents().map_err(|source| self.moved(source))?;
+    pub(crate) fn check_contents_unchanged(&self) -> Result<(), Error> {
+        self.source.check_contents().map_err(|source| self.file_changed_error(source))?;
         match self.check_compressed_snapshot_unchanged() {
             Err(Error::Moved { source, .. }) if source.leaves_contents_unchanged() => Ok(()),
             result => result,
@@ -51,13 +51,13 @@ impl Opened {
         let Some(unpacked) = self.unpacked() else { return Ok(()) };
 
         unpacked.archive.check().map_err(|error| match error {
-            archive::Error::Source(source) => self.moved(source),
-            error => Error::of_archive(&self.located.db, error),
+            archive::Error::Source(source) => self.file_changed_error(source),
+            error => Error::from_archive_error(&self.located.db, error),
         })
     }
 
     /// The error if the file can no longer be read.
-    pub(crate) fn moved(&self, source: source::Error) -> Error {
+    pub(crate) fn file_changed_error(&self, source: source::Error) -> Error {
         Error::Moved { path: self.located.db.clone(), source }
     }
 }

@@ -72,11 +72,13 @@ impl Opened {
 
         // The opened db is a received one if the state begins with that.
         let is_not_opened_db = |path: &Path| path != self.located.db;
-        Inventory::new(&self.unpacking, progress).only(&is_not_opened_db).around(files, self.top())
+        Inventory::new(&self.unpacking, progress)
+            .only(&is_not_opened_db)
+            .around(files, self.root_dir())
     }
 
     /// The directory that the caller means by the path of this member.
-    pub(crate) fn top(&self) -> &Path {
+    pub(crate) fn root_dir(&self) -> &Path {
         match &self.packed_tree {
             Some(tree) if self.is_packed_member() => &tree.root,
             _ => &self.located.path,
@@ -146,7 +148,7 @@ impl Opened {
 }
 
 /// Whether `db` would count as damaged if `unused_wal` were its own.
-pub(crate) fn lacks_writes(
+pub(crate) fn db_lacks_writes_of_wal(
     db: Db<'_>,
     db_index: u64,
     unused_wal: &Log<'_>,
@@ -254,7 +256,7 @@ fn data_dir_revision(dir: &Path, options: &Options) -> Option<i64> {
 
 /// A large backup that another program has packed is left to the ledger.
 fn backup_revision(entry: &Entry, options: &Options) -> Option<i64> {
-    BackupFacts::of_file(entry, options).revision.or_else(|| {
+    BackupFacts::from_file(entry, options).revision.or_else(|| {
         let source = options.unpacking.source(&entry.path, options.access).ok()?;
         read_revision(Image::split(source.bytes()).db(Limits::default()).ok()?)
     })

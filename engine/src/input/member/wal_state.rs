@@ -97,7 +97,7 @@ impl Opened {
     pub(crate) fn entries_applied(&self) -> Option<u64> {
         self.report()
             .map(|report| report.applied)
-            .or(self.archived().map(|archived| archived.applied))
+            .or(self.archived().map(|archived| archived.applied_entries))
     }
 
     /// Why the log was not applied, if it should have been.

@@ -11,18 +11,18 @@ use crate::{base::time::Time, input::archive::Stored};
 
 /// What a name such as `Incr-00000047-00000088-1795841060.gz` says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Link {
+pub(crate) struct ChainFileName {
     /// Seconds since 1970.
     pub created: i64,
     /// The last revision. A full snapshot may have later ones.
-    pub last: i64,
+    pub last_revision: i64,
     pub is_full: bool,
     /// The first revision of a delta.
-    pub first: i64,
+    pub first_revision: i64,
 }
 
-impl Link {
-    pub fn of(path: &Path) -> Option<Self> {
+impl ChainFileName {
+    pub fn parse(path: &Path) -> Option<Self> {
         const KNOWN_EXTENSIONS: [&str; 9] =
             ["", "gz", "zlib", "Z", "final", "zst", "xz", "bz2", "age"];
 
@@ -39,51 +39,51 @@ impl Link {
         };
         Some(Self {
             created: unix_time.parse().ok()?,
-            last: last_revision.parse().ok()?,
+            last_revision: last_revision.parse().ok()?,
             is_full: kind == "Full",
-            first: first_revision.parse().ok()?,
+            first_revision: first_revision.parse().ok()?,
         })
     }
 
     /// The file whose chunks lie in the folder `dir`. The uploads to Google Cloud Storage and Swift
     /// leave such folders.
-    pub fn of_chunks(dir: &Path) -> Option<Self> {
+    pub fn parse_chunk_dir(dir: &Path) -> Option<Self> {
         let name = dir.file_name()?.to_str()?;
-        Self::of(name.strip_suffix(".chunk").unwrap_or(name).as_ref())
+        Self::parse(name.strip_suffix(".chunk").unwrap_or(name).as_ref())
     }
 }
 
 /// A full snapshot with its deltas.
 #[derive(Clone, Debug)]
-pub(crate) struct Chain {
-    pub full: Stored,
+pub(crate) struct DeltaChain {
+    pub full_snapshot: Stored,
     /// The oldest first.
     pub deltas: Vec<Stored>,
     /// The store had the state of the full snapshot by this time. A copy of the bucket does not
     /// change it.
     pub time: Time,
     /// How often the revisions had gone back before it was written.
-    pub history: usize,
+    pub timeline: usize,
 }
 
-impl Chain {
+impl DeltaChain {
     pub fn files(&self) -> impl Iterator<Item = &Stored> {
-        std::iter::once(&self.full).chain(&self.deltas)
+        std::iter::once(&self.full_snapshot).chain(&self.deltas)
     }
 
     /// The revisions that the names promise.
     pub fn revisions(&self) -> RangeInclusive<i64> {
-        let last_file = self.deltas.last().unwrap_or(&self.full);
-        last_revision_by_name(&self.full)..=last_revision_by_name(last_file)
+        let last_file = self.deltas.last().unwrap_or(&self.full_snapshot);
+        last_revision_by_name(&self.full_snapshot)..=last_revision_by_name(last_file)
     }
 }
 
 pub(crate) fn last_revision_by_name(file: &Stored) -> i64 {
-    Link::of(&file.path).map_or(0, |name| name.last)
+    ChainFileName::parse(&file.path).map_or(0, |name| name.last_revision)
 }
 
 struct ChainFile<'f> {
-    name: Link,
+    name: ChainFileName,
     stored: &'f Stored,
 }
 
@@ -92,13 +92,14 @@ struct ChainFile<'f> {
 ///
 /// Times cannot order the files: the compactor stores an old state as a full snapshot while new
 /// deltas arrive.
-pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
+pub(crate) fn group_into_chains(files: &[Stored]) -> (Vec<DeltaChain>, Vec<Stored>) {
     let mut all_chains = Vec::new();
     let mut orphaned_deltas = Vec::new();
 
     for (timeline, mut timeline_files) in split_into_timelines(files).into_iter().enumerate() {
-        timeline_files
-            .shared_sort_by_key(|file| (file.name.last, file.name.is_full, file.name.created));
+        timeline_files.shared_sort_by_key(|file| {
+            (file.name.last_revision, file.name.is_full, file.name.created)
+        });
 
         let mut chains_newest_first = Vec::new();
         let mut later_deltas = Vec::new();
@@ -106,11 +107,11 @@ pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
         for file in timeline_files.into_iter().rev() {
             if file.name.is_full {
                 earliest_snapshot_time = earliest_snapshot_time.min(file.name.created);
-                chains_newest_first.push(Chain {
-                    full: file.stored.clone(),
+                chains_newest_first.push(DeltaChain {
+                    full_snapshot: file.stored.clone(),
                     deltas: later_deltas.drain(..).rev().collect(),
                     time: Time::from_seconds(earliest_snapshot_time),
-                    history: timeline,
+                    timeline,
                 });
             } else {
                 later_deltas.push(file.stored.clone());
@@ -130,7 +131,7 @@ pub(crate) fn chains(files: &[Stored]) -> (Vec<Chain>, Vec<Stored>) {
 fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
     let mut oldest_first: Vec<_> = files
         .iter()
-        .filter_map(|stored| Some(ChainFile { name: Link::of(&stored.path)?, stored }))
+        .filter_map(|stored| Some(ChainFile { name: ChainFileName::parse(&stored.path)?, stored }))
         .collect();
     oldest_first.shared_sort_by_key(|file| file.name);
     let deltas =
@@ -145,9 +146,9 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
             boundary_revisions.clear();
         }
 
-        boundary_revisions.insert(file.name.last);
+        boundary_revisions.insert(file.name.last_revision);
         if !file.name.is_full {
-            boundary_revisions.insert(file.name.first - 1);
+            boundary_revisions.insert(file.name.first_revision - 1);
         }
         current_timeline.push(file);
     }
@@ -159,20 +160,20 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
 /// `boundary_revisions` are those at which a file of the current timeline ends, or after which a
 /// delta begins.
 fn starts_new_timeline(
-    full_snapshot: Link,
+    full_snapshot: ChainFileName,
     boundary_revisions: &BTreeSet<i64>,
-    deltas_oldest_first: &[Link],
+    deltas_oldest_first: &[ChainFileName],
 ) -> bool {
     let Some(&highest_revision) = boundary_revisions.last() else { return false };
-    if full_snapshot.last >= highest_revision {
+    if full_snapshot.last_revision >= highest_revision {
         return false;
     }
 
     let older_delta_count = deltas_oldest_first.partition_point(|delta| *delta < full_snapshot);
     match deltas_oldest_first.get(older_delta_count) {
-        Some(next_delta) => next_delta.first <= highest_revision,
+        Some(next_delta) => next_delta.first_revision <= highest_revision,
         // The compactor's snapshot ends where a delta does.
-        None => !boundary_revisions.contains(&full_snapshot.last),
+        None => !boundary_revisions.contains(&full_snapshot.last_revision),
     }
 }
 
@@ -190,14 +191,14 @@ mod tests {
             files.push(Stored { path, bytes: 0, modified: Time::from_seconds(0) });
         }
 
-        let (chains, _orphaned_deltas) = chains(&files);
+        let (chains, _orphaned_deltas) = group_into_chains(&files);
 
         let revisions_of = |file: &Stored| {
-            let time = Link::of(&file.path).unwrap().created;
+            let time = ChainFileName::parse(&file.path).unwrap().created;
             revision_ranges[time as usize]
         };
         let format_chain =
-            |chain: &Chain| Vec::from_iter(chain.files().map(revisions_of)).join(" ");
+            |chain: &DeltaChain| Vec::from_iter(chain.files().map(revisions_of)).join(" ");
         Vec::from_iter(chains.iter().map(format_chain)).join(", ")
     }
 

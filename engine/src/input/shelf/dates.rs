@@ -41,7 +41,7 @@ fn days_in(text: &str, order: DateOrder) -> Vec<Time> {
 }
 
 /// The beginning of the day in the file's name, if its year comes first.
-pub(crate) fn named_day(path: &Path) -> Option<Time> {
+pub(crate) fn day_in_file_name(path: &Path) -> Option<Time> {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     days_in(&name, DateOrder::YearMonthDay).first().copied()
 }

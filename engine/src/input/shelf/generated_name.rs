@@ -22,7 +22,7 @@ pub enum Suspect {
 impl Suspect {
     /// Reads the mark in the name of a backup.
     pub fn of(path: &Path) -> Option<Self> {
-        Name::of(path)?.suspect
+        GeneratedName::of(path)?.suspect
     }
 
     /// A phrase about the backup.
@@ -43,7 +43,7 @@ impl Suspect {
 
 /// A name such as `etcd-20261228T020000Z-cdf818194e3a8c32-r4711.db.zst.age`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Name {
+pub(crate) struct GeneratedName {
     pub time: Time,
     pub cluster: ClusterId,
     pub revision: i64,
@@ -51,7 +51,7 @@ pub(crate) struct Name {
     pub is_encrypted: bool,
 }
 
-impl Name {
+impl GeneratedName {
     /// What all such names have in common.
     pub const PATTERN: &str = "etcd-TIME-CLUSTER-rREVISION.db.zst";
 
@@ -86,7 +86,7 @@ fn parse_compact_timestamp(timestamp: &str) -> Option<Time> {
     Time::parse(&format!("{year}-{month}-{day_and_hour}:{minute}:{second_and_zone}"))
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for GeneratedName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let time = self.time.whole().to_string().replace(['-', ':'], "");
         let encryption_suffix = if self.is_encrypted { ".age" } else { "" };

@@ -8,14 +8,17 @@ use std::{
 
 use siphasher::sip::SipHasher13;
 
-use super::{Link, Name, dates::is_month_or_weekday, path_before_keeping, shape};
+use super::{
+    ChainFileName, GeneratedName, dates::is_month_or_weekday, mask_varying_parts,
+    path_before_keeping,
+};
 use crate::input::archive::has_packed_extension;
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
 /// unless it is a part of a date.
-pub(crate) fn job(path: &Path) -> PathBuf {
+pub(crate) fn series_pattern(path: &Path) -> PathBuf {
     if let Some(original) = path_before_keeping(path) {
-        return job(&original);
+        return series_pattern(&original);
     }
 
     let dir_names =
@@ -33,9 +36,9 @@ pub(crate) fn job(path: &Path) -> PathBuf {
         });
     }
 
-    let file_pattern = if Name::of(path).is_some() {
-        Name::PATTERN.to_owned()
-    } else if Link::of(path).is_some() {
+    let file_pattern = if GeneratedName::of(path).is_some() {
+        GeneratedName::PATTERN.to_owned()
+    } else if ChainFileName::parse(path).is_some() {
         "Full-#".to_owned()
     } else {
         name_pattern(&path.file_name().unwrap_or_default().to_string_lossy())
@@ -56,7 +59,7 @@ fn name_pattern(name: &str) -> String {
     let words = Vec::from_iter(name.split_inclusive(is_separator));
     let Some(date_start) = (0..words.len()).find(|start| words_start_with_date(&words[*start..]))
     else {
-        return shape(name.as_ref());
+        return mask_varying_parts(name.as_ref());
     };
     let (before_date, from_date) = words.split_at(date_start);
 
@@ -125,7 +128,7 @@ fn is_short_number(word: &str) -> bool {
 
 fn mask_varying_words(words: &[&str]) -> String {
     // The number of a week is no part of a word.
-    shape(words.concat().replace("-W", "W").as_ref())
+    mask_varying_parts(words.concat().replace("-W", "W").as_ref())
 }
 
 /// As in `daily.0` and `night.db.1`, but not in an address.
@@ -191,7 +194,7 @@ pub struct Shard {
 }
 
 impl Shard {
-    pub(crate) fn has(self, series_pattern: &Path) -> bool {
+    pub(crate) fn contains(self, series_pattern: &Path) -> bool {
         // Shards may run different releases, so this hash must never change.
         let mut hasher = SipHasher13::new();
         for component in series_pattern {
@@ -238,8 +241,8 @@ mod tests {
             ("2026-12-28/cluster-1/s.db", "2026-12-28/cluster-2/s.db", false),
             ("c-11-2026-12-28.db", "c-12-2026-12-28.db", false),
         ] {
-            let pattern = job(path.as_ref());
-            let other_pattern = job(other_path.as_ref());
+            let pattern = series_pattern(path.as_ref());
+            let other_pattern = series_pattern(other_path.as_ref());
             assert_eq!(pattern == other_pattern, is_same_series, "{path}: {pattern:?}");
         }
     }

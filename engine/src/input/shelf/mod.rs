@@ -17,18 +17,21 @@ mod state;
 #[cfg(test)]
 mod years;
 
-pub(crate) use chain::{Chain, Link, chains, last_revision_by_name};
-pub(crate) use dates::{DateOrder, day_in_path, named_day};
-pub(crate) use generated_name::Name;
+pub(crate) use chain::{ChainFileName, DeltaChain, group_into_chains, last_revision_by_name};
+pub(crate) use dates::{DateOrder, day_in_file_name, day_in_path};
+pub(crate) use generated_name::GeneratedName;
 pub use generated_name::Suspect;
 pub use job::Shard;
-pub(crate) use job::job;
+pub(crate) use job::series_pattern;
 pub(crate) use kept::{kept_path, path_before_keeping};
 pub(crate) use names::{
-    NameHint, has_other_extension, is_about_keys, is_unfinished, may_name_failed_backup,
+    NameHint, has_non_backup_extension, is_named_like_credentials, is_unfinished,
+    may_name_failed_backup,
 };
 pub(crate) use node_files::{backup_of, is_node_files, node_files_of};
-pub(crate) use path_pattern::shape;
+pub(crate) use path_pattern::mask_varying_parts;
 pub use policy::{Age, Policy};
-pub(crate) use retention::{Candidate, OVERLAP, Plan, has_fallen};
+pub(crate) use retention::{
+    CONCURRENT_BACKUP_WINDOW, RetentionCandidate, RetentionPlan, has_revision_dropped,
+};
 pub use state::{Note, State};

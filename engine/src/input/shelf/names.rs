@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::named_day;
+use super::day_in_file_name;
 use crate::{
     base::staging::final_name,
     input::archive::{has_packed_extension, inner_extension, promises_backup},
@@ -15,7 +15,7 @@ pub(crate) enum NameHint {
     /// Something else, such as a log, a checksum or a hidden file.
     Other,
     /// Nothing.
-    Silent,
+    Neutral,
     /// Nothing, but backups are often named like this.
     Possible,
     /// A packed file, or a backup of a certain day.
@@ -81,7 +81,9 @@ impl NameHint {
             Self::Backup
         } else if has_other_content || name.starts_with('.') {
             Self::Other
-        } else if (has_packed_extension(path) || is_dated_backup) && !is_about_keys(path) {
+        } else if (has_packed_extension(path) || is_dated_backup)
+            && !is_named_like_credentials(path)
+        {
             Self::Likely
         } else if has_packed_extension(path)
             || has_backup_word(&name)
@@ -89,7 +91,7 @@ impl NameHint {
         {
             Self::Possible
         } else {
-            Self::Silent
+            Self::Neutral
         }
     }
 }
@@ -117,7 +119,7 @@ fn has_date(path: &Path) -> bool {
     let name = lowercase_file_name(path);
     let mut numbers = name.split(|c: char| !c.is_ascii_digit());
     let is_unix_time = |number: &str| number.len() == 10;
-    named_day(path).is_some() || numbers.any(is_unix_time)
+    day_in_file_name(path).is_some() || numbers.any(is_unix_time)
 }
 
 fn words_of(name: &str) -> impl Iterator<Item = &str> {
@@ -126,7 +128,7 @@ fn words_of(name: &str) -> impl Iterator<Item = &str> {
 
 /// Whether the name of `path` speaks only of certificates or secrets, which people keep beside
 /// their backups. `etcd-pki.tar` does, and `etcd-with-pki.tar` does not.
-pub(crate) fn is_about_keys(path: &Path) -> bool {
+pub(crate) fn is_named_like_credentials(path: &Path) -> bool {
     let name = lowercase_file_name(path);
     let suggests_credentials = |word: &str| {
         let singular = word.strip_suffix('s').unwrap_or(word);
@@ -146,7 +148,7 @@ pub(crate) fn is_unfinished(path: &Path) -> bool {
 }
 
 /// Whether the name ends like that of a log file, a checksum, settings or a certificate.
-pub(crate) fn has_other_extension(path: &Path) -> bool {
+pub(crate) fn has_non_backup_extension(path: &Path) -> bool {
     lowercase_file_name(path)
         .split('.')
         .skip(1)
@@ -171,7 +173,7 @@ mod tests {
             ("pki.tar.gz", NameHint::Possible),
             ("backup.log.1.gz", NameHint::Other),
             ("._night.db", NameHint::Other),
-            ("_SUCCESS", NameHint::Silent),
+            ("_SUCCESS", NameHint::Neutral),
         ] {
             assert_eq!(NameHint::of(Path::new(name)), expected_hint, "{name}");
         }

@@ -16,7 +16,7 @@ const CRON_JOB_NUMBER_LEN: usize = 8;
 /// These parts are numbers, and the names of months and days. Numbers that identify the source
 /// stay: those before the date, as in `cluster-2-20261128`, and a short one attached to a word, as
 /// in `node2`.
-pub(crate) fn shape(path: &Path) -> String {
+pub(crate) fn mask_varying_parts(path: &Path) -> String {
     let path = path.to_string_lossy();
     let tokens: Vec<_> =
         path.as_bytes().chunk_by(is_same_character_class).map(String::from_utf8_lossy).collect();
@@ -97,7 +97,7 @@ mod tests {
 
     #[test]
     fn the_files_of_one_series_have_one_shape() {
-        let pattern_of = |path: &str| shape(Path::new(path));
+        let pattern_of = |path: &str| mask_varying_parts(Path::new(path));
         for (earlier, later) in [
             ("etcd-snapshot-n1-1795841060", "etcd-snapshot-n1-1795884260"),
             (

@@ -11,30 +11,30 @@ use crate::base::{ids::MemberId, time::Time};
 
 /// Runs that begin so close together may see their revisions in any order: members lag, and clocks
 /// differ.
-pub(crate) const OVERLAP: Duration = Duration::from_secs(300);
+pub(crate) const CONCURRENT_BACKUP_WINDOW: Duration = Duration::from_secs(300);
 
 /// What the plan knows of a backup.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Candidate {
+pub(crate) struct RetentionCandidate {
     /// By the clock of its writer.
     pub time: Time,
     /// By the clock of the storage. A copy changes it, so it only ever keeps more backups.
-    pub stored: Time,
+    pub stored_at: Time,
     pub revision: Option<i64>,
     pub member: Option<MemberId>,
     /// Why it counts for no rule.
-    pub excluded: Option<&'static str>,
+    pub exclusion_reason: Option<&'static str>,
     pub has_node_files: bool,
     pub is_new: bool,
 }
 
-impl Candidate {
+impl RetentionCandidate {
     fn exemption_from_rules(&self, now: Time) -> Option<&'static str> {
-        self.excluded.or((self.time > now).then_some(DATED_IN_FUTURE))
+        self.exclusion_reason.or((self.time > now).then_some(DATED_IN_FUTURE))
     }
 
     fn is_writer_clock_ahead(&self) -> bool {
-        self.time > self.stored.plus(OVERLAP)
+        self.time > self.stored_at.plus(CONCURRENT_BACKUP_WINDOW)
     }
 }
 
@@ -42,7 +42,7 @@ impl Candidate {
 struct ListedBackup {
     /// Among the candidates, of which the newest has the position 0.
     position: usize,
-    backup: Candidate,
+    backup: RetentionCandidate,
 }
 
 impl ListedBackup {
@@ -65,7 +65,8 @@ impl RevisionDrop<'_> {
 
         // A backup between the two sides belongs to the later one, unless the revision dropped from
         // it too.
-        listed.is_newer_than(self.before) && !has_fallen(&listed.backup, &self.after.backup)
+        listed.is_newer_than(self.before)
+            && !has_revision_dropped(&listed.backup, &self.after.backup)
     }
 }
 
@@ -95,7 +96,7 @@ impl<'b> RevisionHistory<'b> {
 
             // Of two equal states, the one that the rules prefer stays.
             let wins_tie = next.backup.revision == peak.backup.revision && next.is_newer_than(peak);
-            if has_fallen(&peak.backup, &next.backup) {
+            if has_revision_dropped(&peak.backup, &next.backup) {
                 drops.push(RevisionDrop { before: peak, after: next });
                 last_peak = Some(next);
             } else if next.backup.revision > peak.backup.revision || wins_tie {
@@ -118,22 +119,22 @@ impl<'b> RevisionHistory<'b> {
 }
 
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct RetentionPlan {
     /// Why each candidate stays. One without a reason goes.
-    pub reasons: Vec<Vec<&'static str>>,
+    pub keep_reasons: Vec<Vec<&'static str>>,
     /// The positions of the backups before and after each drop of the revision.
-    pub falls: Vec<(usize, usize)>,
+    pub revision_drops: Vec<(usize, usize)>,
 }
 
-impl Plan {
+impl RetentionPlan {
     /// `candidates` are sorted by time and revision, the newest first. All writers must break ties
     /// alike, or each removes the backup of the other.
-    pub fn new(candidates: &[Candidate], policy: &Policy, now: Time) -> Self {
+    pub fn new(candidates: &[RetentionCandidate], policy: &Policy, now: Time) -> Self {
         let reasons = candidates
             .iter()
             .map(|backup| Vec::from_iter(backup.exemption_from_rules(now)))
             .collect();
-        let mut plan = Self { reasons, falls: Vec::new() };
+        let mut plan = Self { keep_reasons: reasons, revision_drops: Vec::new() };
 
         let all_backups: Vec<_> = candidates
             .iter()
@@ -223,11 +224,11 @@ impl Plan {
             // Without it, no drop would be visible once the revision has caught up.
             self.keep(after, "first after the revision went backwards");
         }
-        self.falls = drop_positions;
+        self.revision_drops = drop_positions;
     }
 
     fn keep(&mut self, position: usize, reason: &'static str) {
-        if let Some(reasons) = self.reasons.get_mut(position)
+        if let Some(reasons) = self.keep_reasons.get_mut(position)
             && !reasons.contains(&reason)
         {
             reasons.push(reason);
@@ -236,7 +237,7 @@ impl Plan {
 
     fn ensure_kept(&mut self, listed: Option<&ListedBackup>, reason: &'static str) {
         let Some(listed) = listed else { return };
-        let would_be_removed = self.reasons.get(listed.position).is_some_and(Vec::is_empty);
+        let would_be_removed = self.keep_reasons.get(listed.position).is_some_and(Vec::is_empty);
         if would_be_removed {
             self.keep(listed.position, reason);
         }
@@ -246,23 +247,24 @@ impl Plan {
 /// Also dates each backup no later than its arrival.
 fn in_order_of_arrival(newest_first: &[ListedBackup]) -> Vec<ListedBackup> {
     let mut backups = Vec::from_iter(newest_first.iter().rev().copied());
-    backups.retain(|listed| listed.backup.excluded.is_none());
-    backups.shared_sort_by_key(|listed| listed.backup.stored);
+    backups.retain(|listed| listed.backup.exclusion_reason.is_none());
+    backups.shared_sort_by_key(|listed| listed.backup.stored_at);
 
     for ListedBackup { backup, .. } in &mut backups {
-        backup.time = backup.time.min(backup.stored);
+        backup.time = backup.time.min(backup.stored_at);
     }
     backups
 }
 
 /// Whether `next` has a lower revision than `peak`, and the lag of a member does not explain that.
-pub(crate) fn has_fallen(peak: &Candidate, next: &Candidate) -> bool {
+pub(crate) fn has_revision_dropped(peak: &RetentionCandidate, next: &RetentionCandidate) -> bool {
     if next.revision >= peak.revision {
         return false;
     }
 
     let is_same_member = peak.member.is_some() && peak.member == next.member;
-    let tolerated_lag = if is_same_member { Duration::from_secs(1) } else { OVERLAP };
+    let tolerated_lag =
+        if is_same_member { Duration::from_secs(1) } else { CONCURRENT_BACKUP_WINDOW };
     let is_clearly_later = next.time > peak.time.plus(tolerated_lag);
     let is_revision_halved = next.revision < peak.revision.map(|revision| revision / 2);
     is_clearly_later || (is_revision_halved && next.time >= peak.time)

@@ -11,7 +11,7 @@ use std::{
 
 use fastrand::Rng;
 
-use super::{Candidate, Plan, Policy};
+use super::{Policy, RetentionCandidate, RetentionPlan};
 use crate::base::collections::SharedSort;
 use crate::base::time::Time;
 
@@ -23,7 +23,7 @@ const WRITER_COUNT: usize = 3;
 const KEPT_DAYS: usize = 7;
 const KEPT_WEEKS: usize = 4;
 
-type Planner = fn(&[Candidate], &Policy, Time) -> Plan;
+type Planner = fn(&[RetentionCandidate], &Policy, Time) -> RetentionPlan;
 
 /// Greater is better.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -141,27 +141,29 @@ impl SimulatedDirectory {
         self.retained
             .shared_sort_by_key(|backup| Reverse((backup.writer_time, backup.state.revision)));
 
-        let candidates = Vec::from_iter(self.retained.iter().map(|backup| Candidate {
+        let candidates = Vec::from_iter(self.retained.iter().map(|backup| RetentionCandidate {
             time: Time::from_seconds(backup.writer_time),
-            stored: Time::from_seconds(backup.true_time),
+            stored_at: Time::from_seconds(backup.true_time),
             revision: Some(backup.state.revision),
             member: None,
-            excluded: backup.is_from_partitioned_member.then_some("no leader"),
+            exclusion_reason: backup.is_from_partitioned_member.then_some("no leader"),
             has_node_files: backup.has_node_files,
             is_new: backup.true_time == new_backup.true_time,
         }));
         let plan = planner(&candidates, policy, Time::from_seconds(new_backup.writer_time));
 
         for (position, backup) in self.retained.iter_mut().enumerate() {
-            let is_excluded = matches!(plan.reasons[position][..], ["no leader", ..]);
+            let is_excluded = matches!(plan.keep_reasons[position][..], ["no leader", ..]);
             // What a writer with a wrong clock calls the future excuses no growth.
             let is_dated_in_future = backup.writer_time > new_backup.true_time;
-            let is_at_revision_drop =
-                plan.falls.iter().any(|&(before, after)| before == position || after == position);
+            let is_at_revision_drop = plan
+                .revision_drops
+                .iter()
+                .any(|&(before, after)| before == position || after == position);
             backup.was_reported |= is_excluded || is_dated_in_future || is_at_revision_drop;
         }
 
-        let mut keep_reasons = plan.reasons.iter();
+        let mut keep_reasons = plan.keep_reasons.iter();
         self.retained.retain(|_| !keep_reasons.next().unwrap().is_empty());
     }
 
@@ -293,14 +295,14 @@ fn seeds_by_fault(year_count: u64, planner: Planner) -> BTreeMap<&'static str, V
 fn seeded_years_keep_the_best_of_each_period_and_name_all_growth() {
     let years = std::env::var("ETCDSNAP_YEARS")
         .map_or(crate::sweep::sample_or(4, 40), |text| text.parse().unwrap());
-    assert_eq!(seeds_by_fault(years, Plan::new), BTreeMap::new());
+    assert_eq!(seeds_by_fault(years, RetentionPlan::new), BTreeMap::new());
 
     // In this year, a wrong clock dates a backup just before three runs that overlap.
-    assert_eq!(faults_in_simulated_year(137, Plan::new), BTreeSet::new());
+    assert_eq!(faults_in_simulated_year(137, RetentionPlan::new), BTreeSet::new());
 }
 
 /// The plan of release 35720b8.
-fn plan_by_times(backups: &[Candidate], policy: &Policy, now: Time) -> Plan {
+fn plan_by_times(backups: &[RetentionCandidate], policy: &Policy, now: Time) -> RetentionPlan {
     let times = Vec::from_iter(backups.iter().map(|backup| backup.time));
     let mut reasons = policy.reasons(&times, now);
 
@@ -310,7 +312,7 @@ fn plan_by_times(backups: &[Candidate], policy: &Policy, now: Time) -> Plan {
     let new_backup = backups.iter().position(|backup| backup.is_new).unwrap();
     reasons[new_backup].push("new");
 
-    Plan { reasons, falls: Vec::new() }
+    RetentionPlan { keep_reasons: reasons, revision_drops: Vec::new() }
 }
 
 #[test]
@@ -322,6 +324,6 @@ fn the_judge_finds_the_faults_of_a_plan_that_goes_by_times() {
     }
 
     let keep_too_many: Planner =
-        |backups, policy, now| Plan::new(backups, &Policy { daily: 30, ..*policy }, now);
+        |backups, policy, now| RetentionPlan::new(backups, &Policy { daily: 30, ..*policy }, now);
     assert!(seeds_by_fault(1, keep_too_many).contains_key("grew in silence"));
 }

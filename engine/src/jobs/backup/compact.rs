@@ -106,7 +106,7 @@ fn compact_here(
     refuse_dry_stream(&target, options.dry_run)?;
     // Open a FIFO before the input: its reader then sees the end of the stream even if the input is refused.
     let stream = if options.dry_run { None } else { target.open(&|| progress.interrupted())? };
-    Input::work_on(path, &options.reading, progress, |input| {
+    Input::open_and_run_once(path, &options.reading, progress, |input| {
         compact_input(input, out, &target, stream, options, progress)
     })
 }
@@ -119,7 +119,7 @@ fn compact_input(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Compacted, Error> {
-    input.require_sound(&options.reading, progress)?;
+    input.require_complete_and_consistent(&options.reading, progress)?;
     let input = &input.at_moment(&options.reading, progress)?;
     if !input.is_snapshot() {
         let file = target.require_file();

@@ -2,7 +2,7 @@
 
 use std::{io::Write as _, path::Path};
 
-use super::save::{self, FindOrigin, Order, Saved, WrittenSnapshot};
+use super::save::{self, FindOrigin, SaveJob, Saved, WrittenSnapshot};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
@@ -53,15 +53,15 @@ pub fn convert(
     let Options { reading, packing, dry_run } = options.clone();
     let options =
         save::Options { reading: reading.for_file(), packing, dry_run, ..save::Options::default() };
-    let order = Order::new(&sources(path, &options.reading), out, &options, progress)?;
+    let order = SaveJob::new(&sources(path, &options.reading), out, &options, progress)?;
     let modified = || reading.unpacking.stored(path).ok()?.map(|file| file.modified);
     let created: Option<Time> = options.packing.created.or_else(modified);
-    Input::work_on(path, &options.reading, progress, |input| {
+    Input::open_and_run_once(path, &options.reading, progress, |input| {
         if input.located().db != path {
             return no_file();
         }
         let origin = || Origin::of(input, &options.reading, created, progress);
-        order.keeping_better_backup(input, None, || {
+        order.write_keeping_backup_with_higher_revision(input, None, || {
             if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
                 return order.finish(input, &written, verification);
             }
@@ -75,11 +75,11 @@ pub fn convert(
 /// Compresses a plain snapshot to a file, and checks its digest meanwhile: if the digest came first, all cores but one would wait.
 /// Returns `None` for other work, such as a stream, whose bytes cannot be taken back.
 pub(super) fn compress_unhashed(
-    order: &Order<'_>,
+    order: &SaveJob<'_>,
     input: &Input,
     origin: FindOrigin<'_>,
 ) -> Result<Option<(WrittenSnapshot, Verification)>, Error> {
-    let (Order { outlet, options, level, .. }, image) = (order, input.image());
+    let (SaveJob { outlet, options, zstd_level: level, .. }, image) = (order, input.image());
     let packs_a_file =
         level.is_some() && outlet.output.file.is_some() && !options.dry_run && !options.compact;
     let is_plain = input.manifest().is_none() && image.behind() == 0;
@@ -98,14 +98,14 @@ pub(super) fn compress_unhashed(
 
 /// Writes all bytes of a verified input.
 pub(crate) fn copy(
-    order: &Order<'_>,
+    order: &SaveJob<'_>,
     input: &Input,
     known: Known<'_>,
     origin: FindOrigin<'_>,
 ) -> Result<WrittenSnapshot, Error> {
-    let (Order { outlet, options, .. }, progress) = (order, order.progress);
+    let (SaveJob { outlet, options, .. }, progress) = (order, order.progress);
     let snapshot_bytes = input.bytes().len() as u64;
-    let (bytes, file_digest) = match order.level {
+    let (bytes, file_digest) = match order.zstd_level {
         _ if options.dry_run => (snapshot_bytes, None),
         Some(level) => {
             let contents = (Contents::File { bytes: input.bytes(), sha256: None }, known);

@@ -78,11 +78,13 @@ pub fn write_copy(
         return Err(Error::new(Cause::Option("the file already exists".into())).at(out));
     }
     let reading = member::Options { no_wal: true, ..member::Options::new(options.access) };
-    Input::work_on(path, &reading, progress, |input| copy_db(input, out, options, progress))
-        .map_err(|error| match error.kind() {
-            ErrorKind::Damage | ErrorKind::NotEtcd => error.hint(Hint::Doctor),
-            ErrorKind::Interrupted | ErrorKind::Cannot => error,
-        })
+    Input::open_and_run_once(path, &reading, progress, |input| {
+        copy_db(input, out, options, progress)
+    })
+    .map_err(|error| match error.kind() {
+        ErrorKind::Damage | ErrorKind::NotEtcd => error.hint(Hint::Doctor),
+        ErrorKind::Interrupted | ErrorKind::Cannot => error,
+    })
 }
 
 fn copy_db(

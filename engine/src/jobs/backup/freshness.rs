@@ -14,9 +14,9 @@ use crate::{
     input::{
         datadir::locate,
         member,
-        shelf::{Link, Name, Suspect},
+        shelf::{ChainFileName, GeneratedName, Suspect},
     },
-    jobs::{ask_container, reading::json},
+    jobs::{ask_without_decompressing, reading::json},
 };
 
 /// How far the clock of the writer may be ahead.
@@ -98,14 +98,16 @@ fn taken(verified: &Verified, reading: &member::Options) -> Option<(Time, &'stat
         return Some((moments(path, reading, &Silent).ok()?.spans.last()?.to, "archive"));
     }
     if let Some(stated) =
-        ask_container(path, reading, &Silent, |_, facts, _| Ok(Some(facts.created))).ok()?
+        ask_without_decompressing(path, reading, &Silent, |_, facts, _| Ok(Some(facts.created)))
+            .ok()?
     {
         return Some((stated.answer, "manifest"));
     }
     let delta = reading.chain.as_ref().and_then(|chain| chain.deltas.last());
-    let link = Link::of(delta.map_or(path, |delta| &delta.path));
-    let named =
-        link.map(|link| Time::from_seconds(link.created)).or_else(|| Some(Name::of(path)?.time));
+    let link = ChainFileName::parse(delta.map_or(path, |delta| &delta.path));
+    let named = link
+        .map(|link| Time::from_seconds(link.created))
+        .or_else(|| Some(GeneratedName::of(path)?.time));
     named.map(|time| (time, "name")).or_else(|| {
         let file = if path.is_dir() { locate(path).ok()?.db } else { path.clone() };
         Some((reading.unpacking.stored(&file).ok()??.modified, "file"))

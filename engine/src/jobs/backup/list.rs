@@ -20,7 +20,7 @@ use crate::{
     input::datadir::Kind,
     input::member,
     input::shelf::{State, node_files_of},
-    jobs::{ask_container, inspect::status::status, reading::json},
+    jobs::{ask_without_decompressing, inspect::status::status, reading::json},
 };
 
 /// How to list backups.
@@ -167,9 +167,12 @@ impl Backup {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let mut backup = Self::unread(item);
-        match ask_container(&item.file.path, &item.reading(reading), progress, |_, facts, kind| {
-            Ok(Some((facts.clone(), kind)))
-        }) {
+        match ask_without_decompressing(
+            &item.file.path,
+            &item.reading(reading),
+            progress,
+            |_, facts, kind| Ok(Some((facts.clone(), kind))),
+        ) {
             Ok(None) => {}
             Ok(Some(stated)) => {
                 let (facts, kind) = stated.answer;

@@ -14,8 +14,11 @@ use crate::{
     base::time::Time,
     error::Error,
     input::archive::{Stored, Unpacking},
-    input::shelf::{Candidate, Name, OVERLAP, Plan, Policy, Suspect, backup_of, node_files_of},
-    jobs::reading::{input::of_archive, json},
+    input::shelf::{
+        CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
+        Suspect, backup_of, node_files_of,
+    },
+    jobs::reading::{input::archive_error_at, json},
 };
 
 /// No run takes this long. A lock alone does not show a run on another machine.
@@ -38,7 +41,7 @@ pub struct Fall {
 }
 
 impl Fall {
-    fn between(before: &(Name, &Stored), after: &(Name, &Stored)) -> Self {
+    fn between(before: &(GeneratedName, &Stored), after: &(GeneratedName, &Stored)) -> Self {
         let (from, to) = (before.0.revision, after.0.revision);
         Self { before: before.1.path.clone(), from, after: after.1.path.clone(), to }
     }
@@ -49,7 +52,7 @@ pub(super) struct Listing(BTreeMap<PathBuf, Stored>);
 
 impl Listing {
     pub fn of(dir: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
-        let files = unpacking.folder(dir, false).map_err(of_archive(dir))?.files;
+        let files = unpacking.folder(dir, false).map_err(archive_error_at(dir))?.files;
         Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect_map()))
     }
 
@@ -61,38 +64,42 @@ impl Listing {
         self.get(&node_files_of(backup))
     }
 
-    fn named(&self) -> impl Iterator<Item = (Name, &Stored)> {
-        self.0.values().filter_map(|file| Some((Name::of(&file.path)?, file)))
+    fn named(&self) -> impl Iterator<Item = (GeneratedName, &Stored)> {
+        self.0.values().filter_map(|file| Some((GeneratedName::of(&file.path)?, file)))
     }
 
     /// Whether a run at the same time has saved a backup for which it may have pruned `new`.
-    pub fn supersedes(&self, new: Name) -> bool {
+    pub fn supersedes(&self, new: GeneratedName) -> bool {
         self.named().any(|(other, _)| {
             (other.cluster, other.suspect) == (new.cluster, None)
                 && (other.revision, other.time) > (new.revision, new.time)
-                && (new.time.minus(OVERLAP)..new.time.plus(OVERLAP)).contains(&other.time)
+                && (new.time.minus(CONCURRENT_BACKUP_WINDOW)
+                    ..new.time.plus(CONCURRENT_BACKUP_WINDOW))
+                    .contains(&other.time)
         })
     }
 
     /// The falls in the cluster of `new`.
-    pub fn falls(&self, new: Name) -> Vec<Fall> {
+    pub fn falls(&self, new: GeneratedName) -> Vec<Fall> {
         let mut own = Vec::from_iter(self.named().filter(|(it, _)| it.cluster == new.cluster));
         own.shared_sort_by_key(|(name, _)| std::cmp::Reverse((name.time, name.revision)));
-        let candidates = Vec::from_iter(own.iter().map(|(name, file)| Candidate {
+        let candidates = Vec::from_iter(own.iter().map(|(name, file)| RetentionCandidate {
             time: name.time,
-            stored: file.modified,
+            stored_at: file.modified,
             revision: Some(name.revision),
             member: None,
-            excluded: name.suspect.map(Suspect::as_str),
+            exclusion_reason: name.suspect.map(Suspect::as_str),
             has_node_files: false,
             is_new: *name == new,
         }));
-        let falls = Plan::new(&candidates, &Policy::default(), new.time).falls.into_iter();
+        let falls = RetentionPlan::new(&candidates, &Policy::default(), new.time)
+            .revision_drops
+            .into_iter();
         falls.filter_map(|it| Some(Fall::between(own.get(it.0)?, own.get(it.1)?))).collect()
     }
 
     /// A cluster that starts empty may get a new id. Only its first backup shows that, because two clusters may share a folder.
-    pub fn fall_to_new_cluster(&self, new: Name) -> Option<Fall> {
+    pub fn fall_to_new_cluster(&self, new: GeneratedName) -> Option<Fall> {
         let (own, others): (Vec<_>, Vec<_>) = self
             .named()
             .filter(|(name, _)| name.suspect.is_none() && name.time <= new.time)
@@ -103,12 +110,13 @@ impl Listing {
     }
 
     /// Node files whose backup is gone. They stay unless their cluster has a later pair: they may be the last copy of its keys.
-    pub fn orphans(&self) -> impl Iterator<Item = (Name, &Stored)> {
+    pub fn orphans(&self) -> impl Iterator<Item = (GeneratedName, &Stored)> {
         self.0.values().filter_map(|file| {
-            let name = Name::of(&backup_of(&file.path).filter(|it| self.get(it).is_none())?)?;
-            let is_later_pair = |(other, backup): (Name, &Stored)| {
+            let name =
+                GeneratedName::of(&backup_of(&file.path).filter(|it| self.get(it).is_none())?)?;
+            let is_later_pair = |(other, backup): (GeneratedName, &Stored)| {
                 other.cluster == name.cluster
-                    && other.time > name.time.plus(OVERLAP)
+                    && other.time > name.time.plus(CONCURRENT_BACKUP_WINDOW)
                     && self.node_files(&backup.path).is_some()
             };
             self.named().any(is_later_pair).then_some((name, file))
@@ -116,11 +124,11 @@ impl Listing {
     }
 
     /// The temporary files of runs that were killed long ago.
-    pub fn abandoned(&self) -> impl Iterator<Item = (Name, &Stored)> {
+    pub fn abandoned(&self) -> impl Iterator<Item = (GeneratedName, &Stored)> {
         let long_ago = Time::from(SystemTime::now()).minus(ABANDONED);
         self.0.values().filter_map(move |file| {
             let target = Path::new(str::from_utf8(final_name(file.path.file_name()?)?).ok()?);
-            let name = Name::of(backup_of(target).as_deref().unwrap_or(target))?;
+            let name = GeneratedName::of(backup_of(target).as_deref().unwrap_or(target))?;
             (file.modified < long_ago && !in_use(&file.path)).then_some((name, file))
         })
     }

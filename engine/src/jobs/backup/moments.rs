@@ -15,11 +15,11 @@ use crate::{
     input::continuous::{
         Base, Clocks, FORMAT, Made, Piece, Run, disorder, missing, pieces, runs, uncovered,
     },
-    input::member::{Goal, Options, Start},
+    input::member::{Options, ReplayGoal, ReplayStart},
     jobs::{
         Input,
         reading::{
-            input::{of_archive, refused},
+            input::{archive_error_at, explain_open_error},
             json,
         },
         writing::{scratch_for, verified},
@@ -103,7 +103,7 @@ pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Resul
         true => unpacking.series_in(path),
         false => match unpacking.unpack_series(path, reading.access, progress) {
             Err(error) if error.is_missing() => None,
-            series => series.map_err(of_archive(path))?,
+            series => series.map_err(archive_error_at(path))?,
         },
     };
     let mut moments = Survey { reading, reads: false, progress }.of(path)?;
@@ -133,13 +133,15 @@ pub(super) fn verify(
         return Ok(verification);
     }
     let (mut states, mut failed) = (Some(0), Vec::new());
-    let runs = runs(path, &reading.unpacking).map_err(of_archive(path))?;
-    let clocks = Arc::new(Clocks::read(&runs, true, &reading.unpacking).map_err(of_archive(path))?);
+    let runs = runs(path, &reading.unpacking).map_err(archive_error_at(path))?;
+    let clocks =
+        Arc::new(Clocks::read(&runs, true, &reading.unpacking).map_err(archive_error_at(path))?);
     for run in &runs {
-        let starts = Start::all(run, reading).map_err(|error| refused(path, error))?;
+        let starts = ReplayStart::list_for_run(run, reading)
+            .map_err(|error| explain_open_error(path, error))?;
         for (place, start) in starts.iter().enumerate() {
             let why = match replay(
-                &Start { clocks: Arc::clone(&clocks), ..start.clone() },
+                &ReplayStart { clocks: Arc::clone(&clocks), ..start.clone() },
                 starts.get(place + 1).map(|next| &next.base),
                 &mut failed,
                 reading,
@@ -173,16 +175,17 @@ pub(super) fn verify(
 
 /// Says why the entries from `start` do not lead to the `next` base.
 fn replay(
-    start: &Start,
+    start: &ReplayStart,
     next: Option<&Base>,
     warnings: &mut Vec<Finding>,
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<String>, Error> {
-    let goal = Goal { index: next.map(|next| next.index), moment: None };
-    let (opened, reached) =
-        start.replay(goal, reading, progress).map_err(|error| refused(&start.run.path, error))?;
-    warnings.extend(reached.backwards.clone().map(doubtful));
+    let goal = ReplayGoal { index: next.map(|next| next.index), moment: None };
+    let (opened, reached) = start
+        .replay(goal, reading, progress)
+        .map_err(|error| explain_open_error(&start.run.path, error))?;
+    warnings.extend(reached.backwards_clock_warning.clone().map(doubtful));
     let state = Input::from(opened);
     verified(&state, &state.image(), scratch_for(&state).as_ref(), progress)?;
     let other =
@@ -194,7 +197,7 @@ fn replay(
             reached.revision
         )
     };
-    Ok(other.map(differs).filter(|_| reached.lost.is_none()).or(reached.lost))
+    Ok(other.map(differs).filter(|_| reached.damage.is_none()).or(reached.damage))
 }
 
 fn lost(message: String) -> Finding {
@@ -228,10 +231,11 @@ impl Survey<'_> {
 
     fn once(&self, path: &Path) -> Result<Moments, Error> {
         let mut found = Moments { path: path.to_owned(), format: FORMAT, ..Moments::default() };
-        let runs = runs(path, &self.reading.unpacking).map_err(of_archive(path))?;
-        runs.iter().try_for_each(|run| self.run(run, &mut found).map_err(of_archive(&run.path)))?;
+        let runs = runs(path, &self.reading.unpacking).map_err(archive_error_at(path))?;
+        runs.iter()
+            .try_for_each(|run| self.run(run, &mut found).map_err(archive_error_at(&run.path)))?;
         let clocks =
-            Clocks::read(&runs, true, &self.reading.unpacking).map_err(of_archive(path))?;
+            Clocks::read(&runs, true, &self.reading.unpacking).map_err(archive_error_at(path))?;
         found.findings.extend(clocks.doubts(None).chain(disorder(&runs)).map(doubtful));
         for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
             let why = match () {

@@ -2,14 +2,14 @@
 
 use std::{error::Error as _, io, iter::successors, time::Duration};
 
-use super::save::{Order, Saved};
+use super::save::{SaveJob, Saved};
 use crate::{
     base::ids::{ClusterId, MemberId},
     base::time::Time,
     error::Error,
     formats::pb::etcdserverpb::AlarmType,
     input::archive::{self, is_url},
-    input::shelf::{Name, Suspect},
+    input::shelf::{GeneratedName, Suspect},
     jobs::Input,
     keyspace::schema::{Store, small::alarms},
 };
@@ -18,28 +18,28 @@ use crate::{
 const NAMES: u64 = 30;
 const WRITES: u32 = 7;
 
-impl Order<'_> {
-    pub(super) fn name(
+impl SaveJob<'_> {
+    pub(super) fn generate_file_name(
         &self,
         input: &Input,
         (time, cluster): (Time, ClusterId),
         suspect: Option<Suspect>,
-    ) -> Result<Name, Error> {
+    ) -> Result<GeneratedName, Error> {
         let is_encrypted = self.options.packing.recipients.is_some();
-        Ok(Name { time, cluster, revision: input.revisions()?.0, suspect, is_encrypted })
+        Ok(GeneratedName { time, cluster, revision: input.revisions()?.0, suspect, is_encrypted })
     }
 
     /// The order for a file in this folder.
-    pub(super) fn named(&self, name: Name) -> Result<Self, Error> {
+    pub(super) fn with_file_name(&self, name: GeneratedName) -> Result<Self, Error> {
         let out = self.outlet.output.path.join(name.to_string());
         Ok(Self { suspect: name.suspect, ..Self::new(&[], &out, self.options, self.progress)? })
     }
 
     /// Lets `write` save the snapshot as `name`. If that is taken, it dates the snapshot a second later: the other file may be
     /// encrypted to another key, or have the files of another node beside it.
-    pub(super) fn with_free_name(
+    pub(super) fn write_under_unused_name(
         &self,
-        mut name: Name,
+        mut name: GeneratedName,
         write: impl Fn(&Self, Time) -> Result<Saved, Error>,
     ) -> Result<Saved, Error> {
         let mut writes = 0;
@@ -48,7 +48,7 @@ impl Order<'_> {
             let is_in_store = || {
                 is_url(&path) && matches!(self.options.reading.unpacking.stored(&path), Ok(Some(_)))
             };
-            match self.named(name) {
+            match self.with_file_name(name) {
                 Ok(order) if order.outlet.output.replaced => {}
                 Ok(order) => {
                     writes += 1;
@@ -62,7 +62,7 @@ impl Order<'_> {
             }
             name.time = name.time.plus(Duration::from_secs(1));
         }
-        write(&self.named(name)?, name.time)
+        write(&self.with_file_name(name)?, name.time)
     }
 }
 
@@ -75,7 +75,7 @@ fn is_taken(error: &Error) -> bool {
 }
 
 /// Whether `input` has the alarm CORRUPT for `member`. etcd names member 0 if it cannot tell which one is wrong.
-pub(super) fn is_corrupt(input: &Input, member: Option<MemberId>) -> bool {
+pub(super) fn has_corrupt_alarm(input: &Input, member: Option<MemberId>) -> bool {
     // The verification reports a damaged db.
     let listed = input.db().ok().and_then(|db| alarms(&Store::new(db)).ok());
     listed.into_iter().flat_map(|it| it.records).any(|one| {

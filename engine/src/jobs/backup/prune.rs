@@ -29,12 +29,15 @@ use crate::{
     input::archive::{self, Stored, is_armoured, is_encrypted, is_url},
     input::container::Facts,
     input::member,
-    input::member::{BackupFacts, Grouping, group_into_series},
+    input::member::{BackupFacts, SeriesGrouping, group_into_series},
     input::shelf::path_before_keeping,
-    input::shelf::{Candidate, Name, OVERLAP, Plan, Policy, Suspect, backup_of, is_node_files},
+    input::shelf::{
+        CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
+        Suspect, backup_of, is_node_files,
+    },
     jobs::{
-        ask_container,
-        reading::{input::of_archive, json},
+        ask_without_decompressing,
+        reading::{input::archive_error_at, json},
     },
 };
 
@@ -91,7 +94,7 @@ impl Pruned {
     /// damaged, unreadable, of unknown revision, dated in the future, or from a member that had no leader or a CORRUPT
     /// alarm.
     pub fn uncounted(&self) -> impl Iterator<Item = &Decided> {
-        let latest_plausible_time = Time::from(SystemTime::now()).plus(OVERLAP);
+        let latest_plausible_time = Time::from(SystemTime::now()).plus(CONCURRENT_BACKUP_WINDOW);
         self.backups.iter().filter(move |Decided { backup, removed, .. }| {
             let is_unread = backup.damaged || backup.problem.is_some() || backup.revision.is_none();
             !removed
@@ -184,7 +187,9 @@ pub fn prune(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<P
 /// If the folder cannot be listed.
 pub fn falls_beside(saved: &Saved, reading: &member::Options) -> Result<Vec<Fall>, Error> {
     let path = &saved.output.path;
-    let Some((saved_name, dir)) = Name::of(path).zip(path.parent()) else { return Ok(Vec::new()) };
+    let Some((saved_name, dir)) = GeneratedName::of(path).zip(path.parent()) else {
+        return Ok(Vec::new());
+    };
     let listing = Listing::of(dir, &reading.unpacking)?;
     let drops_within_cluster = listing.falls(saved_name);
     let drop_from_other_cluster = listing.fall_to_new_cluster(saved_name);
@@ -210,7 +215,7 @@ pub fn prune_beside(
     let refusal = |why: &str| {
         Error::new(Cause::Option(format!("{why}, so nothing was removed").into())).at(path)
     };
-    let (new, dir) = Name::of(path).zip(path.parent()).ok_or_else(|| {
+    let (new, dir) = GeneratedName::of(path).zip(path.parent()).ok_or_else(|| {
         refusal("the backup name does not contain a timestamp, cluster id and revision")
     })?;
     if let Some(suspect) = new.suspect {
@@ -231,7 +236,7 @@ pub fn prune_beside(
         return Err(refusal("the new backup differs from what was written"));
     }
     let is_other_backup_of_cluster = |other: &Path| {
-        Name::of(other).is_some_and(|name| name.cluster == new.cluster && name != new)
+        GeneratedName::of(other).is_some_and(|name| name.cluster == new.cluster && name != new)
             // Skip a backup that arrived after the listing, because its node files are unknown.
             && listing.get(other).is_some()
     };
@@ -250,7 +255,7 @@ pub fn prune_beside(
     }
     for item in &items {
         backups.push(
-            match Name::of(&item.file.path)
+            match GeneratedName::of(&item.file.path)
                 .filter(|name| name.is_encrypted && item.role == Role::Backup)
             {
                 Some(name) => Judged::by_name(item, name),
@@ -290,13 +295,13 @@ fn matches_written_digest(
 ) -> Result<bool, Error> {
     const STEP: u64 = 4 << 20;
     let path = &saved.output.path;
-    let file = reading.unpacking.bytes(path, progress).map_err(of_archive(path))?;
+    let file = reading.unpacking.bytes(path, progress).map_err(archive_error_at(path))?;
     let (mut hashed, mut bytes) = (Hashed::default(), Vec::new());
     progress.begin("verify", file.size());
     while hashed.len_bytes() < file.size() {
         progress.go_on()?;
         bytes.resize((file.size() - hashed.len_bytes()).min(STEP) as usize, 0);
-        file.read_into(hashed.len_bytes(), &mut bytes).map_err(of_archive(path))?;
+        file.read_into(hashed.len_bytes(), &mut bytes).map_err(archive_error_at(path))?;
         hashed.add(&bytes);
         progress.advance(bytes.len() as u64);
     }
@@ -318,7 +323,7 @@ fn delete_marked_backups<'l>(
     judged_backups.retain(|Judged { backup, .. }| {
         let is_read = backup.problem.is_none() && !backup.damaged && backup.revision.is_some();
         is_read
-            || Name::of(&backup.path).is_none()
+            || GeneratedName::of(&backup.path).is_none()
             || !matches!(reading.unpacking.stored(&backup.path), Ok(None))
     });
     let backups_to_delete = || judged_backups.iter().filter(|one| one.removed);
@@ -384,7 +389,7 @@ fn numbered_series(
     let newest_first = Vec::from_iter(oldest_first(&facts).into_iter().rev());
     let sorted = Vec::from_iter(newest_first.iter().map(|position| &facts[*position]));
     let mut series_by_position = BTreeMap::new();
-    let series = group_into_series(&sorted, Grouping::ClusterIdOrElseJobAndMembers);
+    let series = group_into_series(&sorted, SeriesGrouping::ClusterIdOrElseJobAndMembers);
     for (number, ranks) in series.into_iter().enumerate() {
         for rank in ranks {
             let revision = sorted[rank].revision;
@@ -412,7 +417,8 @@ fn apply_retention_policy(
     let mut has_verified_backup = backups.iter().any(|one| one.is_new);
     let falls = 'again: loop {
         let candidates = Vec::from_iter(backups.iter().map(|one| one.candidate(listing)));
-        let Plan { reasons, falls } = Plan::new(&candidates, &options.policy, now);
+        let RetentionPlan { keep_reasons: reasons, revision_drops: falls } =
+            RetentionPlan::new(&candidates, &options.policy, now);
         for (one, reasons) in backups.iter_mut().zip(reasons) {
             (one.removed, one.reasons) = (reasons.is_empty(), reasons);
         }
@@ -533,7 +539,7 @@ impl<'i> Judged<'i> {
 
     /// Describes the backup `item` by the cluster id and revision in its file `name`, before the retention policy decides whether
     /// to keep it. `is_locked` makes the policy count it without opening it, so no decryption key is needed.
-    fn by_name(item: &'i Item, name: Name) -> Self {
+    fn by_name(item: &'i Item, name: GeneratedName) -> Self {
         let mut backup = Backup::unread(item);
         (backup.cluster_id, backup.revision) = (Some(name.cluster), Some(name.revision));
         Self {
@@ -551,14 +557,14 @@ impl<'i> Judged<'i> {
     ///
     /// `listing` has the files of its folder, and shows whether its bundle of certificates and configuration ("node files") is
     /// there. It is `excluded` from the rules if its name says that its member had no leader or a CORRUPT alarm.
-    fn candidate(&self, listing: &Listing) -> Candidate {
+    fn candidate(&self, listing: &Listing) -> RetentionCandidate {
         let Backup { path, time, revision, facts, .. } = &self.backup;
-        Candidate {
+        RetentionCandidate {
             time: *time,
-            stored: self.item.file.modified,
+            stored_at: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),
-            excluded: Suspect::of(path)
+            exclusion_reason: Suspect::of(path)
                 .map(Suspect::as_str)
                 .or(path_before_keeping(path).map(|_| "replaced by a lower revision")),
             has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
@@ -581,9 +587,10 @@ impl<'i> Judged<'i> {
                 verify::Options { reading: self.item.reading(reading), against_log: false };
             verify::verify(&backup.path, &options, progress).map(|verified| verified.answer.sound)
         } else {
-            let sound = ask_container(&backup.path, reading, progress, |container, _, _| {
-                Ok(container.check(progress)?.findings.is_empty().then_some(()))
-            });
+            let sound =
+                ask_without_decompressing(&backup.path, reading, progress, |container, _, _| {
+                    Ok(container.check(progress)?.findings.is_empty().then_some(()))
+                });
             sound.map(|sound| sound.is_some())
         };
         match is_intact {
@@ -615,12 +622,16 @@ fn ignore_missing(error: io::Error) -> io::Result<()> {
 fn delete_file(file: &Stored, reading: &member::Options) -> Result<(), Error> {
     let path = &file.path;
     if let Some(stores) = reading.unpacking.stores_for(path)? {
-        return stores.delete(path).or_else(ignore_missing).map_err(of_archive(path));
+        return stores.delete(path).or_else(ignore_missing).map_err(archive_error_at(path));
     }
     // Scripts that name backups by the weekday replace the oldest one with the newest. Our own names stand for their content.
-    let has_generated_name = Name::of(backup_of(path).as_ref().unwrap_or(path)).is_some();
+    let has_generated_name = GeneratedName::of(backup_of(path).as_ref().unwrap_or(path)).is_some();
     if !has_generated_name
-        && reading.unpacking.stored(path).map_err(of_archive(path))?.is_some_and(|now| now != *file)
+        && reading
+            .unpacking
+            .stored(path)
+            .map_err(archive_error_at(path))?
+            .is_some_and(|now| now != *file)
     {
         let message = "the file was replaced after its metadata was read, so it was not removed";
         return Err(Error::new(Cause::Option(message.into())).at(path));

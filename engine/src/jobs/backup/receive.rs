@@ -9,8 +9,8 @@ use serde::Serialize;
 pub use super::agreement::{Disagreement, Reading};
 use super::{
     convert::copy,
-    naming::is_corrupt,
-    save::{Options, Order, Saved, WrittenSnapshot},
+    naming::has_corrupt_alarm,
+    save::{Options, SaveJob, Saved, WrittenSnapshot},
 };
 use crate::{
     base::finding::{Code, Finding, Place, counted},
@@ -27,7 +27,7 @@ use crate::{
     jobs::{
         Input,
         inspect::status::status,
-        reading::input::of_archive,
+        reading::input::archive_error_at,
         writing::{
             Output, Planned, manifest_facts::Origin, scratch, verified, write_while_verifying,
         },
@@ -83,7 +83,7 @@ impl Sender {
     }
 
     fn suspect(&self, snapshot: &Input) -> Option<Suspect> {
-        match self.is_corrupt() || is_corrupt(snapshot, Some(self.member_id)) {
+        match self.is_corrupt() || has_corrupt_alarm(snapshot, Some(self.member_id)) {
             true => Some(Suspect::Corrupt),
             false => self.leader.is_none().then_some(Suspect::NoLeader),
         }
@@ -152,7 +152,7 @@ pub struct Expected {
 }
 
 /// A checked output for the snapshot of a running member.
-pub struct Receiver<'r>(Order<'r>);
+pub struct Receiver<'r>(SaveJob<'r>);
 
 impl<'r> Receiver<'r> {
     /// Checks `out`, before anything is asked of a member. It may be a [shelf](super::save::is_shelf).
@@ -164,10 +164,10 @@ impl<'r> Receiver<'r> {
         options: &'r Options,
         progress: &'r dyn Progress,
     ) -> Result<Self, Error> {
-        if options.reading.no_wal || options.reading.asks_for_log() {
+        if options.reading.no_wal || options.reading.requires_wal() {
             return Err(Cause::Option("WAL options do not apply to a running member".into()).into());
         }
-        Order::for_file_or_directory(&[], out, options, progress).map(Self)
+        SaveJob::for_file_or_directory(&[], out, options, progress).map(Self)
     }
 
     /// Checks that the snapshot of `sender` fits, as far as its size is known.
@@ -175,7 +175,7 @@ impl<'r> Receiver<'r> {
     /// # Errors
     /// If there is too little space.
     pub fn expect(&self, sender: Sender) -> Result<Expected, Error> {
-        let Order { outlet, output_filesystem, level, options, .. } = &self.0;
+        let SaveJob { outlet, output_filesystem, zstd_level: level, options, .. } = &self.0;
         let planned = outlet
             .planned(output_filesystem.as_ref(), sender.db_bytes.saturating_add(TRAILER as u64));
         if level.is_none() && !options.compact {
@@ -190,14 +190,15 @@ impl<'r> Receiver<'r> {
     /// If there is too little space, or no file can be created.
     pub fn begin(&self, sender: Sender) -> Result<Transfer<'_>, Error> {
         let (order, Expected { output, sender, .. }) = (&self.0, self.expect(sender)?);
-        let is_plain = order.level.is_none() && !order.options.compact && !order.options.read_back;
+        let is_plain =
+            order.zstd_level.is_none() && !order.options.compact && !order.options.read_back;
         let file = match output.file.filter(|_| is_plain) {
             Some(_) => Landing::Output(Stage::file(&output.path)?, Vec::new()),
             None => {
                 let spool = order.options.reading.unpacking.spool();
                 let spool =
                     spool.and_then(|mut spool| spool.reserve(sender.db_bytes).map(|()| spool));
-                Landing::Temporary(spool.map_err(of_archive(&output.path))?)
+                Landing::Temporary(spool.map_err(archive_error_at(&output.path))?)
             }
         };
         order.progress.begin("receive", sender.db_bytes);
@@ -239,7 +240,7 @@ struct PeerFacts {
 
 /// One attempt to receive a snapshot.
 pub struct Transfer<'t> {
-    order: &'t Order<'t>,
+    order: &'t SaveJob<'t>,
     sender: Sender,
     peers: PeerFacts,
     /// The snapshot has the state of its start, however long it takes to arrive.
@@ -278,7 +279,7 @@ impl Transfer<'_> {
                 }
             }
             Landing::Temporary(spool) => {
-                spool.write_all(bytes).map_err(of_archive(&self.order.outlet.output.path))?;
+                spool.write_all(bytes).map_err(archive_error_at(&self.order.outlet.output.path))?;
             }
         }
         let (body, end) = bytes.split_at(bytes.len().saturating_sub(TRAILER));
@@ -318,7 +319,7 @@ impl Transfer<'_> {
             }
             Landing::Temporary(spool) => spool.source(label, access)?,
         };
-        let input = Input::of_source(label, source);
+        let input = Input::from_source(label, source);
         let (trailer, sha256) = hasher.seal();
         refuse_worse(order, &sender, &peers, &input)?;
         let structure = Image::without_trailer(input.image().database());
@@ -331,10 +332,10 @@ impl Transfer<'_> {
                 ..Origin::of(&input, &options.reading, Some(time), progress)?
             })
         };
-        let write = |order: &Order<'_>, time: Time| {
+        let write = |order: &SaveJob<'_>, time: Time| {
             let origin = || origin(time);
             if options.compact {
-                return order.save(&input, &origin);
+                return order.verify_and_write(&input, &origin);
             }
             let verification = verify()?;
             order.finish(
@@ -353,15 +354,23 @@ impl Transfer<'_> {
                 stage.commit()?;
                 Ok(saved)
             }
-            Landing::Temporary(_) if order.is_shelf => {
-                let name = order.name(&input, (time, sender.cluster_id), sender.suspect(&input))?;
-                order.with_free_name(name, write)
+            Landing::Temporary(_) if order.is_output_a_directory => {
+                let name = order.generate_file_name(
+                    &input,
+                    (time, sender.cluster_id),
+                    sender.suspect(&input),
+                )?;
+                order.write_under_unused_name(name, write)
             }
             Landing::Temporary(_) => write(order, time),
         };
-        let mut saved = match order.is_shelf {
+        let mut saved = match order.is_output_a_directory {
             true => publish()?,
-            false => order.keeping_better_backup(&input, Some(sender.member_id), publish)?,
+            false => order.write_keeping_backup_with_higher_revision(
+                &input,
+                Some(sender.member_id),
+                publish,
+            )?,
         };
         saved.findings.extend(peers.disagreement.as_ref().map(Disagreement::finding));
         saved.findings.extend(sender.doubts(saved.revision, &peers));
@@ -375,7 +384,7 @@ impl Transfer<'_> {
 /// Refuses to replace a backup with an earlier state from a member that may be behind or wrong. The leader's revision may
 /// well be lower, after a restore.
 fn refuse_worse(
-    order: &Order<'_>,
+    order: &SaveJob<'_>,
     sender: &Sender,
     peers: &PeerFacts,
     input: &Input,

@@ -9,7 +9,7 @@ use std::{
 
 use serde::Serialize;
 
-use super::save::{Order, Saved};
+use super::save::{SaveJob, Saved};
 use crate::{
     base::{
         ids::MemberId,
@@ -21,9 +21,11 @@ use crate::{
     error::{Cause, Error},
     input::{
         member,
-        shelf::{Candidate, has_fallen, kept_path, node_files_of, path_before_keeping},
+        shelf::{
+            RetentionCandidate, has_revision_dropped, kept_path, node_files_of, path_before_keeping,
+        },
     },
-    jobs::{Input, Output, ask_container, reading::json},
+    jobs::{Input, Output, ask_without_decompressing, reading::json},
 };
 
 /// The backup that had the output's name before, and has a higher revision than the new one.
@@ -45,10 +47,10 @@ pub(super) fn refuse_replacing_kept_backup(output: &Output) -> Result<(), Error>
     Ok(())
 }
 
-impl Order<'_> {
+impl SaveJob<'_> {
     /// Calls `write`, which saves `input` of `member`. If the revision has dropped, the old file
     /// gets a second name first, so no crash can leave either name without a backup.
-    pub(super) fn keeping_better_backup(
+    pub(super) fn write_keeping_backup_with_higher_revision(
         &self,
         input: &Input,
         member: Option<MemberId>,
@@ -88,20 +90,22 @@ impl Order<'_> {
         // The verification reports an input without a revision.
         let (revision, _) = input.revisions().ok()?;
         let member = input.manifest().and_then(|it| it.facts.member_id).or(member);
-        let new = Candidate { time: now, revision: Some(revision), member, ..old };
+        let new = RetentionCandidate { time: now, revision: Some(revision), member, ..old };
 
         let is_emptied = revision <= 1 && old.revision > new.revision;
-        old.revision.filter(|_| is_emptied || has_fallen(&old, &new))
+        old.revision.filter(|_| is_emptied || has_revision_dropped(&old, &new))
     }
 
     /// Returns `None` if `file` is no snapshot, or cannot be read.
-    fn read_existing(&self, file: &Path, now: Time) -> Option<Candidate> {
+    fn read_existing(&self, file: &Path, now: Time) -> Option<RetentionCandidate> {
         let mut reading = member::Options::new(self.options.reading.access);
         let recipients = self.options.packing.recipients.as_ref();
         reading.unpacking.identities =
             self.options.reading.unpacking.identities.without_prompt(recipients);
 
-        let facts = ask_container(file, &reading, &Silent, |_, facts, _| Ok(Some(facts.clone())));
+        let facts = ask_without_decompressing(file, &reading, &Silent, |_, facts, _| {
+            Ok(Some(facts.clone()))
+        });
         let facts = facts.ok()?.map(|facts| facts.answer);
         let revision = match &facts {
             Some(facts) => facts.revision,
@@ -109,13 +113,13 @@ impl Order<'_> {
         };
 
         let stored = Time::from(FileStamp::of(file)?.modified);
-        Some(Candidate {
+        Some(RetentionCandidate {
             // A wrong clock must not hide the drop.
             time: facts.as_ref().map_or(stored, |facts| facts.created).min(now),
-            stored,
+            stored_at: stored,
             revision: Some(revision),
             member: facts.and_then(|facts| facts.member_id),
-            excluded: None,
+            exclusion_reason: None,
             has_node_files: false,
             is_new: false,
         })

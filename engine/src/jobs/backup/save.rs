@@ -8,10 +8,10 @@ use std::path::Path;
 use serde::Serialize;
 
 pub(crate) use self::{
-    job::{FindOrigin, Order},
+    job::{FindOrigin, SaveJob},
     writer::WrittenSnapshot,
 };
-use super::naming::is_corrupt;
+use super::naming::has_corrupt_alarm;
 #[cfg(feature = "kube")]
 use super::node_files;
 pub use super::replaced::KeptBackup;
@@ -122,7 +122,7 @@ pub fn save(
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
     let input_paths = sources(path, &options.reading);
-    let job = Order::for_file_or_directory(&input_paths, out, options, progress)?;
+    let job = SaveJob::for_file_or_directory(&input_paths, out, options, progress)?;
     open_and_save(path, &job)
 }
 
@@ -135,18 +135,18 @@ pub(in crate::jobs) fn save_to_writer(
 ) -> Result<Saved, Error> {
     let outlet = Outlet::of_writer(out, options.dry_run);
     let zstd_level = options.packing.level_for(&outlet.output.path)?;
-    let job = Order::for_outlet(outlet, zstd_level, options, progress)?;
+    let job = SaveJob::for_outlet(outlet, zstd_level, options, progress)?;
     open_and_save(path, &job)
 }
 
-fn open_and_save(path: &Path, job: &Order<'_>) -> Result<Saved, Error> {
+fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let reading = &job.options.reading;
 
-    Input::work_on(path, reading, job.progress, |input| {
-        input.require_sound(reading, job.progress)?;
+    Input::open_and_run_once(path, reading, job.progress, |input| {
+        input.require_complete_and_consistent(reading, job.progress)?;
         let input_at_requested_time = input.at_moment(reading, job.progress)?;
 
-        if job.is_shelf {
+        if job.is_output_a_directory {
             save_under_generated_name(path, &input_at_requested_time, job)
         } else {
             save_under_given_name(&input_at_requested_time, job)
@@ -154,20 +154,22 @@ fn open_and_save(path: &Path, job: &Order<'_>) -> Result<Saved, Error> {
     })
 }
 
-fn save_under_given_name(input: &Input, job: &Order<'_>) -> Result<Saved, Error> {
-    let Order { options, progress, .. } = *job;
+fn save_under_given_name(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
+    let SaveJob { options, progress, .. } = *job;
     let member_id = input.raft_identity(&options.reading).map(|identity| identity.member);
     let find_origin = || Origin::of(input, &options.reading, options.packing.created, progress);
 
-    job.keeping_better_backup(input, member_id, || job.save(input, &find_origin))
+    job.write_keeping_backup_with_higher_revision(input, member_id, || {
+        job.verify_and_write(input, &find_origin)
+    })
 }
 
 fn save_under_generated_name(
     input_path: &Path,
     input: &Input,
-    job: &Order<'_>,
+    job: &SaveJob<'_>,
 ) -> Result<Saved, Error> {
-    let Order { options, progress, .. } = *job;
+    let SaveJob { options, progress, .. } = *job;
 
     // A copy of a compressed snapshot keeps its time.
     let is_wal_applied = input.report().is_some();
@@ -187,17 +189,22 @@ fn save_under_generated_name(
         .and_then(|metadata| metadata.member_id)
         .or(identity.map(|identity| identity.member));
 
-    let suspect =
-        if is_corrupt(input, member_id) { Some(Suspect::Corrupt) } else { Suspect::of(input_path) };
-    let file_name = job.name(input, (created, cluster_id), suspect)?;
+    let suspect = if has_corrupt_alarm(input, member_id) {
+        Some(Suspect::Corrupt)
+    } else {
+        Suspect::of(input_path)
+    };
+    let file_name = job.generate_file_name(input, (created, cluster_id), suspect)?;
 
-    let write = |named_job: &Order<'_>, created| {
-        named_job.save(input, &|| Origin::of(input, &options.reading, Some(created), progress))
+    let write = |named_job: &SaveJob<'_>, created| {
+        named_job.verify_and_write(input, &|| {
+            Origin::of(input, &options.reading, Some(created), progress)
+        })
     };
     if copied_metadata.is_some() {
-        write(&job.named(file_name)?, created)
+        write(&job.with_file_name(file_name)?, created)
     } else {
-        job.with_free_name(file_name, write)
+        job.write_under_unused_name(file_name, write)
     }
 }
 

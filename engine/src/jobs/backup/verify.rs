@@ -21,11 +21,11 @@ use crate::{
     input::member::{self, Opened},
     jobs::{Answered, Input, ask, reading::json, require_enough_memory},
     keyspace::snapshot::{Check, CheckStatus, Statuses, Verification},
-    recovery::diagnose::{log_findings, wal_detail},
+    recovery::diagnose::{describe_wal, log_findings},
 };
 
 /// The name of the check of the tar beside a backup.
-pub(super) const NODE_FILES: &str = "node-files";
+pub(super) const NODE_FILES_CHECK: &str = "node-files";
 
 /// Selects the checks.
 #[derive(Clone, Debug, Default)]
@@ -93,7 +93,7 @@ impl Verified {
     }
 
     /// Whether the data is sound, whatever has become of the node files beside it.
-    pub(crate) fn has_sound_data(&self) -> bool {
+    pub(crate) fn has_intact_data(&self) -> bool {
         let is_about_node_files = |finding: &Finding| {
             matches!(finding.code, Code::NodeFiles | Code::NodeAuthority | Code::NodeKey)
         };
@@ -133,7 +133,7 @@ pub fn verify(
         }
 
         let outline = Wanted { confirm: Confirm::PageSums, ..Wanted::default() };
-        let reading = options.reading.outlined(outline).unsalvaged();
+        let reading = options.reading.needing_outline(outline).without_salvage();
         let mut answered = ask(path, &reading, progress, |input| {
             verify_opened_input(path, input, options, progress)
         })?;
@@ -172,7 +172,7 @@ fn verify_opened_input(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Verified, Error> {
-    input.require_keys_here()?;
+    input.refuse_empty_member_beside_backup()?;
 
     // Only unpacking has shown what the file is.
     if input.is_continuous_archive() {
@@ -204,7 +204,7 @@ fn remove_duplicate_input_findings(answered: &mut Answered<Verified>) {
 }
 
 /// Runs the checks of [`verify`] that remain after those of the db.
-pub(in crate::jobs) fn remaining_checks(
+pub(in crate::jobs) fn run_checks_after_db(
     input: &Input,
     db_verification: Verification,
     reading: &member::Options,
@@ -228,6 +228,6 @@ pub(in crate::jobs) fn remaining_checks(
 /// about a db that the WAL replaces.
 pub fn log_check(opened: &Opened) -> Option<(String, Vec<Finding>)> {
     let findings = log_findings(opened);
-    let detail = wal_detail(opened, &findings)?;
+    let detail = describe_wal(opened, &findings)?;
     Some((detail, findings))
 }

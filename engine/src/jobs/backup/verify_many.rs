@@ -29,7 +29,7 @@ use crate::{
     input::shelf::{Note, Shard, State},
     jobs::{
         Answered,
-        reading::input::of_archive,
+        reading::input::archive_error_at,
         writing::{file_target, write_small},
     },
     keyspace::snapshot::Check,
@@ -197,7 +197,7 @@ impl<'s> StateFile<'s> {
     /// Fails if the file cannot be looked up. Without its checkpoint, a part of a backup that is
     /// known to be damaged would be called intact.
     fn checkpoint_for(&mut self, backup: &Path) -> Result<Option<&mut Note>, Error> {
-        let file = self.unpacking.stored(backup).map_err(of_archive(backup))?;
+        let file = self.unpacking.stored(backup).map_err(archive_error_at(backup))?;
         Ok(file.map(|file| self.checkpoints.note(&file)))
     }
 
@@ -226,7 +226,7 @@ impl NodeFilesPolicy {
 
     fn report_if_missing(&mut self, series: &Path, verified: &mut Verified) {
         let has_check = |name| verified.checks.iter().any(|check| check.name == name);
-        if has_check(verify::NODE_FILES) {
+        if has_check(verify::NODE_FILES_CHECK) {
             self.series_with_bundle.insert(series.to_owned());
             return;
         }
@@ -242,7 +242,7 @@ impl NodeFilesPolicy {
         if self.is_bundle_required {
             let detail = "missing".to_owned();
             verified.sound = false;
-            verified.checks.push(Check { name: verify::NODE_FILES, sound: false, detail });
+            verified.checks.push(Check { name: verify::NODE_FILES_CHECK, sound: false, detail });
             verified.findings.push(Finding::damage(Code::NodeFiles, Place::File, message));
         } else {
             verified.findings.push(Finding::warning(Code::NodeFiles, Place::File, message));

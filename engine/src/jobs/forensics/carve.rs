@@ -12,7 +12,7 @@ use crate::{
     input::member,
     jobs::{
         Answered, KeyName, Long, Sink, ask,
-        reading::{json::base64_or_null, sink::full},
+        reading::{json::base64_or_null, sink::sink_error},
     },
     keyspace::mvcc::has_prefix,
 };
@@ -102,7 +102,7 @@ pub fn carve<T, S: Sink<T>>(
     render: impl Fn(Carved) -> T,
     begin: impl Fn() -> S,
 ) -> Result<Answered<Long<u64, S>>, Error> {
-    let reading = member::Options { no_wal: true, ..options.reading.unsalvaged() };
+    let reading = member::Options { no_wal: true, ..options.reading.without_salvage() };
     ask(path, &reading, progress, |input| {
         let (mut sink, mut failed) = (begin(), None);
         let carver = Carver::new(input.bytes(), options.limits, progress).map_err(named)?;
@@ -127,7 +127,7 @@ pub fn carve<T, S: Sink<T>>(
             }
         }
         match failed {
-            Some(error) => Err(full(error)),
+            Some(error) => Err(sink_error(error)),
             None => Ok(Long { head: found, sink }),
         }
     })

@@ -18,7 +18,7 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error, Hint},
     input::clock::{Bounds, Clock},
-    input::member::{Moment, Options, Unpack},
+    input::member::{Moment, NeededContent, Options},
     jobs::{Answered, Input, ask},
     keyspace::mvcc::KeySpace,
 };
@@ -66,7 +66,8 @@ pub fn at(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    let reading = Options { moment: Some(Moment::At(time)), ..reading.needing(Unpack::Records) };
+    let reading =
+        Options { moment: Some(Moment::At(time)), ..reading.needing(NeededContent::Records) };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
 }
 
@@ -82,7 +83,7 @@ pub fn before(
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
     let reading =
-        Options { moment: Some(Moment::Before(time)), ..reading.needing(Unpack::Records) };
+        Options { moment: Some(Moment::Before(time)), ..reading.needing(NeededContent::Records) };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
 }
 
@@ -110,7 +111,7 @@ pub(crate) fn choose(
         |it| matches!(it.moment, Some(Moment::At(own) | Moment::Before(own)) if own == time),
     );
     if let Some(archived) = archived.filter(|it| it.revision == newest) {
-        let (revision, certain) = (newest, Some(archived.known_by(time)));
+        let (revision, certain) = (newest, Some(archived.last_revision_written_by(time)));
         return Ok(At {
             revision,
             written: clock.written(revision),
@@ -120,7 +121,7 @@ pub(crate) fn choose(
         });
     }
     // The times of an archive are measured, so only the WAL after it is in doubt.
-    let measured = archived.map(|archived| archived.known_by(time));
+    let measured = archived.map(|archived| archived.last_revision_written_by(time));
     let possible =
         clock.newest_by(time).unwrap_or(newest).max(measured.unwrap_or(i64::MIN)).min(newest);
     if possible < oldest {
@@ -128,8 +129,12 @@ pub(crate) fn choose(
         let may_be_in_wal = has_wal && space.compact_revision() > 0;
         return Err(if may_be_in_wal { error.hint(Hint::Past) } else { error });
     }
-    let stored =
-        input.stored_by.iter().filter(|(_, by)| *by <= time).map(|(revision, _)| *revision).max();
+    let stored = input
+        .revision_times_from_names
+        .iter()
+        .filter(|(_, by)| *by <= time)
+        .map(|(revision, _)| *revision)
+        .max();
     // A name only shows that a revision is early enough. On that alone, every later one would be possible.
     let stored = stored.filter(|_| !matches!(wanted, Wanted::Possible));
     let certain =

@@ -9,10 +9,10 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
     formats::bolt::Passes,
-    input::member::{self, Committed, InputKind, LogClaim, Moment},
+    input::member::{self, Committed, InputKind, Moment, WalOptionsPriority},
     jobs::{
         Input, KeyName, Long, Record, Sink, StateRead, ask,
-        reading::{ask::named, json, sink::full},
+        reading::{ask::add_path_and_hint, json, sink::sink_error},
     },
     keyspace::mvcc::{self, Difference as Compared, KeySpace},
     keyspace::schema::Store,
@@ -70,8 +70,8 @@ impl Options {
     /// Gives the options about the WAL to the input that has the better claim.
     fn readings(&self, before: &Path, after: Option<&Path>) -> Result<[member::Options; 2], Error> {
         let Some(after) = after else { return Ok([self.reading.clone(), self.reading.clone()]) };
-        let [one, other] = [before, after].map(|path| LogClaim::of(path, &self.reading));
-        if self.reading.wal_dir.is_some() && one == other && one != LogClaim::File {
+        let [one, other] = [before, after].map(|path| WalOptionsPriority::of(path, &self.reading));
+        if self.reading.wal_dir.is_some() && one == other && one != WalOptionsPriority::File {
             let message = "cannot use a separate WAL dir in this comparison because the WAL could belong to either data dir";
             return Err(Cause::Option(message.into()).into());
         }
@@ -223,7 +223,7 @@ pub(crate) fn ask_both<T>(
             return Err(Cause::Option(message.into()).into());
         }
         let both = member::Options {
-            doubts: [&first.doubts[..], &second.doubts].concat(),
+            time_warnings: [&first.time_warnings[..], &second.time_warnings].concat(),
             ..first.clone()
         };
         let asked = ask(before, &both, progress, |input| {
@@ -255,11 +255,11 @@ fn scan<T>(
     job: impl Fn(One<'_, '_>) -> Result<T, Error>,
 ) -> Result<T, Error> {
     input.require_db_records()?;
-    let result = input.scan(Passes::Several, progress, |db| {
+    let result = input.scan_with_page_check(Passes::Several, progress, |db| {
         let space = KeySpace::open(&Store::new(*db)).map_err(|error| input.name(error))?;
         job(One { space: &space, path, committed: input.committed() })
     });
-    result.map_err(|error| named(input, error))?
+    result.map_err(|error| add_path_and_hint(input, error))?
 }
 
 /// One of the two inputs.
@@ -318,14 +318,14 @@ fn compare<T, S: Sink<T>>(
     for difference in compared.differences() {
         let difference = difference.map_err(|error| about(error, before, after))?;
         let difference = Difference::of(&difference, options.values, before, after);
-        sink.push(render(difference)).map_err(full)?;
+        sink.push(render(difference)).map_err(sink_error)?;
     }
     Ok(Long { head, sink })
 }
 
 impl Difference {
     fn of(of: &Compared<'_>, values: bool, before: One<'_, '_>, after: One<'_, '_>) -> Self {
-        let record = |record: &mvcc::Record<'_>| Record::of(record, values);
+        let record = |record: &mvcc::Record<'_>| Record::from_db_record(record, values);
         let lacks = |side: One<'_, '_>, record: Option<&mvcc::Record<'_>>| {
             record.is_some_and(|record| side.committed.lacks(record.key.revision.main))
         };

@@ -11,7 +11,7 @@ use crate::{
     input::{member::Options, v2store::V2Key},
     jobs::{
         Answered, Input, Long, Sink, ask_about_few,
-        reading::{json::base64, sink::full},
+        reading::{json::base64, sink::sink_error},
     },
 };
 
@@ -113,7 +113,7 @@ fn list<T, S: Sink<T>>(
     let end = input.wal().and_then(|wal| wal.end.clone());
     let head = Head { index: store.index(), auth: store.summary().auth, end };
     let mut sink = begin(&head);
-    store.for_each(|key| sink.push(render(V2Entry::of(&key)))).map_err(full)?;
+    store.for_each(|key| sink.push(render(V2Entry::of(&key)))).map_err(sink_error)?;
     Ok(Long { head, sink })
 }
 

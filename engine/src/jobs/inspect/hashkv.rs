@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     formats::bolt::Passes,
     input::{in_place::Wanted, member},
-    jobs::{Answered, ask, not_negative},
+    jobs::{Answered, ask, require_non_negative_revision},
     keyspace::mvcc::{KeySpace, hash_kv},
     keyspace::schema::Store,
 };
@@ -46,10 +46,10 @@ pub fn hashkv(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<HashKv>, Error> {
-    not_negative(options.revision)?;
-    let reading = options.reading.outlined(Wanted { sums: true, ..Wanted::default() });
+    require_non_negative_revision(options.revision)?;
+    let reading = options.reading.needing_outline(Wanted { sums: true, ..Wanted::default() });
     ask(path, &reading.at_revision(options.revision), progress, |input| {
-        let hash = input.scan(Passes::One, progress, |db| {
+        let hash = input.scan_with_page_check(Passes::One, progress, |db| {
             hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)
         })??;
         Ok(HashKv {

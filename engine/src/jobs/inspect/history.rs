@@ -9,18 +9,21 @@ use crate::{
     error::Error,
     input::{
         clock::Clock,
-        member::{self, Changes},
+        member::{self, WantedChanges},
     },
     jobs::{
         Answered, Change, KeyName, WalPeriod, ask,
         at::Since,
-        not_negative,
         reading::{
             change::{ChangeDescriber, min_as_null, zero_as_null},
             index::IndexScope,
-            past::{Merge, Past, Searched, Until, db_revision, is_before_end},
-            versions::Versions,
+            past::{
+                ChangeMerger, SearchedRevisions, TimeCutoff, WalHistory, is_before_range_end,
+                revision_to_read_from_db,
+            },
+            versions::VersionGapDetector,
         },
+        require_non_negative_revision,
     },
 };
 
@@ -92,14 +95,15 @@ pub fn history(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<History>, Error> {
-    let revision = not_negative(options.revision)?;
+    let revision = require_non_negative_revision(options.revision)?;
     let key = options.key.clone();
-    let wanted = Changes { since: options.since, ..Changes::of(move |one| one == key) };
+    let wanted =
+        WantedChanges { since: options.since, ..WantedChanges::of_keys(move |one| one == key) };
     let reading =
         options.reading.at_revision(revision).with_changes(wanted).searching_past_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
-        let in_db = db_revision(input, &space, revision, options.past)?;
+        let in_db = revision_to_read_from_db(input, &space, revision, options.past)?;
         let key = options.key.as_slice();
         let scope = IndexScope::HistoryOfKey { key, revision: in_db };
         let index = input.index_for(scope, &reading, progress)?;
@@ -107,31 +111,36 @@ pub fn history(
         let records = keys.version_positions(key)?.filter_map(|position| keys.version_at(position));
         let found = records.collect::<Result<Vec<_>, _>>()?;
 
-        let mut past = Past::read_if(options.past, input, &space, &|one| one == key, progress)?;
-        past.retain_ranges(|start, end| start <= key && is_before_end(key, end));
+        let mut past =
+            WalHistory::read_if(options.past, input, &space, &|one| one == key, progress)?;
+        past.retain_range_deletions(|start, end| start <= key && is_before_range_end(key, end));
         let clock = Clock::shared(input, progress)?;
         let describer = ChangeDescriber {
             input,
             committed: input.committed(),
             clock: &clock,
-            past: &past,
+            wal_history: &past,
             shows_keys: false,
             shows_values: !options.no_values,
         };
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let listed = since.listed(options.since, revision, Until::of(input, &reading, &clock));
-        let mut merge = Merge::new(&past);
-        let mut versions = Versions::new(space.compact_revision(), None);
+        let listed = since.listed(
+            options.since,
+            revision,
+            TimeCutoff::for_damaged_input(input, &reading, &clock),
+        );
+        let mut merge = ChangeMerger::new(&past);
+        let mut versions = VersionGapDetector::new(space.compact_revision(), None);
         let mut all = Vec::new();
-        for merged in merge.with(found).iter().chain(&merge.rest()) {
-            let missing_versions = versions.missing_before(merged);
-            if listed.has(merged) {
+        for merged in merge.interleave_with(found).iter().chain(&merge.remaining_wal_changes()) {
+            let missing_versions = versions.count_versions_missing_before(merged);
+            if listed.includes(merged) {
                 all.push(Change { missing_versions, ..describer.describe(merged) });
             }
         }
         let order = all.iter().map(Change::has_revision).collect();
         let (changes, unproven) = all.into_iter().partition(Change::has_revision);
-        let searched = Searched::of(input, &space, revision, in_db);
+        let searched = SearchedRevisions::of(input, &space, revision, in_db);
         let history = History {
             key: KeyName(options.key.clone()),
             revision: searched.revision,

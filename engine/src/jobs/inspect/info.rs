@@ -18,7 +18,7 @@ use crate::{
     input::clock::{Bounds, Start},
     input::container::Manifest,
     input::datadir::Kind,
-    input::member::{Options, Unpack},
+    input::member::{NeededContent, Options},
     jobs::{Answered, Input, ask_about_few, reading::json},
     recovery::diagnose::StartOutcome,
 };
@@ -180,7 +180,7 @@ pub fn info(
         gathered.first_damage.map_or(Ok(gathered.readable.info), Err)
     };
     let reading = super::at::exactly(path, reading, progress)?;
-    ask_about_few(path, &reading.needing(Unpack::Records), progress, question, |_| false)
+    ask_about_few(path, &reading.needing(NeededContent::Records), progress, question, |_| false)
 }
 
 /// Describes as much of an input as its damage allows.
@@ -195,5 +195,11 @@ pub fn readable_info(
     let question = |input: &Input| Ok(gather(input, reading, progress)?.readable);
     let has_met_damage = |readable: &ReadableInfo| !readable.unknown.is_empty();
     let reading = super::at::exactly(path, reading, progress)?;
-    ask_about_few(path, &reading.needing(Unpack::Records), progress, question, has_met_damage)
+    ask_about_few(
+        path,
+        &reading.needing(NeededContent::Records),
+        progress,
+        question,
+        has_met_damage,
+    )
 }

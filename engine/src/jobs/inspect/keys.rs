@@ -8,15 +8,16 @@ use crate::{
     error::{Cause, Error},
     formats::pb::wire::KeyValueRef,
     input::container::{Container, Facts},
-    input::member::{self, Unpack},
+    input::member::{self, NeededContent},
     jobs::{
-        Answered, Input, Long, Sink, ask, ask_about_few, ask_container, not_negative,
+        Answered, Input, Long, Sink, ask, ask_about_few, ask_without_decompressing,
         reading::{
             index::{IndexScope, KeyRange},
             key_value::copy_batch,
-            past::{Past, db_revision},
-            sink::full,
+            past::{WalHistory, revision_to_read_from_db},
+            sink::sink_error,
         },
+        require_non_negative_revision,
     },
 };
 
@@ -108,27 +109,29 @@ pub fn keys<T, S: Sink<T>>(
     render: impl Fn(KeyValue) -> T,
     begin: impl Fn(&Head) -> S,
 ) -> Result<Answered<Long<Head, S>>, Error> {
-    not_negative(options.revision)?;
+    require_non_negative_revision(options.revision)?;
     // A `Reader` would have to open and decrypt the file again for this shortcut.
     let indexed = match options.reading.has_open_outline(path) || options.past {
         true => None,
-        false => ask_container(path, &options.reading, progress, |container, facts, _| {
-            by_index(container, facts, options)
-        })?,
+        false => {
+            ask_without_decompressing(path, &options.reading, progress, |container, facts, _| {
+                by_index(container, facts, options)
+            })?
+        }
     };
     if let Some(Answered { answer: (head, found), committed, state }) = indexed {
         let mut sink = begin(&head);
-        found.into_iter().try_for_each(|kv| sink.push(render(kv))).map_err(full)?;
+        found.into_iter().try_for_each(|kv| sink.push(render(kv))).map_err(sink_error)?;
         return Ok(Answered { answer: Long { head, sink }, committed, state });
     }
     let question = |input: &Input| {
         let mut sink = None;
         let head = list(input, options, progress, &mut |head, kv| {
-            sink.get_or_insert_with(|| begin(head)).push(render(kv)).map_err(full)
+            sink.get_or_insert_with(|| begin(head)).push(render(kv)).map_err(sink_error)
         })?;
         Ok(Long { sink: sink.unwrap_or_else(|| begin(&head)), head })
     };
-    let reading = options.reading.at_revision(options.revision).needing(Unpack::Records);
+    let reading = options.reading.at_revision(options.revision).needing(NeededContent::Records);
     match options.which {
         Which::Prefix(_) if options.past => Err(Cause::Option(
             "past versions can only be read for one key, not for a prefix".into(),
@@ -183,7 +186,7 @@ fn by_index(
     }
     let found = container.pieces(&records, |record| {
         let kv = KeyValueRef::decode(record).ok().filter(|kv| is_wanted(kv.key))?;
-        Some(KeyValue::of(&kv, !options.keys_only))
+        Some(KeyValue::copy_from(&kv, !options.keys_only))
     })?;
     Ok(found.map(|found| (options.head(facts.revision, count), found)))
 }
@@ -196,13 +199,13 @@ fn list(
     each: &mut dyn FnMut(&Head, KeyValue) -> Result<(), Error>,
 ) -> Result<Head, Error> {
     let space = input.key_space(progress)?;
-    let in_db = db_revision(input, &space, options.revision, options.past)?;
+    let in_db = revision_to_read_from_db(input, &space, options.revision, options.past)?;
     let (scope, range) = match &options.which {
         Which::Key(key) => {
-            (IndexScope::HistoryOfKey { key, revision: in_db }, KeyRange::of_key(key))
+            (IndexScope::HistoryOfKey { key, revision: in_db }, KeyRange::single_key(key))
         }
         Which::Prefix(prefix) => {
-            (IndexScope::AllKeys { revision: in_db }, KeyRange::of_prefix(prefix))
+            (IndexScope::AllKeys { revision: in_db }, KeyRange::with_prefix(prefix))
         }
     };
     let index = input.index_for(scope, &options.reading, progress)?;
@@ -212,17 +215,17 @@ fn list(
     if let Which::Key(key) = &options.which
         && ![0, in_db].contains(&options.revision)
     {
-        let past = Past::read(input, &space, &|one| one == key, progress)?;
+        let past = WalHistory::read(input, &space, &|one| one == key, progress)?;
         let stored = if options.revision < in_db { keys.get(key)? } else { None };
         let found = past.value_at(key, options.revision, stored)?;
         let head = options.head(newest, usize::from(found.is_some()));
         for record in found.iter().take(options.listed()) {
-            each(&head, KeyValue::of(&record.kv, !options.keys_only))?;
+            each(&head, KeyValue::copy_from(&record.kv, !options.keys_only))?;
         }
         return Ok(head);
     }
 
-    let places = range.places(&keys)?;
+    let places = range.positions_in_index(&keys)?;
     let head = options.head(newest, keys.count(places.clone()));
     let mut records = keys.records(places).take(options.listed());
 
@@ -231,7 +234,7 @@ fn list(
         for record in records {
             let kv = record?.kv;
             let value_bytes = values.len_bytes(kv.value);
-            each(&head, KeyValue { value_bytes, ..KeyValue::of(&kv, false) })?;
+            each(&head, KeyValue { value_bytes, ..KeyValue::copy_from(&kv, false) })?;
         }
     } else {
         while let Some(batch) = copy_batch(&mut records, values, progress)? {

@@ -8,16 +8,19 @@ use crate::{
     error::{Cause, Error},
     input::{
         clock::Clock,
-        member::{self, Changes},
+        member::{self, WantedChanges},
     },
     jobs::{
         Answered, Change, Input, Long, Sink, StateRead, WalPeriod, ask,
         at::Since,
         reading::{
             change::ChangeDescriber,
-            past::{Listed, Merge, Merged, Past, Until, db_revision, is_before_end},
-            sink::full,
-            versions::Versions,
+            past::{
+                ChangeFilter, ChangeMerger, MergedChange, TimeCutoff, WalHistory,
+                is_before_range_end, revision_to_read_from_db,
+            },
+            sink::sink_error,
+            versions::VersionGapDetector,
         },
     },
     keyspace::mvcc::{
@@ -82,10 +85,10 @@ pub fn log<T: Send, S: Sink<T>>(
     }
     let Span { from, to } = options.span;
     let prefix = options.prefix.clone();
-    let wanted = Changes {
-        from: from.unwrap_or_default(),
+    let wanted = WantedChanges {
+        first_revision: from.unwrap_or_default(),
         since: options.since,
-        ..Changes::of(move |key| has_prefix(key, &prefix))
+        ..WantedChanges::of_keys(move |key| has_prefix(key, &prefix))
     };
     let reading = options
         .reading
@@ -95,27 +98,27 @@ pub fn log<T: Send, S: Sink<T>>(
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let has_key = |key: &[u8]| has_prefix(key, &options.prefix);
-        let mut past = Past::read_if(options.past, input, &space, &has_key, progress)?;
+        let mut past = WalHistory::read_if(options.past, input, &space, &has_key, progress)?;
         let prefix = options.prefix.as_slice();
-        past.retain_ranges(|start, end| {
-            has_key(start) || start <= prefix && is_before_end(prefix, end)
+        past.retain_range_deletions(|start, end| {
+            has_key(start) || start <= prefix && is_before_range_end(prefix, end)
         });
         let head = Head { compact_revision: space.compact_revision(), wal: past.period };
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let state = StateRead { doubts: reading.doubts.clone(), ..StateRead::of(input) };
+        let state = StateRead { doubts: reading.time_warnings.clone(), ..StateRead::of(input) };
         let findings = [state.findings(), since.findings.clone()].concat();
         // The later of two beginnings counts, and an archive was only read from there.
         let from = from.filter(|from| options.since.is_none() || *from >= since.first);
         let span = db_span(input, &space, &Span { from, to }, options.past)?;
-        let until = Until::of(input, &reading, &clock);
+        let until = TimeCutoff::for_damaged_input(input, &reading, &clock);
         let mut rows = Rows {
-            listed: Listed {
+            listed: ChangeFilter {
                 first_revision: since.first.max(from.unwrap_or_default()),
                 ..since.listed(options.since, to.unwrap_or_default(), until)
             },
-            versions: Versions::new(head.compact_revision, span.from),
+            versions: VersionGapDetector::new(head.compact_revision, span.from),
             tail: options.tail,
             waiting: VecDeque::new(),
         };
@@ -123,7 +126,7 @@ pub fn log<T: Send, S: Sink<T>>(
             input,
             committed,
             clock: &clock,
-            past: &past,
+            wal_history: &past,
             shows_keys: true,
             shows_values: !options.no_values,
         };
@@ -135,9 +138,10 @@ pub fn log<T: Send, S: Sink<T>>(
                 ..describer.describe(merged)
             })
         };
-        let mut push =
-            |made: Vec<T>| made.into_iter().try_for_each(|made| sink.push(made)).map_err(full);
-        let mut merge = Merge::new(&past);
+        let mut push = |made: Vec<T>| {
+            made.into_iter().try_for_each(|made| sink.push(made)).map_err(sink_error)
+        };
+        let mut merge = ChangeMerger::new(&past);
         changes(
             &space,
             &span,
@@ -149,12 +153,12 @@ pub fn log<T: Send, S: Sink<T>>(
             |records: Vec<Record<'_>>| {
                 // Only one thread can follow the versions, so the others convert the previous rows meanwhile.
                 let ready = rows.take_ready();
-                let add = || rows.add(merge.with(records));
+                let add = || rows.add(merge.interleave_with(records));
                 let ((), made) = parallel::join(add, || parallel::map(&ready, convert));
                 push(made)
             },
         )?;
-        rows.add(merge.rest());
+        rows.add(merge.remaining_wal_changes());
         for batch in rows.waiting.make_contiguous().chunks(BATCH) {
             push(parallel::map(batch, convert))?;
         }
@@ -165,22 +169,22 @@ pub fn log<T: Send, S: Sink<T>>(
 
 /// Returns the revisions of the db that a list of `span` needs.
 fn db_span(input: &Input, space: &KeySpace<'_>, span: &Span, past: bool) -> Result<Span, Error> {
-    let to = span.to.map(|to| db_revision(input, space, to, past)).transpose()?;
+    let to = span.to.map(|to| revision_to_read_from_db(input, space, to, past)).transpose()?;
     let from = match span.from {
         // Before the compaction, the WAL takes the place of the removed records.
-        Some(from @ 1..) if db_revision(input, space, from, past)? != from => None,
+        Some(from @ 1..) if revision_to_read_from_db(input, space, from, past)? != from => None,
         from => from,
     };
     Ok(Span { from, to })
 }
 
 /// A change, and the number of versions that are missing before it.
-type Row<'p, 'a> = (Merged<'p, 'a>, u64);
+type Row<'p, 'a> = (MergedChange<'p, 'a>, u64);
 
 /// The changes that wait for the sink.
 struct Rows<'p, 'a> {
-    listed: Listed,
-    versions: Versions<'a>,
+    listed: ChangeFilter,
+    versions: VersionGapDetector<'a>,
     tail: Option<usize>,
     waiting: VecDeque<Row<'p, 'a>>,
 }
@@ -191,14 +195,14 @@ impl<'p, 'a> Rows<'p, 'a> {
         if self.tail.is_some() { Vec::new() } else { std::mem::take(&mut self.waiting).into() }
     }
 
-    fn add(&mut self, changes: Vec<Merged<'p, 'a>>) {
+    fn add(&mut self, changes: Vec<MergedChange<'p, 'a>>) {
         for change in changes {
-            let is_listed = self.listed.has(&change);
+            let is_listed = self.listed.includes(&change);
             // If the db is read from a later revision than the WAL, the distance would look like missing versions.
-            if !change.is_stored && !is_listed {
+            if !change.is_in_db && !is_listed {
                 continue;
             }
-            let missing = self.versions.missing_before(&change);
+            let missing = self.versions.count_versions_missing_before(&change);
             if is_listed {
                 self.waiting.push_back((change, missing));
             }

@@ -10,7 +10,7 @@ use crate::{
     error::Error,
     formats::bolt::{Db, Passes},
     input::{archive::is_url, datadir::Kind, member::Options},
-    jobs::{Answered, ask, ask_container},
+    jobs::{Answered, ask, ask_without_decompressing},
     keyspace::snapshot,
 };
 
@@ -60,7 +60,7 @@ pub fn status(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Answered<Checked>, Error> {
-    let stated = ask_container(path, reading, progress, |container, facts, kind| {
+    let stated = ask_without_decompressing(path, reading, progress, |container, facts, kind| {
         if reading.moment.is_some() {
             return Ok(None);
         }
@@ -84,17 +84,18 @@ pub fn status(
         let kind = input.kind();
         let input = &input.at_moment(reading, progress)?;
         let count = |db: &Db<'_>| snapshot::status(db, progress);
-        let (numbers, findings) = match input.scan_regular(Passes::One, progress, count)? {
-            Some(regular) => (regular.result?, regular.findings),
-            None => {
-                let db = input.db()?;
-                let findings = input.page_findings(&db, progress)?;
-                if findings.iter().any(|finding| finding.hinders(Purpose::Reading)) {
-                    return Ok(Checked { findings, status: None });
+        let (numbers, findings) =
+            match input.try_scan_during_page_check(Passes::One, progress, count)? {
+                Some(regular) => (regular.result?, regular.findings),
+                None => {
+                    let db = input.db()?;
+                    let findings = input.page_findings(&db, progress)?;
+                    if findings.iter().any(|finding| finding.hinders(Purpose::Reading)) {
+                        return Ok(Checked { findings, status: None });
+                    }
+                    (count(&db)?, findings)
                 }
-                (count(&db)?, findings)
-            }
-        };
+            };
         let status = Status {
             hash: numbers.hash,
             revision: numbers.revision,

@@ -16,7 +16,7 @@ use crate::{
         map::{PageCounts, PageMap},
     },
     input::{in_place::Wanted, member},
-    jobs::{Answered, Input, KeyName, ask, not_negative},
+    jobs::{Answered, Input, KeyName, ask, require_non_negative_revision},
     keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, usage},
     keyspace::schema::Store,
 };
@@ -243,11 +243,11 @@ pub fn top(
 ) -> Result<Answered<Top>, Error> {
     let wanted = stats::Options {
         grouping: options.grouping.clone(),
-        revision: Some(not_negative(options.revision)?),
+        revision: Some(require_non_negative_revision(options.revision)?),
         compaction: options.compaction,
         most: options.limit,
     };
-    let reading = options.reading.outlined(Wanted::default());
+    let reading = options.reading.needing_outline(Wanted::default());
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
@@ -274,7 +274,7 @@ pub(crate) fn measure<T>(
     // The prediction for an older revision reads the records again.
     let is_newest = wanted.revision.is_none_or(|it| it == 0) && wanted.compaction.is_none();
     let passes = if is_newest { Passes::One } else { Passes::Several };
-    let (result, totals) = match input.scan_regular(passes, progress, job)? {
+    let (result, totals) = match input.try_scan_during_page_check(passes, progress, job)? {
         Some(regular) => (regular.result, regular.totals),
         None => {
             let db = input.sound_db(progress)?;

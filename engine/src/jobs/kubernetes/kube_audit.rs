@@ -27,14 +27,14 @@ use crate::{
     error::Error,
     input::{
         clock::Clock,
-        member::{Changes, Committed},
+        member::{Committed, WantedChanges},
     },
     jobs::{
         Answered, Long, Sink, WalPeriod,
         at::Since,
         reading::{
-            past::{Searched, Until},
-            sink::full,
+            past::{SearchedRevisions, TimeCutoff},
+            sink::sink_error,
         },
     },
     kubernetes::kube::{
@@ -162,7 +162,7 @@ pub fn audit<T: Send, S: Sink<T>>(
     let reading = options
         .objects
         .reading
-        .with_changes(Changes { since: options.since, ..Changes::default() });
+        .with_changes(WantedChanges { since: options.since, ..WantedChanges::default() });
     ask_past_store(path, (&options.objects, &reading), options.past, progress, |store| {
         let Store { input, space, view, layout } = *store;
         // A prefix that the caller chose may have only deleted objects.
@@ -173,7 +173,7 @@ pub fn audit<T: Send, S: Sink<T>>(
         let Background { compared_with_wal, changed_values: changed, past, clock } =
             Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
-        let searched = Searched::of(input, space, last, view.revision());
+        let searched = SearchedRevisions::of(input, space, last, view.revision());
         let head = Head {
             revision: searched.revision,
             compact_revision: searched.compact_revision,
@@ -189,7 +189,11 @@ pub fn audit<T: Send, S: Sink<T>>(
             is_damaged: changed.iter().any(|it| it.severity == Severity::Damage),
         };
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
-        let listed = since.listed(options.since, last, Until::of(input, &reading, &reader.clock));
+        let listed = since.listed(
+            options.since,
+            last,
+            TimeCutoff::for_damaged_input(input, &reading, &reader.clock),
+        );
         let scope = Scope {
             space,
             view,
@@ -222,14 +226,14 @@ pub fn audit<T: Send, S: Sink<T>>(
             },
             |(events, reason)| {
                 reason.into_iter().for_each(|reason| *unreadable.entry(reason).or_default() += 1);
-                events.into_iter().try_for_each(|event| sink.push(event)).map_err(full)
+                events.into_iter().try_for_each(|event| sink.push(event)).map_err(sink_error)
             },
         )?;
         let [expired, removed, timeless] = [expired, removed, timeless].map(AtomicU64::into_inner);
         let events = Long { head, sink };
         Ok(((Audit { events, expired, removed, timeless, unreadable }, since), changed))
     })
-    .map(Answered::remarked)
+    .map(Answered::move_findings_to_remarks)
     .map(Since::noted)
 }
 
@@ -250,7 +254,7 @@ impl Reader<'_> {
         let written = change.written(&self.clock);
         let latest = written.not_after.map(|bound| bound.time);
         let Some(earliest) = written.not_before else { return latest };
-        let time = earliest.time.plus(Duration::from_micros(logged.same_time_before));
+        let time = earliest.time.plus(Duration::from_micros(logged.earlier_entries_with_same_time));
         Some(latest.map_or(time, |latest| time.min(latest)))
     }
 

@@ -24,7 +24,7 @@ use crate::{
         member::{self, Committed},
         wal_changes::Outcome,
     },
-    jobs::reading::past::{Listed, Logged, Merge, Merged, Past},
+    jobs::reading::past::{ChangeFilter, ChangeMerger, MergedChange, WalChangeDetails, WalHistory},
     keyspace::mvcc::{
         KeySpace, Record, View,
         log::{Span, changes},
@@ -71,7 +71,7 @@ impl<'a> Verbs<'a> {
             return if change.record.kv.version == 1 { Verb::Create } else { Verb::Update };
         }
         if let Some(logged) = change.logged {
-            return if logged.revokes { Verb::Expire } else { Verb::Delete };
+            return if logged.revokes_lease { Verb::Expire } else { Verb::Delete };
         }
         if let Some(entry) = clock.made_by(change.revision()) {
             return if entry.revokes { Verb::Expire } else { Verb::Delete };
@@ -100,7 +100,7 @@ pub(crate) struct Change<'a> {
     /// Whether the answer has an earlier version of the object. If not, `before` may still come from the WAL.
     pub(crate) has_earlier: bool,
     /// What the WAL shows about the change, if the answer includes the past.
-    pub(crate) logged: Option<Logged<'a>>,
+    pub(crate) logged: Option<WalChangeDetails<'a>>,
     /// Whether the db has the record. If not, its numbers are 0 unless they are proven.
     pub(crate) is_stored: bool,
 }
@@ -111,12 +111,12 @@ impl<'a> Change<'a> {
     }
 
     /// What the WAL shows, if the db lacks the change.
-    pub(crate) fn only_logged(&self) -> Option<&Logged<'a>> {
+    pub(crate) fn only_logged(&self) -> Option<&WalChangeDetails<'a>> {
         self.logged.as_ref().filter(|_| !self.is_stored)
     }
 
     pub(crate) fn took_effect(&self) -> bool {
-        self.only_logged().is_none_or(Logged::took_effect)
+        self.only_logged().is_none_or(WalChangeDetails::took_effect)
     }
 
     pub(crate) fn is_uncommitted(&self, committed: Committed) -> bool {
@@ -127,9 +127,12 @@ impl<'a> Change<'a> {
     }
 
     pub(crate) fn written(&self, clock: &Clock) -> Bounds {
-        let merged =
-            Merged { record: self.record, logged: self.logged.as_ref(), is_stored: self.is_stored };
-        merged.written(|revision| clock.written(revision))
+        let merged = MergedChange {
+            record: self.record,
+            wal_details: self.logged.as_ref(),
+            is_in_db: self.is_stored,
+        };
+        merged.write_time_bounds(|revision| clock.written(revision))
     }
 
     /// Returns what is known about the earlier versions. `before` is the previous one, if it can be read.
@@ -187,8 +190,8 @@ pub(crate) fn walk<'a, T: Send>(
     render: impl Fn(&Change<'a>) -> Option<T> + Sync,
     take: impl FnMut(T) -> Result<(), Error>,
 ) -> Result<(), Error> {
-    let past = Past::default();
-    let listed = Listed { first_revision: first, last_revision: 0, since: None, until: None };
+    let past = WalHistory::default();
+    let listed = ChangeFilter { first_revision: first, last_revision: 0, since: None, until: None };
     let scope = Scope { space, view, prefixes, past: &past, shows_wal: false, listed };
     scope.walk(progress, wanted, render, take)
 }
@@ -198,10 +201,10 @@ pub(super) struct Scope<'s, 'a> {
     pub space: &'s KeySpace<'a>,
     pub view: &'s View<'a>,
     pub prefixes: &'s Prefixes,
-    pub past: &'s Past<'a>,
+    pub past: &'s WalHistory<'a>,
     /// Whether to list the changes of `past`. Otherwise they only serve as previous versions.
     pub shows_wal: bool,
-    pub listed: Listed,
+    pub listed: ChangeFilter,
 }
 
 /// What a job needs to know about a store before it lists changes.
@@ -209,7 +212,7 @@ pub(super) struct Background<'a> {
     pub compared_with_wal: Compared,
     /// The values that were changed without etcd.
     pub changed_values: Vec<Finding>,
-    pub past: Past<'a>,
+    pub past: WalHistory<'a>,
     pub clock: Clock,
 }
 
@@ -239,12 +242,12 @@ fn read_past<'a>(
     shows_wal: bool,
     wanted: &(dyn Fn(&ObjectKey<'a>) -> bool + Sync),
     progress: &dyn Progress,
-) -> Result<Past<'a>, Error> {
+) -> Result<WalHistory<'a>, Error> {
     let Store { input, space, layout, .. } = *store;
     let is_wanted = |key: &'a [u8]| layout.prefixes.parse(key).is_some_and(|key| wanted(&key));
     let is_needed = shows_wal || space.compact_revision() > 0;
-    let mut found = Past::read_if(is_needed, input, space, &is_wanted, progress)?;
-    found.retain_ranges(|_, _| false);
+    let mut found = WalHistory::read_if(is_needed, input, space, &is_wanted, progress)?;
+    found.retain_range_deletions(|_, _| false);
     if !shows_wal {
         found.period = None;
     }
@@ -261,13 +264,13 @@ impl<'s, 'a> Scope<'s, 'a> {
         mut take: impl FnMut(T) -> Result<(), Error>,
     ) -> Result<(), Error> {
         let (space, view) = (self.space, self.view);
-        let mut merge = Merge::new(self.past);
+        let mut merge = ChangeMerger::new(self.past);
         let mut chains = Chains::new(space.compact_revision(), self.shows_wal);
-        let mut pass = |merged: Vec<Merged<'s, 'a>>, found: Vec<(ObjectKey<'a>, bool)>| {
+        let mut pass = |merged: Vec<MergedChange<'s, 'a>>, found: Vec<(ObjectKey<'a>, bool)>| {
             let mut found = found.into_iter();
             let mut all = Vec::with_capacity(merged.len());
             for change in merged {
-                let object = match change.is_stored {
+                let object = match change.is_in_db {
                     true => found.next(),
                     false => self.prefixes.parse(change.record.kv.key).map(|key| (key, false)),
                 };
@@ -296,32 +299,32 @@ impl<'s, 'a> Scope<'s, 'a> {
                 }
                 Ok((stored, found))
             },
-            |(stored, found)| pass(merge.with(stored), found),
+            |(stored, found)| pass(merge.interleave_with(stored), found),
         )?;
-        pass(merge.rest(), Vec::new())
+        pass(merge.remaining_wal_changes(), Vec::new())
     }
 
     /// Returns the change with its previous version, if it is listed.
     fn follow(
         &self,
         chains: &mut Chains<'s, 'a>,
-        mut change: Merged<'s, 'a>,
+        mut change: MergedChange<'s, 'a>,
         key: ObjectKey<'a>,
         is_newest: bool,
     ) -> Option<Change<'a>> {
         let previous = chains.follow(&change, is_newest);
         if !self.shows_wal {
-            change.logged = None;
+            change.wal_details = None;
         }
-        let is_listed = (change.is_stored || self.shows_wal) && self.listed.has(&change);
+        let is_listed = (change.is_in_db || self.shows_wal) && self.listed.includes(&change);
         is_listed.then(|| Change {
             key,
             record: change.record,
             before: previous.record,
             missing: previous.missing,
             has_earlier: previous.is_shown,
-            logged: change.logged.copied(),
-            is_stored: change.is_stored,
+            logged: change.wal_details.copied(),
+            is_stored: change.is_in_db,
         })
     }
 }

@@ -48,6 +48,6 @@ pub(super) fn changed_values(
     };
     let mut findings = against.map(|it| it.findings).unwrap_or_default();
     findings.retain(|finding| finding.severity != Severity::Note);
-    findings.extend(input.digest_damage(progress)?);
+    findings.extend(input.find_checksum_mismatch(progress)?);
     Ok((compared, findings))
 }

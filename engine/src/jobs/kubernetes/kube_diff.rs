@@ -17,7 +17,7 @@ use crate::{
     jobs::{
         Long, Sink, StateRead,
         inspect::diff::{self, One, Side, ask_both},
-        reading::{coverage::Coverage, sink::full},
+        reading::{coverage::Coverage, sink::sink_error},
     },
     keyspace::mvcc,
     kubernetes::kube::{
@@ -163,7 +163,7 @@ pub fn diff<T: Send, S: Sink<T>>(
                 let found: Vec<Found> = parallel::try_map::<_, _, Error>(batch, read)?;
                 let shown = found.into_iter().filter_map(|found| counts.add(found));
                 let shown: Vec<T> = parallel::map_owned(shown, &render);
-                shown.into_iter().try_for_each(|shown| sink.push(shown)).map_err(full)?;
+                shown.into_iter().try_for_each(|shown| sink.push(shown)).map_err(sink_error)?;
             }
         }
         Ok((Long { head, sink }, counts, coverage))

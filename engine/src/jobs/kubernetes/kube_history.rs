@@ -25,8 +25,8 @@ use crate::{
         at::Since,
         reading::{
             change::{min_as_null, zero_as_null},
-            past::{Searched, Until},
-            sink::full,
+            past::{SearchedRevisions, TimeCutoff},
+            sink::sink_error,
         },
     },
     kubernetes::kube::{
@@ -224,7 +224,7 @@ pub fn history<T: Send, S: Sink<T>>(
         let Background { compared_with_wal, changed_values: changed, past, clock } =
             Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
-        let searched = Searched::of(input, space, last, view.revision());
+        let searched = SearchedRevisions::of(input, space, last, view.revision());
         let head = Head {
             revision: searched.revision,
             compact_revision: searched.compact_revision,
@@ -241,7 +241,11 @@ pub fn history<T: Send, S: Sink<T>>(
             is_named: chosen.is_named(),
         };
         let since = Since::with_past(options.since, input, space, &reader.clock, &past);
-        let listed = since.listed(options.since, last, Until::of(input, &reading, &reader.clock));
+        let listed = since.listed(
+            options.since,
+            last,
+            TimeCutoff::for_damaged_input(input, &reading, &reader.clock),
+        );
         let scope = Scope {
             space,
             view,
@@ -270,14 +274,14 @@ pub fn history<T: Send, S: Sink<T>>(
                     return Ok(());
                 };
                 found += 1;
-                sink.push(shown).map_err(full)
+                sink.push(shown).map_err(sink_error)
             },
         )?;
         let missing = chosen.missing();
         let versions = Long { head, sink };
         Ok(((History { versions, found, left_out, missing, unreadable }, since), changed))
     })
-    .map(Answered::remarked)
+    .map(Answered::move_findings_to_remarks)
     .map(Since::noted)
 }
 
@@ -308,7 +312,7 @@ impl Reader<'_> {
             unreadable: None,
             previous_unreadable: None,
             uncommitted: change.is_uncommitted(self.committed),
-            from_wal: change.only_logged().map(FromWal::of),
+            from_wal: change.only_logged().map(FromWal::from_details),
             raft_index: change.only_logged().map(|logged| logged.index),
             is_named: self.is_named,
         };

@@ -13,8 +13,8 @@ use crate::{
     base::parallel,
     base::progress::Progress,
     error::{Cause, Error},
-    jobs::reading::input::no_db_records,
-    jobs::{Answered, Long, Sink, reading::sink::full, reading::text::small_text},
+    jobs::reading::input::no_db_records_error,
+    jobs::{Answered, Long, Sink, reading::sink::sink_error, reading::text::read_config_file},
     keyspace::mvcc::View,
     kubernetes::kube::{self, Encrypted, ObjectKey, encryption::Configuration},
 };
@@ -106,7 +106,7 @@ pub(crate) fn pass<T: Send>(
             Ok(stored(view, etcd_key, *key)?.and_then(|stored| render(&stored)))
         };
         let pieces: Vec<Option<T>> = parallel::try_map::<_, _, Error>(batch, read)?;
-        pieces.into_iter().flatten().try_for_each(|piece| sink.push(piece)).map_err(full)?;
+        pieces.into_iter().flatten().try_for_each(|piece| sink.push(piece)).map_err(sink_error)?;
     }
     Ok(())
 }
@@ -132,7 +132,7 @@ pub(crate) fn stored<'r>(
 /// # Errors
 /// If the file cannot be read, or an API server would reject it.
 pub(crate) fn configuration(path: &Path) -> Result<Configuration, Error> {
-    let text = small_text(path, Wanted::Encryption)?;
+    let text = read_config_file(path, Wanted::Encryption)?;
     let refused = |reason: String| Error::new(Cause::Option(reason.into())).at(path);
     Configuration::parse(&text).map_err(|error| refused(error.to_string()))
 }
@@ -148,7 +148,7 @@ pub(crate) fn finish<S, A>(
     let Answered { answer: Long { head, sink }, committed, state } = answered;
     if head.prefixes.is_empty() {
         let lacks_db = state.losses.as_ref().is_some_and(|losses| losses.wal_only);
-        return Err(if lacks_db { no_db_records() } else { none(None, &[]) }.at(&state.path));
+        return Err(if lacks_db { no_db_records_error() } else { none(None, &[]) }.at(&state.path));
     }
     Ok(Answered { answer: make(sink), committed, state })
 }

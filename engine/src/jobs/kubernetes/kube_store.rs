@@ -9,8 +9,9 @@ use crate::{
     error::{Cause, Error, Hint},
     input::member,
     jobs::{
-        Answered, Input, ask, not_negative,
-        reading::{coverage::Coverage, past::db_revision},
+        Answered, Input, ask,
+        reading::{coverage::Coverage, past::revision_to_read_from_db},
+        require_non_negative_revision,
     },
     keyspace::mvcc::{KeySpace, View},
     keyspace::snapshot,
@@ -270,13 +271,17 @@ pub(super) fn ask_past_store<T>(
     progress: &dyn Progress,
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    not_negative(options.revision)?;
+    require_non_negative_revision(options.revision)?;
     let reading = reading.at_revision(options.revision).searching_past_if(past);
     let answered = ask(path, &reading, progress, |input: &Input| {
         let mut options = options.clone();
         if options.revision != 0 && input.wal().is_some() {
-            options.revision =
-                db_revision(input, &input.key_space(progress)?, options.revision, past)?;
+            options.revision = revision_to_read_from_db(
+                input,
+                &input.key_space(progress)?,
+                options.revision,
+                past,
+            )?;
         }
         with_store(input, &options, progress, &question)
     })?;
@@ -309,7 +314,7 @@ pub(super) fn ask_checked_past_store<T>(
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     ask_past_store(path, (options, reading), past, progress, |store| {
-        match store.input.digest_damage(progress)? {
+        match store.input.find_checksum_mismatch(progress)? {
             Some(damage) if clean && !options.skip_hash_check => {
                 let error =
                     Error::new(snapshot::Error::Damaged { findings: vec![damage] }).at(path);
@@ -320,7 +325,7 @@ pub(super) fn ask_checked_past_store<T>(
             damage => Ok((question(store)?, damage)),
         }
     })
-    .map(Answered::remarked)
+    .map(Answered::move_findings_to_remarks)
 }
 
 /// Like [`ask_store`], for an input that is open.
@@ -332,7 +337,10 @@ pub(super) fn with_store<T>(
 ) -> Result<(T, Coverage), Error> {
     let space = input.key_space(progress)?;
     // Prefixes, definitions and volumes show in other keys than those whose changes were joined.
-    let newest = input.archived().and_then(|it| it.joined.as_ref()?.newest.clone()).map(Input);
+    let newest = input
+        .archived()
+        .and_then(|it| it.joined_history.as_ref()?.unfiltered_state.clone())
+        .map(Input);
     let view = match &newest {
         Some(newest) => newest.view(Some(options.revision), progress)?,
         None => View::at(&space, Some(options.revision), progress)?,

@@ -19,7 +19,7 @@ use crate::{
     jobs::{
         Answered, KeyName, ask,
         inspect::top::{Prediction, Records, Sums, measure},
-        not_negative,
+        require_non_negative_revision,
     },
     keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, Usage},
     kubernetes::kube::{
@@ -176,7 +176,7 @@ pub fn top(
     let configuration = encryption_config.map(configuration).transpose()?;
     let wanted = stats::Options {
         grouping: Grouping { depth: DEPTH, ..Grouping::default() },
-        revision: Some(not_negative(options.objects.revision)?),
+        revision: Some(require_non_negative_revision(options.objects.revision)?),
         compaction: None,
         // The largest objects of a namespace can be anywhere among all.
         most: if options.objects.within.is_some() { usize::MAX } else { options.limit },

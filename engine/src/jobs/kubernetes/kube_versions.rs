@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use crate::{
     jobs::reading::{
-        past::Merged,
-        versions::{KeyVersion, missing_from_db, missing_versions},
+        past::MergedChange,
+        versions::{KeyVersion, count_missing_versions, count_versions_missing_from_db},
     },
     keyspace::mvcc::Record,
 };
@@ -24,7 +24,7 @@ pub(super) struct Previous<'a> {
 /// The last change of an object that took effect, if it is a put.
 #[derive(Clone, Copy)]
 struct Last<'p, 'a> {
-    put: Option<Merged<'p, 'a>>,
+    put: Option<MergedChange<'p, 'a>>,
     /// Whether a change with an unknown outcome has followed.
     is_in_doubt: bool,
 }
@@ -43,11 +43,17 @@ impl<'p, 'a> Chains<'p, 'a> {
     }
 
     /// Takes the next change. Unless it `is_newest`, it is kept for the following one.
-    pub(super) fn follow(&mut self, change: &Merged<'p, 'a>, is_newest: bool) -> Previous<'a> {
+    pub(super) fn follow(
+        &mut self,
+        change: &MergedChange<'p, 'a>,
+        is_newest: bool,
+    ) -> Previous<'a> {
         let key = change.record.kv.key;
         let is_compacted = |revision| revision <= self.compact_revision;
         if !self.shows_wal
-            && change.only_logged().is_some_and(|it| !is_compacted(it.after.saturating_add(1)))
+            && change
+                .wal_details_if_not_in_db()
+                .is_some_and(|it| !is_compacted(it.after_revision.saturating_add(1)))
         {
             return Previous::default();
         }
@@ -56,24 +62,24 @@ impl<'p, 'a> Chains<'p, 'a> {
             self.last_of
                 .insert(key, Last { put: last.and_then(|last| last.put), is_in_doubt: true });
         } else if !is_newest && !change.record.key.tombstone {
-            let put =
-                Some(*change).filter(|it| it.only_logged().is_none_or(|it| !it.is_value_unknown));
+            let put = Some(*change)
+                .filter(|it| it.wal_details_if_not_in_db().is_none_or(|it| !it.is_value_unknown));
             self.last_of.insert(key, Last { put, is_in_doubt: false });
         }
-        let is_stored = last.and_then(|last| last.put).is_some_and(|put| put.is_stored);
+        let is_stored = last.and_then(|last| last.put).is_some_and(|put| put.is_in_db);
         if !self.shows_wal && !is_stored && !is_compacted(change.record.key.revision.main) {
             last = None;
         }
         let is_shown = last.is_some() && (self.shows_wal || is_stored);
         let put = last.and_then(|last| last.put);
-        let version = put.map(|put| KeyVersion::of(&put.record));
+        let version = put.map(|put| KeyVersion::from_put(&put.record));
         let is_in_doubt = last.is_some_and(|last| last.is_in_doubt);
         let missing = if !change.took_effect() || is_in_doubt || last.is_some() && !is_shown {
             0
-        } else if change.is_stored {
-            missing_from_db(version, &change.record, self.compact_revision)
+        } else if change.is_in_db {
+            count_versions_missing_from_db(version, &change.record, self.compact_revision)
         } else {
-            missing_versions(version, &change.record, i64::MAX)
+            count_missing_versions(version, &change.record, i64::MAX)
         };
         let record = put.filter(|put| missing == 0 && is_adjacent(put, change, is_in_doubt));
         Previous { record: record.map(|put| put.record), is_shown, missing }
@@ -81,22 +87,26 @@ impl<'p, 'a> Chains<'p, 'a> {
 }
 
 /// Returns whether no other change of the object lies between `put` and `change`.
-fn is_adjacent(put: &Merged<'_, '_>, change: &Merged<'_, '_>, is_in_doubt: bool) -> bool {
+fn is_adjacent(
+    put: &MergedChange<'_, '_>,
+    change: &MergedChange<'_, '_>,
+    is_in_doubt: bool,
+) -> bool {
     let (earlier, later) = (&put.record.kv, &change.record.kv);
     if later.version == 1 && !change.record.key.tombstone {
         return false;
     }
-    if [put, change].iter().all(|it| KeyVersion::of(&it.record).is_known()) {
+    if [put, change].iter().all(|it| KeyVersion::from_put(&it.record).is_known()) {
         return earlier.create_revision == later.create_revision
             && earlier.version.checked_add(1) == Some(later.version);
     }
-    let compared = change.logged.and_then(|logged| logged.compared_revision);
+    let compared = change.wal_details.and_then(|logged| logged.compared_revision);
     if let Some(compared) = compared.filter(|_| earlier.mod_revision > 0) {
         return compared == earlier.mod_revision;
     }
-    let is_unbroken = match (put.logged, change.logged) {
-        (Some(earlier), Some(later)) => earlier.run == later.run,
-        _ => put.is_stored && change.is_stored,
+    let is_unbroken = match (put.wal_details, change.wal_details) {
+        (Some(earlier), Some(later)) => earlier.entry_range == later.entry_range,
+        _ => put.is_in_db && change.is_in_db,
     };
     is_unbroken && !is_in_doubt
 }

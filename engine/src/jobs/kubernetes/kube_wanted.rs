@@ -10,7 +10,7 @@ use super::{
 use crate::{
     base::{progress::Progress, time::Time},
     error::Error,
-    input::member::{self, Changes, KeyFilter, Opened},
+    input::member::{self, KeyFilter, Opened, WantedChanges},
     jobs::Input,
     kubernetes::kube::{ObjectKey, view::Asked},
 };
@@ -34,11 +34,11 @@ impl Wanted {
             let filter = |store: &Store<'_>| self.clone().filter(store, &own);
             Some(with_store(&Input(Arc::clone(newest)), &own, progress, filter).ok()?.0)
         };
-        options.reading.with_changes(Changes {
-            from: 0,
+        options.reading.with_changes(WantedChanges {
+            first_revision: 0,
             since,
-            keys: Some(Arc::new(choose)),
-            with_evidence: true,
+            key_filter: Some(Arc::new(choose)),
+            keeps_time_evidence: true,
         })
     }
 

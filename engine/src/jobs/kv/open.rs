@@ -5,17 +5,17 @@ use std::{path::Path, sync::Arc};
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, Hint},
-    input::member::{Committed, Options, Unpack},
+    input::member::{Committed, NeededContent, Options},
     jobs::{
         Input, StateRead, ask,
-        reading::{input::refused, wal_findings::unapplied_wal},
+        reading::{input::explain_open_error, wal_findings::unapplied_wal_finding},
     },
     keyspace::{
         mvcc::{self, Past, Versions},
         schema::{Store, bucket},
         snapshot,
     },
-    recovery::diagnose::cut_wal_warning,
+    recovery::diagnose::truncated_wal_warning,
 };
 
 /// What all clones of a `Kv` share.
@@ -30,14 +30,14 @@ pub(super) struct IndexedInput {
 
 impl IndexedInput {
     pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
-        let answered = ask(path, &reading.needing(Unpack::Records), progress, |input| {
+        let answered = ask(path, &reading.needing(NeededContent::Records), progress, |input| {
             let index = input.complete_index(progress)?;
             let may_lack_writes = match require_all_writes(input, reading) {
                 Err(error) if !reading.salvage => return Err(error),
                 result => result.is_err(),
             };
 
-            let state = StateRead { doubts: reading.doubts.clone(), ..StateRead::of(input) };
+            let state = StateRead { doubts: reading.time_warnings.clone(), ..StateRead::of(input) };
             Ok(Self {
                 input: Input(Arc::clone(&input.0)),
                 index,
@@ -60,7 +60,9 @@ impl IndexedInput {
         let copied = self.keys_at(revision).and_then(copy);
 
         // A changed file is also the likely cause of damage that was not there before.
-        self.input.check_contents().map_err(|error| refused(&self.state.path, error))?;
+        self.input
+            .check_contents_unchanged()
+            .map_err(|error| explain_open_error(&self.state.path, error))?;
         copied.map_err(|error| self.input.name(error))
     }
 
@@ -92,17 +94,17 @@ fn with_first_finding(error: Error) -> Error {
 
 fn require_all_writes(input: &Input, reading: &Options) -> Result<(), Error> {
     let is_damage_harmless = input.lacking().is_some_and(|lacking| lacking.0.bridged);
-    if !is_damage_harmless || input.deltas_lost_to.is_some() {
+    if !is_damage_harmless || input.last_lost_revision.is_some() {
         input.require_all_entries()?;
     }
 
     let path = &input.located().path;
-    if let Some(finding) = unapplied_wal(input) {
+    if let Some(finding) = unapplied_wal_finding(input) {
         let cause = snapshot::Error::Damaged { findings: vec![finding] };
         return Err(Error::new(cause).at(path).hint(Hint::VerifyAndSalvage));
     }
 
-    if let Some(finding) = cut_wal_warning(input)
+    if let Some(finding) = truncated_wal_warning(input)
         && let Some(report) = input.report()
         && reading.to.is_none()
     {

@@ -13,11 +13,12 @@ use crate::{
     error::{Cause, Error},
     input::member::{Committed, Options},
     jobs::{
-        StateRead, at, not_negative,
+        StateRead, at,
         reading::{
             index::{KeyRange, key_after},
             key_value::{KeyValue, copy_batch},
         },
+        require_non_negative_revision,
     },
     keyspace::mvcc,
 };
@@ -78,7 +79,7 @@ impl Kv {
     }
 
     fn at_revision(shared: Arc<IndexedInput>, revision: i64) -> Result<Self, Error> {
-        match shared.index.readable(not_negative(revision)?) {
+        match shared.index.readable(require_non_negative_revision(revision)?) {
             Ok(revision) => Ok(Self { shared, revision }),
             Err(error @ mvcc::Error::Future { .. }) => {
                 shared.require_proof_of_absence()?;
@@ -171,7 +172,7 @@ impl Kv {
     /// # Ok::<(), Box<dyn std::error::Error>>(())
     /// ```
     pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> KeyValues {
-        KeyValues::new(self.clone(), KeyRange::of_prefix(prefix.as_ref()))
+        KeyValues::new(self.clone(), KeyRange::with_prefix(prefix.as_ref()))
     }
 
     /// Iterates over the keys in `range`, in byte order. A reversed range is empty.

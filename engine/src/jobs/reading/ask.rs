@@ -6,8 +6,8 @@ use serde::{Serialize, Serializer, ser::SerializeMap as _};
 
 use super::{
     history_coverage::HistoryCoverage,
-    input::{of_archive, refused},
-    memory::{fail_after_shortage, require_enough_memory},
+    input::{archive_error_at, explain_open_error},
+    memory::{fail_if_memory_ran_out, require_enough_memory},
     salvage,
     wal_findings::wal_findings,
 };
@@ -21,13 +21,13 @@ use crate::{
     input::container::{Container, Facts},
     input::datadir::Kind,
     input::member::{
-        Committed, Lacking, Losses, Options, Rebuilt, may_be_continued, open_shared,
-        open_shared_by, still, until_still,
+        Committed, Lacking, Losses, Options, Rebuilt, ask_until_unchanged, may_be_continued,
+        open_shared, open_shared_by, retry_while_files_change,
     },
     input::replay::{self, Base},
     jobs::Input,
     keyspace::{mvcc, snapshot::Depth},
-    recovery::diagnose::cut_wal_warning,
+    recovery::diagnose::truncated_wal_warning,
 };
 
 /// An answer about the state of an input, and how much of that state is known to be committed.
@@ -77,10 +77,10 @@ pub struct StateRead {
     pub archive_damage: Vec<Finding>,
     /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
     pub remarks: Vec<Finding>,
-    pub(crate) applied: Option<u64>,
+    pub(crate) applied_entry_count: Option<u64>,
     pub(crate) doubts: Vec<Finding>,
     pub(crate) wal_findings: Vec<Finding>,
-    pub(crate) is_archived: bool,
+    pub(crate) is_continuous_archive: bool,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
     #[cfg(feature = "kube")]
     pub kube: super::coverage::Coverage,
@@ -106,7 +106,7 @@ impl StateRead {
             losses: input.losses().cloned(),
             coverage: None,
             lacking: input.lacking(),
-            may_be_cut: cut_wal_warning(input).is_some(),
+            may_be_cut: truncated_wal_warning(input).is_some(),
             without_restored: count_requests_needing_restored_data(input),
             db_alone: input.located().member.is_some() && input.files().is_none(),
             archive_damage: input
@@ -114,22 +114,22 @@ impl StateRead {
                 .map(|unpacked| unpacked.checked.findings.clone())
                 .unwrap_or_default(),
             remarks: input.remarks().to_vec(),
-            applied: input.entries_applied(),
-            doubts: input.doubts.clone(),
+            applied_entry_count: input.entries_applied(),
+            doubts: input.time_warnings.clone(),
             wal_findings: wal_findings(input),
-            is_archived: input.is_continuous_archive(),
+            is_continuous_archive: input.is_continuous_archive(),
         }
     }
 
     /// Whether the state comes from a continuous archive, which may lie in a tar or zip archive.
     pub fn is_continuous(&self) -> bool {
-        self.is_archived
+        self.is_continuous_archive
     }
 
     /// Why the state may not be the one that the caller wants: WAL entries that are or may be
     /// lost, parts that were not applied, and a moment that is uncertain or was not reached.
     pub fn findings(&self) -> Vec<Finding> {
-        let mut findings = self.findings_beside_wal();
+        let mut findings = self.non_wal_findings();
         for finding in &self.wal_findings {
             // A salvage describes the same damage in its remarks.
             let is_duplicate = findings.iter().any(|listed| listed.code == finding.code);
@@ -140,7 +140,7 @@ impl StateRead {
         findings
     }
 
-    pub(crate) fn findings_beside_wal(&self) -> Vec<Finding> {
+    pub(crate) fn non_wal_findings(&self) -> Vec<Finding> {
         let findings = self.archive_damage.iter().chain(&self.remarks).chain(&self.doubts);
         findings.filter(|finding| finding.severity != Severity::Note).cloned().collect()
     }
@@ -171,7 +171,7 @@ impl StateRead {
 
     /// Returns how many entries of the WAL were applied, or `None` if no WAL was applied.
     pub fn entries_applied(&self) -> Option<u64> {
-        self.report.as_ref().map(|report| report.applied).or(self.applied)
+        self.report.as_ref().map(|report| report.applied).or(self.applied_entry_count)
     }
 }
 
@@ -202,7 +202,7 @@ impl<T> Answered<T> {
 #[cfg(feature = "kube")]
 impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
     /// Moves what a question has found out about its input to the remarks.
-    pub(crate) fn remarked(self) -> Answered<T> {
+    pub(crate) fn move_findings_to_remarks(self) -> Answered<T> {
         let Self { answer: (answer, findings), committed, mut state } = self;
         state.remarks.extend(findings);
         Answered { answer, committed, state }
@@ -242,7 +242,7 @@ fn open_and_run_question(
     let mut coverage = None;
     let question_with_coverage = &mut |input: &Input| {
         // Some questions write files.
-        fail_after_shortage()?;
+        fail_if_memory_ran_out()?;
         question(input)?;
         coverage = HistoryCoverage::read(input, options, progress)?;
         Ok(())
@@ -254,8 +254,8 @@ fn open_and_run_question(
         }
 
         let open_input = || open_shared(path, options, progress).map(Input);
-        let (input, answer) =
-            still(open_input, question_with_coverage).map_err(|error| refused(path, error))?;
+        let (input, answer) = ask_until_unchanged(open_input, question_with_coverage)
+            .map_err(|error| explain_open_error(path, error))?;
         attach_input_state(&input, options, answer)
     })?;
 
@@ -277,7 +277,7 @@ fn salvage_and_run_question(
         Ok((input, answer))
     };
 
-    let (input, answer) = until_still(|is_last_attempt| {
+    let (input, answer) = retry_while_files_change(|is_last_attempt| {
         let result = attempt();
         let have_files_changed = result.as_ref().is_err_and(Error::has_moved);
         if have_files_changed && !is_last_attempt { None } else { Some(result) }
@@ -323,7 +323,7 @@ pub fn ask_about_few<T>(
     let quick_check_options = Options { depth: Depth::Small, ..options.clone() };
     let open_input = || open_shared(path, &quick_check_options, progress).map(Input);
     let (input, answer) = require_enough_memory(|| {
-        still(open_input, &question).map_err(|error| refused(path, error))
+        ask_until_unchanged(open_input, &question).map_err(|error| explain_open_error(path, error))
     })?;
 
     let may_be_damaged = match &answer {
@@ -344,7 +344,7 @@ pub fn ask_about_few<T>(
 ///
 /// # Errors
 /// If the file cannot be read or decrypted, or changes meanwhile.
-pub(crate) fn ask_container<T>(
+pub(crate) fn ask_without_decompressing<T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -374,12 +374,12 @@ pub(crate) fn ask_container<T>(
     match open_and_answer() {
         // It may be a directory.
         Err(error) if error.is_missing() => Ok(None),
-        result => result.map_err(of_archive(path)),
+        result => result.map_err(archive_error_at(path)),
     }
 }
 
 fn needs_full_open(path: &Path, options: &Options) -> bool {
-    if options.asks_for_log() || options.salvage || !options.doubts.is_empty() {
+    if options.requires_wal() || options.salvage || !options.time_warnings.is_empty() {
         return true;
     }
 
@@ -394,17 +394,18 @@ fn attach_input_state<T>(
     options: &Options,
     answer: Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    let answer = answer.map_err(|error| input.beside_server(named(input, error)))?;
+    let answer =
+        answer.map_err(|error| input.add_stop_server_hint(add_path_and_hint(input, error)))?;
 
     let mut answered = Answered::of(input, answer);
     // An input that stays open has the doubts of an earlier question.
-    answered.state.doubts.clone_from(&options.doubts);
+    answered.state.doubts.clone_from(&options.time_warnings);
     Ok(answered)
 }
 
 /// Adds the path and a hint to an error about pages or the key space, unless the error already has
 /// details of its own.
-pub(crate) fn named(input: &Input, error: Error) -> Error {
+pub(crate) fn add_path_and_hint(input: &Input, error: Error) -> Error {
     let has_context = !error.is_bare();
     let is_db_error = matches!(error.cause(), Cause::KeySpace(_) | Cause::Bolt(_));
     if has_context || !is_db_error {
@@ -422,7 +423,7 @@ pub(crate) fn named(input: &Input, error: Error) -> Error {
 ///
 /// # Errors
 /// If it is negative.
-pub(crate) fn not_negative(revision: i64) -> Result<i64, Error> {
+pub(crate) fn require_non_negative_revision(revision: i64) -> Result<i64, Error> {
     if revision < 0 {
         let message = format!("invalid revision {revision}: must not be negative");
         return Err(Cause::Option(message.into()).into());

@@ -5,7 +5,7 @@ use serde::{Serialize, Serializer};
 
 use super::{
     json::base64_or_null,
-    past::{Logged, Merged, Past},
+    past::{MergedChange, WalChangeDetails, WalHistory},
 };
 use crate::{
     base::{finding::Finding, ids::MemberId},
@@ -111,7 +111,7 @@ pub struct FromWal {
 }
 
 impl FromWal {
-    pub(crate) fn of(wal_details: &Logged<'_>) -> Self {
+    pub(crate) fn from_details(wal_details: &WalChangeDetails<'_>) -> Self {
         Self {
             source: "wal",
             outcome: wal_details.outcome,
@@ -165,11 +165,11 @@ pub struct Record {
 }
 
 impl Record {
-    pub(crate) fn of(record: &mvcc::Record<'_>, includes_value: bool) -> Self {
-        Self::of_put(&record.kv, includes_value)
+    pub(crate) fn from_db_record(record: &mvcc::Record<'_>, includes_value: bool) -> Self {
+        Self::from_put(&record.kv, includes_value)
     }
 
-    pub(crate) fn of_put(kv: &KeyValueRef<'_>, includes_value: bool) -> Self {
+    pub(crate) fn from_put(kv: &KeyValueRef<'_>, includes_value: bool) -> Self {
         Self {
             create_revision: kv.create_revision,
             mod_revision: kv.mod_revision,
@@ -203,7 +203,7 @@ impl Change {
             revision,
             sub: record.key.revision.sub,
             key: included.key.then(|| record.kv.key.into()),
-            record: (!is_deletion).then(|| Record::of(record, included.value)),
+            record: (!is_deletion).then(|| Record::from_db_record(record, included.value)),
             written: clock.written(revision),
             raft_index: raft_entry.map(|entry| entry.index),
             proposer: raft_entry.and_then(|entry| entry.proposer),
@@ -235,20 +235,20 @@ pub(crate) struct ChangeDescriber<'d> {
     pub input: &'d Opened,
     pub committed: Committed,
     pub clock: &'d Clock,
-    pub past: &'d Past<'d>,
+    pub wal_history: &'d WalHistory<'d>,
     pub shows_keys: bool,
     pub shows_values: bool,
 }
 
 impl ChangeDescriber<'_> {
-    pub(crate) fn describe(&self, merged: &Merged<'_, '_>) -> Change {
+    pub(crate) fn describe(&self, merged: &MergedChange<'_, '_>) -> Change {
         let included = IncludedFields { key: self.shows_keys, value: self.shows_values };
         let mut change = Change::from_record(&merged.record, included, self.committed, self.clock);
-        change.written = merged.written(|_| change.written);
+        change.written = merged.write_time_bounds(|_| change.written);
         change.raft_index =
-            merged.logged.map(|wal_details| wal_details.index).or(change.raft_index);
+            merged.wal_details.map(|wal_details| wal_details.index).or(change.raft_index);
 
-        match merged.only_logged() {
+        match merged.wal_details_if_not_in_db() {
             Some(wal_details) => {
                 add_details_of_wal_only_change(&mut change, wal_details, merged.record.kv.key)
             }
@@ -257,12 +257,14 @@ impl ChangeDescriber<'_> {
         change
     }
 
-    fn add_details_of_db_record(&self, change: &mut Change, merged: &Merged<'_, '_>) {
+    fn add_details_of_db_record(&self, change: &mut Change, merged: &MergedChange<'_, '_>) {
         change.version_guessed = self.input.has_guessed_version(&merged.record);
 
         // In a salvaged db, a record may have the revision of another request.
-        let is_revision_reliable = merged.logged.is_some() || !self.input.has_holes();
-        if is_revision_reliable && let Some(request) = self.past.request_of(change.revision) {
+        let is_revision_reliable = merged.wal_details.is_some() || !self.input.has_holes();
+        if is_revision_reliable
+            && let Some(request) = self.wal_history.request_of_revision(change.revision)
+        {
             change.raft_index = Some(request.index);
             change.lease_ended = request.revokes_lease;
             change.user_of_db_record =
@@ -271,10 +273,14 @@ impl ChangeDescriber<'_> {
     }
 }
 
-fn add_details_of_wal_only_change(change: &mut Change, wal_details: &Logged<'_>, key: &[u8]) {
-    change.from_wal = Some(FromWal::of(wal_details));
+fn add_details_of_wal_only_change(
+    change: &mut Change,
+    wal_details: &WalChangeDetails<'_>,
+    key: &[u8],
+) {
+    change.from_wal = Some(FromWal::from_details(wal_details));
     change.uncommitted = wal_details.outcome == Outcome::PossiblyUncommitted;
-    change.lease_ended = wal_details.revokes;
+    change.lease_ended = wal_details.revokes_lease;
     change.proposer = None;
 
     if wal_details.is_value_unknown {

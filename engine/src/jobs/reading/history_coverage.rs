@@ -12,7 +12,7 @@ use crate::{
     input::clock::Bounds,
     input::member::{Lacking, Opened, Options},
     input::wal_changes::{CoveredRange, GapCause, HistoryGap, WalChanges, WalExtent, cause_of_gap},
-    recovery::diagnose::cut_wal_warning,
+    recovery::diagnose::truncated_wal_warning,
 };
 
 /// The part of an input's history that a job could search. A change that the job was asked for
@@ -206,5 +206,5 @@ fn may_wal_be_truncated(opened: &Opened) -> bool {
     let is_first_entry_torn =
         wal.entries.is_empty() && part_after_damage.is_none() && matches!(wal.end, LogEnd::Torn(_));
 
-    ends_in_damage || is_first_entry_torn || cut_wal_warning(opened).is_some()
+    ends_in_damage || is_first_entry_torn || truncated_wal_warning(opened).is_some()
 }

@@ -32,7 +32,7 @@ impl Input {
             return Ok(Arc::clone(index));
         }
 
-        let index = self.scan(Passes::Several, progress, |db| {
+        let index = self.scan_with_page_check(Passes::Several, progress, |db| {
             Versions::build(&KeySpace::open(&Store::new(*db))?, None, progress)
         })??;
         Ok(Arc::clone(cache.get_or_init(|| Arc::new(index))))
@@ -75,18 +75,18 @@ pub(crate) struct KeyRange {
 }
 
 impl KeyRange {
-    pub fn of_key(key: &[u8]) -> Self {
+    pub fn single_key(key: &[u8]) -> Self {
         Self { start: key.to_vec(), end: Some(key_after(key)) }
     }
 
-    pub fn of_prefix(prefix: &[u8]) -> Self {
+    pub fn with_prefix(prefix: &[u8]) -> Self {
         let last_incrementable = prefix.iter().rposition(|byte| *byte < u8::MAX);
         let end = last_incrementable.map(|last| [&prefix[..last], &[prefix[last] + 1]].concat());
         Self { start: prefix.to_vec(), end }
     }
 
     /// The places of these keys in the index, without the empty key that a revision bump writes.
-    pub fn places(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
+    pub fn positions_in_index(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
         let start: &[u8] = if mvcc::is_readable(&self.start) { &self.start } else { &[0] };
         keys.places(start, self.end.as_deref())
     }

@@ -4,8 +4,10 @@ mod errors;
 
 use std::{path::Path, sync::Arc};
 
-pub(crate) use self::errors::{moved, no_db_records, of_archive, refused};
-use super::memory::{blame_shortage_for_errors, require_enough_memory};
+pub(crate) use self::errors::{
+    archive_error_at, explain_open_error, file_changed_error, no_db_records_error,
+};
+use super::memory::{require_enough_memory, run_with_memory_watch};
 use crate::{
     base::finding::{Finding, Purpose, Severity},
     base::ids::{ClusterId, MemberId},
@@ -25,7 +27,7 @@ use crate::{
     input::v2store::Summary,
     keyspace::mvcc::{KeySpace, View},
     keyspace::schema::{MetaRecords, Store, bucket, meta::ConfState},
-    recovery::diagnose::{cluster::Again, logical_damage},
+    recovery::diagnose::{cluster::Again, find_logical_damage},
 };
 
 /// An opened input. Its errors contain the file's path and a hint what to do next.
@@ -61,13 +63,13 @@ impl Input {
         require_enough_memory(|| {
             member::open(path, options, progress)
                 .map(Self::from)
-                .map_err(|error| refused(path, error))
+                .map_err(|error| explain_open_error(path, error))
         })
     }
 
     /// Wraps a file that a job has written itself. `label` names it in errors.
-    pub(crate) fn of_source(label: &Path, source: Source) -> Self {
-        Self::from(Opened::alone(Located::file(label), source))
+    pub(crate) fn from_source(label: &Path, source: Source) -> Self {
+        Self::from(Opened::without_wal(Located::file(label), source))
     }
 
     /// Opens `path` and does `work` that cannot be repeated, such as writing to a stream.
@@ -75,7 +77,7 @@ impl Input {
     /// # Errors
     /// As [`member::open`], and those of `work`. If the files changed, the error says so, because
     /// any other error may only be a consequence of that.
-    pub(crate) fn work_on<T>(
+    pub(crate) fn open_and_run_once<T>(
         path: &Path,
         options: &Options,
         progress: &dyn Progress,
@@ -83,10 +85,10 @@ impl Input {
     ) -> Result<T, Error> {
         let input = require_enough_memory(|| {
             let opened = member::open_shared(path, &options.for_writing_job(), progress);
-            opened.map(Self).map_err(|error| refused(path, error))
+            opened.map(Self).map_err(|error| explain_open_error(path, error))
         })?;
 
-        blame_shortage_for_errors(|| work(&input).map_err(|error| input.root_cause(error)))
+        run_with_memory_watch(|| work(&input).map_err(|error| input.replace_with_root_cause(error)))
     }
 
     /// Opens `path` again, up to another entry or with another member's WAL, as a comparison of
@@ -113,7 +115,7 @@ impl Input {
         match other_members_wal {
             Some(wal) if wal.after_own => opened
                 .continued(&wal.wal_dir, &options, progress)
-                .map_err(|error| refused(path, error)),
+                .map_err(|error| explain_open_error(path, error)),
             _ => Ok(opened),
         }
     }
@@ -130,7 +132,7 @@ impl Input {
     /// If the WAL could not be applied, if the file is not a database that can be opened, or if the
     /// data dir is empty and has a snapshot beside it.
     pub fn db(&self) -> Result<Db<'_>, Error> {
-        self.require_keys_here()?;
+        self.refuse_empty_member_beside_backup()?;
         if self.is_salvaged() {
             return Ok(self.database()?);
         }
@@ -178,7 +180,11 @@ impl Input {
 
     /// Refuses a salvage that found no record. Its empty db says nothing about the member's keys.
     pub(crate) fn require_db_records(&self) -> Result<(), Error> {
-        if self.is_wal_only() { Err(no_db_records().at(&self.located().path)) } else { Ok(()) }
+        if self.is_wal_only() {
+            Err(no_db_records_error().at(&self.located().path))
+        } else {
+            Ok(())
+        }
     }
 
     /// Returns the database, after checking its page tree. Accepts damage that leaves all data
@@ -206,7 +212,10 @@ impl Input {
     /// it is for answers that claim absence or soundness, or that are applied. Our compressed
     /// snapshots need none, because each chunk has a checksum.
     #[cfg(feature = "kube")]
-    pub(crate) fn digest_damage(&self, progress: &dyn Progress) -> Result<Option<Finding>, Error> {
+    pub(crate) fn find_checksum_mismatch(
+        &self,
+        progress: &dyn Progress,
+    ) -> Result<Option<Finding>, Error> {
         use crate::{
             base::finding::{Code, Place},
             keyspace::snapshot::has_right_digest,
@@ -232,14 +241,14 @@ impl Input {
     ///
     /// # Errors
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
-    pub(crate) fn scan<T>(
+    pub(crate) fn scan_with_page_check<T>(
         &self,
         passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
         if !self.read_cache.has_readable_pages()
-            && let Some(checked_scan) = self.scan_regular(passes, progress, &job)?
+            && let Some(checked_scan) = self.try_scan_during_page_check(passes, progress, &job)?
         {
             self.read_cache.note_readable_pages();
             return Ok(checked_scan.result);
@@ -254,7 +263,7 @@ impl Input {
     ///
     /// # Errors
     /// As [`Input::db`].
-    pub(crate) fn scan_regular<T>(
+    pub(crate) fn try_scan_during_page_check<T>(
         &self,
         passes: Passes,
         progress: &dyn Progress,
@@ -327,7 +336,7 @@ impl Input {
 
     fn require_complete_backup_series(&self) -> Result<(), Error> {
         let Some((last_intact_revision, _)) = self.known_revisions() else { return Ok(()) };
-        let has_lost_deltas = self.deltas_lost_to.is_some();
+        let has_lost_deltas = self.last_lost_revision.is_some();
         if !has_lost_deltas {
             return Ok(());
         }
@@ -343,14 +352,16 @@ impl Input {
     /// Refuses what [`Input::require_whole`] refuses, and a member whose db differs from its log. A
     /// new digest would hide that for good. `reading` must be the options that the input was opened
     /// with.
-    pub(crate) fn require_sound(
+    pub(crate) fn require_complete_and_consistent(
         &self,
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         self.require_whole()?;
 
-        let Some(wal_comparison) = logical_damage(self, reading, progress)? else { return Ok(()) };
+        let Some(wal_comparison) = find_logical_damage(self, reading, progress)? else {
+            return Ok(());
+        };
         let mut findings = wal_comparison.findings;
         findings.retain(|finding| finding.severity == Severity::Damage);
         if findings.is_empty() {
@@ -424,7 +435,7 @@ impl Input {
     }
 
     /// Summarizes the member's v2 store. The summary is empty if the store cannot be read.
-    pub(crate) fn v2(&self) -> Summary {
+    pub(crate) fn read_v2_summary(&self) -> Summary {
         self.with_all_revisions().v2_summary().and_then(Result::ok).unwrap_or_default()
     }
 
@@ -433,7 +444,7 @@ impl Input {
     /// # Errors
     /// If a file changed or a byte could not be read.
     pub fn settle(&self) -> Result<(), Error> {
-        self.check().map_err(|error| refused(&self.located().db, error))
+        self.check().map_err(|error| explain_open_error(&self.located().db, error))
     }
 
     /// Publishes a file that was made from this input, after [`Input::settle`].

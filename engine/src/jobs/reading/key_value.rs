@@ -43,7 +43,7 @@ fn is_zero(value: &i64) -> bool {
 }
 
 impl KeyValue {
-    pub(crate) fn of(kv: &KeyValueRef<'_>, includes_value: bool) -> Self {
+    pub(crate) fn copy_from(kv: &KeyValueRef<'_>, includes_value: bool) -> Self {
         Self {
             key: kv.key.to_vec(),
             create_revision: kv.create_revision,
@@ -68,7 +68,7 @@ pub(crate) fn copy_batch<'a>(
     let Some(batch) = batches.next().transpose()? else { return Ok(None) };
 
     let includes_value = true;
-    values.records(&batch, progress, |kv| KeyValue::of(&kv, includes_value)).map(Some)
+    values.records(&batch, progress, |kv| KeyValue::copy_from(&kv, includes_value)).map(Some)
 }
 
 /// A tombstone stores only its key.

@@ -26,22 +26,22 @@ use crate::{
 /// # Errors
 /// One for which [`Error::is_out_of_memory`] is true, or else that of `work`.
 pub fn require_enough_memory<T>(work: impl FnOnce() -> Result<T, Error>) -> Result<T, Error> {
-    blame_shortage_for_errors(|| {
+    run_with_memory_watch(|| {
         let result = work()?;
-        fail_after_shortage()?;
+        fail_if_memory_ran_out()?;
         Ok(result)
     })
 }
 
 /// For work that writes an output, whose success must therefore be reported.
-pub(crate) fn blame_shortage_for_errors<T>(
+pub(crate) fn run_with_memory_watch<T>(
     work: impl FnOnce() -> Result<T, Error>,
 ) -> Result<T, Error> {
     MemoryWatch::for_new_job().during(|| work().map_err(prefer_out_of_memory_error))
 }
 
 /// Fails if the current job has been unable to read a file for lack of memory.
-pub(crate) fn fail_after_shortage() -> Result<(), Error> {
+pub(crate) fn fail_if_memory_ran_out() -> Result<(), Error> {
     match MemoryWatch::current().shortage() {
         Some(shortage) => Err(archive::Error::OutOfMemory(shortage.to_owned()).into()),
         None => Ok(()),
@@ -50,5 +50,5 @@ pub(crate) fn fail_after_shortage() -> Result<(), Error> {
 
 fn prefer_out_of_memory_error(error: Error) -> Error {
     let has_own_cause = error.kind() == ErrorKind::Interrupted || SystemFault::of(&error).is_some();
-    if has_own_cause { error } else { fail_after_shortage().err().unwrap_or(error) }
+    if has_own_cause { error } else { fail_if_memory_ran_out().err().unwrap_or(error) }
 }

@@ -15,7 +15,11 @@ use crate::{
 };
 
 /// The backups that the user probably means by the data dir or member dir at `path`.
-pub(crate) fn instead_of(path: &Path, reading: &Options, progress: &dyn Progress) -> Vec<PathBuf> {
+pub(crate) fn backups_beside_empty_member(
+    path: &Path,
+    reading: &Options,
+    progress: &dyn Progress,
+) -> Vec<PathBuf> {
     let unpacking = &reading.unpacking;
     let member_dir = if path.ends_with("member") { path.to_owned() } else { path.join("member") };
     if !unpacking.is_member(&member_dir)
@@ -42,7 +46,7 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
 }
 
 /// Whether backups can take the place of an empty member, because its data dir holds no other data.
-pub(crate) fn can_replace(member: &Opened) -> bool {
+pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
     let backups = member.sibling_backups();
     if backups.is_empty() || backups.iter().any(|path| path.is_dir()) {
         return false;
@@ -85,7 +89,7 @@ impl Opened {
 
 impl Input {
     /// Refuses an empty store that has a backup beside it.
-    pub(crate) fn require_keys_here(&self) -> Result<(), Error> {
+    pub(crate) fn refuse_empty_member_beside_backup(&self) -> Result<(), Error> {
         let backups: Vec<String> =
             self.sibling_backups().iter().map(|path| path.display().to_string()).collect();
         if backups.is_empty() {

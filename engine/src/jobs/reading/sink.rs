@@ -18,7 +18,7 @@ pub trait Sink<T> {
 }
 
 /// Converts an error of the sink to the job's error.
-pub(crate) fn full(error: io::Error) -> Error {
+pub(crate) fn sink_error(error: io::Error) -> Error {
     Cause::Sink(error).into()
 }
 

@@ -16,7 +16,7 @@ const MAX_TEXT_BYTES: u64 = 1 << 20;
 ///
 /// # Errors
 /// If the file cannot be read, is too long, or is of another kind.
-pub(crate) fn small_text(path: &Path, expected_kind: Wanted) -> Result<String, Error> {
+pub(crate) fn read_config_file(path: &Path, expected_kind: Wanted) -> Result<String, Error> {
     let invalid_file = |message: String| Error::new(Cause::Option(message.into())).at(path);
 
     let mut bytes = Vec::new();

@@ -5,7 +5,7 @@ use std::hash::BuildHasher as _;
 
 use hashbrown::{DefaultHashBuilder, HashTable, hash_table::Entry};
 
-use super::past::Merged;
+use super::past::MergedChange;
 use crate::keyspace::mvcc::Record;
 
 /// The place of a put in the history of its key. A number is 0 if it is unknown.
@@ -18,7 +18,7 @@ pub(crate) struct KeyVersion {
 impl KeyVersion {
     const UNKNOWN: Self = Self { create_revision: 0, version: 0 };
 
-    pub(crate) fn of(put: &Record<'_>) -> Self {
+    pub(crate) fn from_put(put: &Record<'_>) -> Self {
         Self { create_revision: put.kv.create_revision, version: put.kv.version }
     }
 
@@ -36,7 +36,7 @@ struct LastVersion<'a> {
 }
 
 /// Follows the versions of keys through a list of changes.
-pub(crate) struct Versions<'a> {
+pub(crate) struct VersionGapDetector<'a> {
     last_versions: HashTable<LastVersion<'a>>,
     hasher: DefaultHashBuilder,
     compact_revision: i64,
@@ -44,7 +44,7 @@ pub(crate) struct Versions<'a> {
     first_revision: Option<i64>,
 }
 
-impl<'a> Versions<'a> {
+impl<'a> VersionGapDetector<'a> {
     pub(crate) fn new(compact_revision: i64, first_revision: Option<i64>) -> Self {
         Self {
             last_versions: HashTable::new(),
@@ -56,22 +56,22 @@ impl<'a> Versions<'a> {
 
     /// Takes the next change, and returns the minimum number of versions that are missing directly
     /// before it.
-    pub(crate) fn missing_before(&mut self, change: &Merged<'_, 'a>) -> u64 {
+    pub(crate) fn count_versions_missing_before(&mut self, change: &MergedChange<'_, 'a>) -> u64 {
         let record = &change.record;
         if !change.took_effect() {
             self.replace_last_version(record.kv.key, Some(KeyVersion::UNKNOWN));
             return 0;
         }
 
-        let version = if record.key.tombstone { None } else { Some(KeyVersion::of(record)) };
+        let version = if record.key.tombstone { None } else { Some(KeyVersion::from_put(record)) };
         let previous = self.replace_last_version(record.kv.key, version);
 
-        if !change.is_stored {
-            return missing_versions(previous, record, i64::MAX);
+        if !change.is_in_db {
+            return count_missing_versions(previous, record, i64::MAX);
         }
         match self.first_revision {
-            Some(first_revision) => missing_versions(previous, record, first_revision),
-            None => missing_from_db(previous, record, self.compact_revision),
+            Some(first_revision) => count_missing_versions(previous, record, first_revision),
+            None => count_versions_missing_from_db(previous, record, self.compact_revision),
         }
     }
 
@@ -106,12 +106,12 @@ impl<'a> Versions<'a> {
 /// Returns the minimum number of records that are missing directly before `record`. `previous` is
 /// the key's last record, unless that is a deletion. The records up to revision `complete_after`
 /// are not expected, because they are compacted or were not read.
-pub(crate) fn missing_versions(
+pub(crate) fn count_missing_versions(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
     complete_after: i64,
 ) -> u64 {
-    let current = KeyVersion::of(record);
+    let current = KeyVersion::from_put(record);
     if record.key.tombstone
         || !current.is_known()
         || previous.is_some_and(|previous| !previous.is_known())
@@ -133,13 +133,13 @@ pub(crate) fn missing_versions(
 
 /// Like [`missing_versions`], if all records of the db were read. A compaction keeps the last
 /// version of each key that exists.
-pub(crate) fn missing_from_db(
+pub(crate) fn count_versions_missing_from_db(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
     compact_revision: i64,
 ) -> u64 {
     let needs_previous = record.kv.version > 1 && record.key.revision.main > compact_revision;
-    let missing = missing_versions(previous, record, compact_revision);
+    let missing = count_missing_versions(previous, record, compact_revision);
     if needs_previous && previous.is_none() { missing.max(1) } else { missing }
 }
 
@@ -159,17 +159,37 @@ mod tests {
     #[test]
     fn a_jump_counts_unless_a_compaction_explains_it() {
         const NEVER_COMPACTED: i64 = -1;
-        let first_version = Some(KeyVersion::of(&put(5, 5, 1)));
+        let first_version = Some(KeyVersion::from_put(&put(5, 5, 1)));
         let version_at_revision_9 = |version| put(9, 5, version);
         let recreated_key = put(9, 9, 1);
 
-        assert_eq!(missing_from_db(first_version, &version_at_revision_9(2), NEVER_COMPACTED), 0);
-        assert_eq!(missing_from_db(first_version, &version_at_revision_9(4), NEVER_COMPACTED), 2);
-        assert_eq!(missing_from_db(first_version, &recreated_key, NEVER_COMPACTED), 1);
+        assert_eq!(
+            count_versions_missing_from_db(
+                first_version,
+                &version_at_revision_9(2),
+                NEVER_COMPACTED
+            ),
+            0
+        );
+        assert_eq!(
+            count_versions_missing_from_db(
+                first_version,
+                &version_at_revision_9(4),
+                NEVER_COMPACTED
+            ),
+            2
+        );
+        assert_eq!(
+            count_versions_missing_from_db(first_version, &recreated_key, NEVER_COMPACTED),
+            1
+        );
 
         let only_record = version_at_revision_9(3);
         for (compact_revision, expected) in [(NEVER_COMPACTED, 2), (8, 1), (9, 0)] {
-            assert_eq!(missing_from_db(None, &only_record, compact_revision), expected);
+            assert_eq!(
+                count_versions_missing_from_db(None, &only_record, compact_revision),
+                expected
+            );
         }
     }
 }

@@ -6,15 +6,15 @@ use crate::{
         member::{DbState, Opened},
         replay::Base,
     },
-    recovery::diagnose::cut_wal_warning,
+    recovery::diagnose::truncated_wal_warning,
 };
 
 /// Everything that an answer about `opened` must say about its WAL.
 pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
     let findings = [
         opened.lacking().map(|lacking| lacking.finding()),
-        cut_wal_warning(opened),
-        unapplied_wal(opened),
+        truncated_wal_warning(opened),
+        unapplied_wal_finding(opened),
         missing_restored_db_finding(opened),
         skipped_entries_finding(opened),
     ];
@@ -22,7 +22,7 @@ pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
 }
 
 /// The keys of such a db may be readable, but they are older than the WAL.
-pub(crate) fn unapplied_wal(opened: &Opened) -> Option<Finding> {
+pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
     let is_unapplied = opened.db_state() == Some(DbState::Damaged)
         && opened.report().is_none()
         && !opened.is_salvaged();

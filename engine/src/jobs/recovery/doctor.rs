@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::{finding::counted, progress::Progress, shell},
     error::{Cause, Error},
-    input::member::{self, LogClaim},
+    input::member::{self, WalOptionsPriority},
     jobs::Words,
     jobs::require_enough_memory,
 };
@@ -59,7 +59,8 @@ impl Options {
         let log_of = |path: &PathBuf| super::restore_nodes::log_of(path, manifests);
         if self.wal_dirs.is_empty() && paths.iter().any(|path| log_of(path).is_some()) {
             let dirs = paths.iter().filter(|path| {
-                paths.len() == 1 || LogClaim::of(path, &self.reading) == LogClaim::Member
+                paths.len() == 1
+                    || WalOptionsPriority::of(path, &self.reading) == WalOptionsPriority::Member
             });
             let usual = |path: &PathBuf| {
                 path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" })
@@ -76,11 +77,11 @@ impl Options {
 #[cfg(feature = "kube")]
 pub fn release_of(manifest: &Path) -> Result<Server, Error> {
     use crate::{
-        base::edited::Wanted, jobs::reading::text::small_text, kubernetes::manifest::Kind,
+        base::edited::Wanted, jobs::reading::text::read_config_file, kubernetes::manifest::Kind,
     };
 
     let refused = |why: String| Error::new(Cause::Option(why.into())).at(manifest);
-    let text = small_text(manifest, Wanted::Manifest)?;
+    let text = read_config_file(manifest, Wanted::Manifest)?;
     if Kind::of(&text).is_some() {
         return Err(refused(
             "the etcd release cannot be determined from service settings".to_owned(),
@@ -176,8 +177,9 @@ pub(crate) fn readings(
 ) -> Result<Vec<member::Options>, Error> {
     let Options { reading, wal_dirs, .. } = options;
     // With several inputs, the logs belong to the members.
-    let has_log =
-        |path: &PathBuf| paths.len() == 1 || LogClaim::of(path, reading) == LogClaim::Member;
+    let has_log = |path: &PathBuf| {
+        paths.len() == 1 || WalOptionsPriority::of(path, reading) == WalOptionsPriority::Member
+    };
     let dirs = paths.iter().filter(|path| has_log(path)).count();
     if !wal_dirs.is_empty() && wal_dirs.len() != dirs {
         let message = format!(

@@ -2,11 +2,11 @@
 
 use std::path::Path;
 
-use crate::recovery::diagnose::cluster::Launch;
+use crate::recovery::diagnose::cluster::NodeLaunchSettings;
 
 /// What the steps need of the settings in `manifest`.
 #[cfg(feature = "kube")]
-pub(super) fn launch(manifest: &Path) -> Option<Launch> {
+pub(super) fn launch(manifest: &Path) -> Option<NodeLaunchSettings> {
     use super::restore_nodes::launcher::Launcher;
 
     // No later command could read a pipe again.
@@ -16,14 +16,15 @@ pub(super) fn launch(manifest: &Path) -> Option<Launch> {
     let server = launcher.file("--cert-file").zip(launcher.file("--key-file"));
     // The certificate of a peer is valid for a client too, and that of a server need not be.
     let peer = launcher.file("--peer-cert-file").zip(launcher.file("--peer-key-file"));
-    Some(Launch {
+    Some(NodeLaunchSettings {
         manifest: manifest.to_owned(),
         is_pod: matches!(launcher, Launcher::Pod(..)),
-        unit: launcher.unit().map(str::to_owned),
-        name: launcher.setting("--name").ok()?,
+        systemd_unit: launcher.unit().map(str::to_owned),
+        member_name: launcher.setting("--name").ok()?,
         peer_urls: launcher.setting("--initial-advertise-peer-urls").ok()?,
-        client: server.map(|server| peer.filter(|_| ca == peer_ca).unwrap_or(server)),
-        ca: ca.or(peer_ca),
+        client_certificate_and_key: server
+            .map(|server| peer.filter(|_| ca == peer_ca).unwrap_or(server)),
+        ca_certificate: ca.or(peer_ca),
     })
 }
 

@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
-use super::restore::{Known, Options, restore_input};
+use super::restore::{KnownInputFacts, Options, restore_opened_input};
 use crate::{
     base::progress::Progress,
     error::Error,
     input::member,
-    jobs::{Input, inspect::hashkv::HashKv, reading::input::of_archive, writing::restore_plan},
+    jobs::{
+        Input, inspect::hashkv::HashKv, reading::input::archive_error_at, writing::restore_plan,
+    },
     keyspace::mvcc::hash_kv,
     recovery::restore,
 };
@@ -30,7 +32,7 @@ impl Rehearsal {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let input = Input::open(path, reading, progress)?;
-        input.require_sound(reading, progress)?;
+        input.require_complete_and_consistent(reading, progress)?;
         Ok(Self { input, reading: reading.clone() })
     }
 
@@ -68,11 +70,12 @@ impl Rehearsal {
                 .unpacking
                 .plaintext
                 .require_disk()
-                .map_err(of_archive(&input.located().path))?;
+                .map_err(archive_error_at(&input.located().path))?;
         }
         let options = Options { reading, plan, ..Options::default() };
         let plan = restore_plan(&[], &options.plan, progress)?;
-        let restored = restore_input(&input, &plan, &options, &Known::default(), progress);
-        restored.map(drop).map_err(|error| input.root_cause(error))
+        let restored =
+            restore_opened_input(&input, &plan, &options, &KnownInputFacts::default(), progress);
+        restored.map(drop).map_err(|error| input.replace_with_root_cause(error))
     }
 }

@@ -13,7 +13,7 @@ use serde::{Serialize, Serializer};
 
 pub use self::checked::InputCheck;
 pub(crate) use self::checked::InputChecks;
-pub(crate) use self::handover::{Handover, old_wal_dir};
+pub(crate) use self::handover::{ClusterHandover, separate_wal_dir_warning};
 use self::writer::{DataDirWriter, VerifiedDraft};
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -22,7 +22,7 @@ use crate::{
     base::staging::Owner,
     error::Error,
     input::in_place::{Confirm, Wanted},
-    input::member::{self, Committed, Unpack},
+    input::member::{self, Committed, NeededContent},
     input::v2store::Summary,
     jobs::{
         Input, Planned, Removed, StateRead,
@@ -33,7 +33,7 @@ use crate::{
     keyspace::mvcc::{LeaseOrphans, Orphan},
     keyspace::schema::{Store, members},
     keyspace::snapshot::Verification,
-    recovery::diagnose::stray_warnings,
+    recovery::diagnose::unused_data_warnings,
     recovery::restore::{self, Member, Outcome, Plan},
     recovery::voters::Stored,
 };
@@ -118,8 +118,8 @@ pub struct Restored {
 
 impl Restored {
     /// Warns if the WAL of the input was outside a member dir.
-    pub(crate) fn warn_of_wal_dir(&mut self, input_wal_dir: Option<&Path>) {
-        self.findings.extend(old_wal_dir(input_wal_dir, &self.restored));
+    pub(crate) fn warn_of_separate_wal_dir(&mut self, input_wal_dir: Option<&Path>) {
+        self.findings.extend(separate_wal_dir_warning(input_wal_dir, &self.restored));
     }
 }
 
@@ -161,11 +161,11 @@ pub struct OrphanLeases {
 /// valid cluster or ask for something that the input does not contain, or if a data dir cannot be
 /// created. [`verify`](crate::jobs::backup::verify::verify) lists what is damaged.
 pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
-    restore_adjusted(path, options, progress, |_, _| ())
+    restore_with_adjusted_plan(path, options, progress, |_, _| ())
 }
 
 /// Like [`restore`], for a caller whose bump depends on the input.
-pub(super) fn restore_adjusted(
+pub(super) fn restore_with_adjusted_plan(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
@@ -175,12 +175,13 @@ pub(super) fn restore_adjusted(
     let mut plan = restore_plan(&input_paths, &options.plan, progress)?;
     let reading = reading_options_for_plan(&plan, options);
 
-    let result = Input::work_on(path, &reading, progress, |input| {
-        input.require_sound(&options.reading, progress)?;
-        let unused_file_warnings = stray_warnings(input, reading.access, progress)?;
+    let result = Input::open_and_run_once(path, &reading, progress, |input| {
+        input.require_complete_and_consistent(&options.reading, progress)?;
+        let unused_file_warnings = unused_data_warnings(input, reading.access, progress)?;
 
         adjust_plan(input, &mut plan);
-        let mut restored = restore_input(input, &plan, options, &Known::default(), progress)?;
+        let mut restored =
+            restore_opened_input(input, &plan, options, &KnownInputFacts::default(), progress)?;
 
         add_input_findings(&mut restored, path, input, options, unused_file_warnings);
         Ok(restored)
@@ -198,11 +199,11 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     };
 
     let unpack = if plan.is_copy() {
-        Unpack::Pages(unpack_dir)
+        NeededContent::Pages(unpack_dir)
     } else {
         let confirm = if options.skip_hash_check { Confirm::Tree } else { Confirm::Digest };
         let wanted = Wanted { values: !options.dry_run, confirm, ..Wanted::default() };
-        Unpack::Outline(wanted, unpack_dir)
+        NeededContent::Outline(wanted, unpack_dir)
     };
 
     let revision = plan.contents.revision.unwrap_or_default();
@@ -216,9 +217,9 @@ fn add_input_findings(
     options: &Options,
     unused_file_warnings: Vec<Finding>,
 ) {
-    restored.warn_of_wal_dir(options.reading.wal_dir.as_deref());
+    restored.warn_of_separate_wal_dir(options.reading.wal_dir.as_deref());
     restored.findings.extend(findings_on_disk(input));
-    restored.findings.extend(restored.state.findings_beside_wal());
+    restored.findings.extend(restored.state.non_wal_findings());
     restored.findings.extend(unused_file_warnings);
     restored.findings.extend(missing_checksum_note(path, options, restored));
 }
@@ -241,28 +242,29 @@ fn missing_checksum_note(path: &Path, options: &Options, restored: &Restored) ->
 
 /// What the caller has found out about the input already.
 #[derive(Default)]
-pub(crate) struct Known<'k> {
+pub(crate) struct KnownInputFacts<'k> {
     pub verification: Option<&'k Verification>,
     /// The checks of the inputs that the state was built from.
     pub checks: Option<&'k InputChecks>,
     /// The old members, with the names and URLs that other inputs add.
     pub members: Option<&'k [members::Member]>,
     /// What all inputs say about these members.
-    pub stored: Option<&'k Stored>,
+    pub old_membership: Option<&'k Stored>,
     pub quota_bytes: Option<u64>,
     /// The highest revision that other inputs may have.
     pub highest_revision: i64,
 }
 
-pub(crate) fn restore_input(
+pub(crate) fn restore_opened_input(
     input: &Input,
     plan: &Plan,
     options: &Options,
-    known: &Known<'_>,
+    known: &KnownInputFacts<'_>,
     progress: &dyn Progress,
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
-    let handover = Handover::new((input, &options.reading), &store, (plan, &options.plan), known)?;
+    let handover =
+        ClusterHandover::new((input, &options.reading), &store, (plan, &options.plan), known)?;
     let input_summary = InputSummary::read(input, options, known);
 
     let writer =
@@ -271,7 +273,7 @@ pub(crate) fn restore_input(
     let staged = writer.finish_data_dirs(&prepared, draft)?;
 
     // These read the input, so they run before its last check and before anything gets its name.
-    let is_unraised_kubernetes = handover.is_unraised_kubernetes()?;
+    let is_unraised_kubernetes = handover.is_kubernetes_without_revision_bump()?;
     let warnings = handover.warnings(staged.outcome())?;
 
     input.settle()?;
@@ -291,13 +293,13 @@ struct InputSummary {
 }
 
 impl InputSummary {
-    fn read(input: &Input, options: &Options, known: &Known<'_>) -> Self {
+    fn read(input: &Input, options: &Options, known: &KnownInputFacts<'_>) -> Self {
         Self {
-            v2_store: input.v2(),
+            v2_store: input.read_v2_summary(),
             committed: input.committed(),
             checks: match known.checks {
                 Some(checks) => checks.clone(),
-                None => InputChecks::of(input, options.skip_hash_check),
+                None => InputChecks::performed_on(input, options.skip_hash_check),
             },
             state: StateRead::of(input),
         }
@@ -314,7 +316,7 @@ struct FinishedRestore {
 fn describe_restore(
     finished: FinishedRestore,
     input: InputSummary,
-    handover: Handover<'_>,
+    handover: ClusterHandover<'_>,
     plan: &Plan,
     options: &Options,
 ) -> Restored {

@@ -18,7 +18,7 @@ use crate::{
         clock::Clock,
         member::{self, Base, DbOnDisk},
     },
-    jobs::{Input, Words, backup::verify::remaining_checks, reading::input::refused},
+    jobs::{Input, Words, backup::verify::run_checks_after_db, reading::input::explain_open_error},
     keyspace::mvcc::{
         KeySpace,
         stats::{Grouping, Options, Readable, Usage, readable, usage},
@@ -29,7 +29,7 @@ use crate::{
         small,
     },
     keyspace::snapshot::{Image, Verification},
-    recovery::diagnose::{Diagnosis, ServerStart, Verdict, unopened},
+    recovery::diagnose::{Diagnosis, ServerStart, Verdict, checks_of_unopenable_db},
 };
 
 /// Number of parts of a key that form its prefix. For Kubernetes these are the root, the resource and the namespace.
@@ -177,12 +177,12 @@ pub(super) fn gather<'a>(
     let of_db = match refusal {
         None => verified.unwrap_or_default(),
         // The page reports such damage; it is no reason to fail.
-        Some(error) => unopened(Some(Finding::unreadable(words.sentence(&error)))),
+        Some(error) => checks_of_unopenable_db(Some(Finding::unreadable(words.sentence(&error)))),
     };
     let sound = of_db.is_sound();
     // Salvage helps neither with a damaged WAL or a wrong digest, nor if nothing was ever stored.
     let damaged = of_db.checks.iter().any(|check| !check.sound && check.name != "trailer");
-    let verification = remaining_checks(input, of_db, reading, progress)?;
+    let verification = run_checks_after_db(input, of_db, reading, progress)?;
     let db = store.as_ref().map(|store| database(store, sound, progress)).transpose()?;
     // The diagnosis of a member includes the findings of its checks.
     let is_member = input.files().is_some();
@@ -238,10 +238,13 @@ fn place_on_disk(
     let is_data = input.located().member.is_none()
         || matches!(input.db_on_disk(), DbOnDisk::Unchanged)
         || input.report().is_none_or(|report| report.base == Base::Db && report.applied == 0);
-    let failed = |error| refused(&input.located().db, error);
-    let file = if is_data { None } else { Some(input.db_file(reading.access).map_err(failed)?) };
-    let check_file =
-        || file.iter().try_for_each(|file| file.check().map_err(|it| failed(input.moved(it))));
+    let failed = |error| explain_open_error(&input.located().db, error);
+    let file =
+        if is_data { None } else { Some(input.reopen_db_file(reading.access).map_err(failed)?) };
+    let check_file = || {
+        file.iter()
+            .try_for_each(|file| file.check().map_err(|it| failed(input.file_changed_error(it))))
+    };
     let store = match &file {
         Some(file) => Image::of_member(file.bytes()).db(Limits::default()).ok().map(Store::new),
         None => data.map(|data| data.store),

@@ -11,7 +11,7 @@ use crate::{
     base::{progress::Progress, source::Pieces},
     error::Error,
     input::{archive::is_local, container::ReadAt, datadir::is_there, member::Opened},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
     keyspace::snapshot::Digest,
 };
 
@@ -44,19 +44,20 @@ pub(super) fn files(input: &Opened, progress: &dyn Progress) -> Result<Vec<FileF
     progress.begin("hash", paths.iter().map(bytes).sum());
     let hash = |path: &PathBuf| match input.unpacked().filter(|_| path == db) {
         Some(unpacked) => hashed(path, unpacked.archive.stored(), progress),
-        None => hashed(path, &Pieces::open(path).map_err(of_archive(path))?, progress),
+        None => hashed(path, &Pieces::open(path).map_err(archive_error_at(path))?, progress),
     };
     parallel::map(&paths, hash).into_iter().collect()
 }
 
 fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<FileFact, Error> {
     const STEP: u64 = 4 << 20;
-    let metadata = is_local(path).then(|| path.metadata()).transpose().map_err(of_archive(path))?;
+    let metadata =
+        is_local(path).then(|| path.metadata()).transpose().map_err(archive_error_at(path))?;
     let modified = metadata.and_then(|file| file.modified().ok());
     let mut hasher = Hashed::default();
     for offset in (0..file.size()).step_by(STEP as usize) {
         progress.go_on()?;
-        let step = file.read(offset..offset + STEP).map_err(of_archive(path))?;
+        let step = file.read(offset..offset + STEP).map_err(archive_error_at(path))?;
         hasher.add(&step);
         progress.advance(step.len() as u64);
     }

@@ -9,9 +9,9 @@ use super::{
 use crate::{
     base::progress::Progress,
     error::Error,
-    input::member::{Options, until_still},
+    input::member::{Options, retry_while_files_change},
     jobs::require_enough_memory,
-    jobs::{Input, Words, reading::ask::named, recovery::several_inputs::Examiner},
+    jobs::{Input, Words, reading::ask::add_path_and_hint, recovery::several_inputs::Examiner},
     recovery::diagnose::{ServerStart, cluster::Examined},
 };
 
@@ -50,7 +50,7 @@ fn collect_report<T>(
     let mut examiner = Examiner::new(paths, &readings, progress, words);
     let look =
         |number, one, start| look(number, (one, start), reading, &keys, progress, words, &show);
-    let (answer, looked) = until_still(|is_last| {
+    let (answer, looked) = retry_while_files_change(|is_last| {
         let attempt = examiner.examine().map(|mut examined| {
             let answer = examiner.answer(&examined);
             // The comparison has added what it found about each input.
@@ -107,6 +107,6 @@ fn look<T>(
     let known = (examined.verification, examined.clock);
     let facts = gather((&input, reading), known, (&judged, start), keys, progress, words);
     let read = facts.map(|facts| Summary::new(&input, &facts, show(number, &input, &facts)));
-    let read = read.map(Ok).map_err(|error| named(&input, error));
+    let read = read.map(Ok).map_err(|error| add_path_and_hint(&input, error));
     Looked { input: Some(input), read }
 }

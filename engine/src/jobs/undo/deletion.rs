@@ -6,7 +6,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::clock::Bounds,
-    input::member::{Opened, Options, Unpack, WalFacts},
+    input::member::{NeededContent, Opened, Options, WalFacts},
     input::wal_changes::{Effect, Outcome, WalChanges, Write, WriteKind},
     jobs::{ask, keys::Which},
     keyspace::snapshot::Depth,
@@ -94,7 +94,7 @@ pub fn deletion(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Deletion>, Error> {
-    let reading = Options { depth: Depth::Small, ..reading.needing(Unpack::Records) };
+    let reading = Options { depth: Depth::Small, ..reading.needing(NeededContent::Records) };
     let found = ask(path, &reading, progress, |input| {
         let Some(report) = input.report() else { return Ok(None) };
         if !wal_may_put(input, which) {

@@ -17,7 +17,7 @@ use crate::{
     input::clock::Clock,
     input::container::{Container, Entry, Facts},
     input::{in_place::Confirm, member},
-    jobs::{Input, reading::input::of_archive, writing::scratch_for},
+    jobs::{Input, reading::input::archive_error_at, writing::scratch_for},
     keyspace::mvcc::{KeySpace, ValueForm, abridged, is_readable, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
     keyspace::snapshot,
@@ -127,7 +127,7 @@ pub(crate) fn compare(
     let hash = |entry: &Entry<'_>| random.hash_one((entry.key, &entry.record));
     let space = KeySpace::open(&Store::new(db))?;
     progress.begin("status", 2 * db.bytes_in_file());
-    let Some(container) = unpacked.archive.container().map_err(of_archive(path))? else {
+    let Some(container) = unpacked.archive.container().map_err(archive_error_at(path))? else {
         return Ok(vec![Finding::unreadable("the file changed while it was being verified")]);
     };
     let of_record = |key: &[u8], record: &[u8]| entry(&db, key, record).as_ref().map_or(0, hash);
@@ -143,11 +143,11 @@ pub(crate) fn compare(
     let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
     let (has_sums, hashed) = match input.outline() {
         Some(it) => (it.wanted.confirm >= Confirm::PageSums, it.hashed.as_ref()),
-        None => (container.has_sums_of(input.bytes()).map_err(of_archive(path))?, hashed),
+        None => (container.has_sums_of(input.bytes()).map_err(archive_error_at(path))?, hashed),
     };
-    let states = container.states().map_err(of_archive(path))?;
-    unpacked.archive.check().map_err(of_archive(path))?;
-    let has_index = listed.map_err(of_archive(path))? == Some(live);
+    let states = container.states().map_err(archive_error_at(path))?;
+    unpacked.archive.check().map_err(archive_error_at(path))?;
+    let has_index = listed.map_err(archive_error_at(path))? == Some(live);
     let hashed = hashed.cloned().unwrap_or_else(|| {
         let mut hashed = Hashed::default();
         hashed.add_hinted(input.bytes(), &unpacked.hints);

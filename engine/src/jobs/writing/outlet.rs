@@ -16,7 +16,7 @@ use crate::{
     base::staging::{Filesystem, Space, Target},
     error::Error,
     input::archive::{Stores, Unpacking},
-    jobs::{Input, reading::input::of_archive},
+    jobs::{Input, reading::input::archive_error_at},
     keyspace::snapshot,
 };
 
@@ -142,9 +142,9 @@ impl<'o> Outlet<'o> {
             Place::Stream(stream) => settled(fill(&mut &*stream)),
             &Place::Writer(mut writer) => settled(fill(&mut writer)),
             Place::Object(stores) => {
-                let mut upload = stores.create(out).map_err(of_archive(out))?;
+                let mut upload = stores.create(out).map_err(archive_error_at(out))?;
                 let filled = settled(fill(&mut upload))?;
-                upload.finish().map(|()| filled).map_err(of_archive(out))
+                upload.finish().map(|()| filled).map_err(archive_error_at(out))
             }
         }
     }

@@ -12,7 +12,7 @@ use crate::{
     jobs::Input,
     keyspace::mvcc::rules::ScanStorage,
     keyspace::snapshot::{self, Image, Verification, verify_in},
-    recovery::diagnose::cut_wal_warning,
+    recovery::diagnose::truncated_wal_warning,
 };
 
 /// Returns the paths that a job reads: `path`, a separate WAL dir, and the files with its keys.
@@ -72,7 +72,7 @@ pub fn findings(input: &Input, verification: Verification) -> Vec<Finding> {
 /// The damage and the warnings in a member's files that the data with its WAL applied does not show.
 pub fn findings_on_disk(input: &Input) -> impl Iterator<Item = Finding> {
     let in_db = input.file_findings().iter().filter(|finding| is_no_note(finding)).cloned();
-    in_db.chain(cut_wal_warning(input))
+    in_db.chain(truncated_wal_warning(input))
 }
 
 fn is_no_note(finding: &Finding) -> bool {

@@ -12,7 +12,7 @@ use crate::{
     base::staging::{IoError, Stage},
     error::{Cause, Error},
     input::archive::{Stores, Unpacking, is_encrypted},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
 };
 
 /// How many bytes are sent between two looks for an interruption.
@@ -26,14 +26,16 @@ pub(crate) fn new_object<'u>(
     out: &Path,
     unpacking: &'u Unpacking,
 ) -> Result<Option<&'u dyn Stores>, Error> {
-    let Some(stores) = unpacking.stores_for(out).map_err(of_archive(out))? else { return Ok(None) };
+    let Some(stores) = unpacking.stores_for(out).map_err(archive_error_at(out))? else {
+        return Ok(None);
+    };
     if out.as_os_str().as_encoded_bytes().ends_with(b"/") {
         return Err(Error::new(Cause::Option(
             "this URL is only a prefix: append an object name".into(),
         ))
         .at(out));
     }
-    if unless_denied(stores.find(out)).map_err(of_archive(out))?.is_some() {
+    if unless_denied(stores.find(out)).map_err(archive_error_at(out))?.is_some() {
         let message =
             "the object already exists, and objects are never replaced: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(out));
@@ -80,7 +82,7 @@ pub(crate) fn file_or_object<T>(
     let (output, planned) = described(&mut answer);
     if !output.dry_run {
         let file = File::open(&path).map_err(IoError::at("open", &path))?;
-        upload(&file, stores, out, progress).map_err(of_archive(out))?;
+        upload(&file, stores, out, progress).map_err(archive_error_at(out))?;
     }
     (output.path, output.file) = (out.to_path_buf(), None);
     for (path, _) in planned.into_iter().flat_map(|planned| &mut planned.files) {

@@ -9,7 +9,7 @@ use super::{
         KeySpaceDifference, MAX_LISTED_RECORDS, describe_record, find_key_space_difference,
     },
     records,
-    replayed::{Mismatch, Newer, if_applied},
+    replayed::{CheckedDb, ReplayMismatch, none_if_wal_unusable},
     unusable_db::has_intact_db,
 };
 use crate::{
@@ -136,9 +136,9 @@ fn compare_newest_records(
     let Ok(db) = opened.database() else { return Ok(None) };
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
-    let is_only_member = replay.target.alone;
-    if let Some(forced_start) = wal.overridden_by_force(is_only_member) {
-        let last_skipped_index = wal.last_overridden(is_only_member);
+    let is_only_voter = replay.target.alone;
+    if let Some(forced_start) = wal.overridden_by_force(is_only_voter) {
+        let last_skipped_index = wal.last_overridden(is_only_voter);
         wal.to_mut().entries.drain(..forced_start);
         wal.to_mut().entries.retain(|logged| Some(logged.entry.index) > last_skipped_index);
     }
@@ -157,7 +157,7 @@ fn compare_with_complete_wal(
     options: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Option<Against>, AgainstError> {
-    let rebuilt = opened.log_alone(replay.applied_to(), options, progress)?;
+    let rebuilt = opened.rebuild_from_wal(replay.applied_to(), options, progress)?;
     let comparison = compare_with_rebuilt_db(opened, &rebuilt, progress);
     rebuilt.check()?;
     let mut comparison = comparison?;
@@ -181,8 +181,8 @@ fn compare_with_complete_wal(
 
 /// The position among the WAL's entries at which a forced start overrode earlier ones.
 fn forced_start_position(opened: &Opened, replay: &Report) -> Option<usize> {
-    let is_only_member = replay.target.alone;
-    opened.raft_files()?.as_log().overridden_by_force(is_only_member)
+    let is_only_voter = replay.target.alone;
+    opened.raft_files()?.as_log().overridden_by_force(is_only_voter)
 }
 
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
@@ -212,14 +212,15 @@ fn can_entries_reproduce_db(
         line: replay.line,
         with_values: true,
     };
-    let checked_db = Newer {
+    let checked_db = CheckedDb {
         store: &Store::new(db),
-        stored_to: replay.revision_before,
-        stored_index: replay.consistent_index,
-        knows_leases: are_leases_comparable(replay),
+        last_revision_in_file: replay.revision_before,
+        last_index_in_file: replay.consistent_index,
+        are_leases_comparable: are_leases_comparable(replay),
     };
 
-    let outcome = if_applied(Mismatch::of(replay_from_scratch, &checked_db, progress))?;
+    let outcome =
+        none_if_wal_unusable(ReplayMismatch::find(replay_from_scratch, &checked_db, progress))?;
     Ok(outcome.is_some_and(|mismatch| mismatch.is_none()))
 }
 

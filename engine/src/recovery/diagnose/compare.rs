@@ -65,7 +65,7 @@ pub fn compare(
         compare_keys_at(left, right, common_revision, progress)?
     };
     // A compaction keeps the newest record of each key, and HashKV covers it. Later records may
-    // hide it from `to`.
+    // hide it at `common_revision`.
     if differing.count == 0 && (1..common_revision).contains(&compact_revision) {
         keys_revision = compact_revision;
         differing = compare_keys_at(left, right, compact_revision, progress)?;

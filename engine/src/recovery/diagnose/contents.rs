@@ -110,7 +110,7 @@ fn check_members_against_raft(
             .add(Verdict::Healthy, Finding::warning(Code::ZombieMember, members_bucket(), message));
     }
 
-    for member in raft_members.difference(&db_members) {
+    for member in raft_members.difference(db_members) {
         let message =
             format!("member {member} is in the raft configuration, but the db does not list it");
         diagnosis.add(

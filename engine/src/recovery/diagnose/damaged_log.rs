@@ -26,7 +26,7 @@ pub(super) fn find_changed_records(
 ) -> Result<Vec<ChangedRecord>, AgainstError> {
     // The damage may be such that no entry can be applied. The diagnosis has reported it.
     let rebuilt = last_comparable_index(opened)
-        .and_then(|index| opened.log_alone(index, options, progress).ok());
+        .and_then(|index| opened.rebuild_from_wal(index, options, progress).ok());
     progress.go_on().map_err(mvcc::Error::from)?;
     let Some(rebuilt) = rebuilt else { return Ok(Vec::new()) };
     if !rebuilt.report().is_some_and(is_same_on_all_servers) {
@@ -47,8 +47,8 @@ pub(super) fn is_same_on_all_servers(replay: &Report) -> bool {
 fn last_comparable_index(opened: &Opened) -> Option<u64> {
     let wal = opened.raft_files()?.as_log();
     let replay = opened.report()?;
-    let is_only_member = replay.target.alone;
-    if !opened.wal()?.is_complete() || wal.overridden_by_force(is_only_member).is_some() {
+    let is_only_voter = replay.target.alone;
+    if !opened.wal()?.is_complete() || wal.overridden_by_force(is_only_voter).is_some() {
         return None;
     }
 

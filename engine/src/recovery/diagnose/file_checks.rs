@@ -3,12 +3,12 @@
 //! is about.
 
 use super::{
-    Against, AgainstError, logical_damage,
+    Against, AgainstError, find_logical_damage,
     unusable_db::{
         has_intact_db, is_built_from_wal_alone, is_intact_db_ignored, unusable_db_finding,
         uses_db_from_leader,
     },
-    wal_end::cut_wal_warning,
+    wal_end::truncated_wal_warning,
     wal_findings::{missing_raft_snapshot_index, raft_file_findings},
 };
 use crate::{
@@ -47,7 +47,7 @@ pub(crate) fn check_files(
     let is_db_unused = !checks.is_usable() || is_built_from_wal_alone(opened);
 
     let RaftFindings { wal, raft_snapshots, mut db_wal_mismatches } = RaftFindings::collect(opened);
-    if let Some(detail) = wal_detail(opened, &wal) {
+    if let Some(detail) = describe_wal(opened, &wal) {
         add_wal_check(detail, wal, &db_wal_mismatches, &mut checks);
         add_raft_snapshot_check(opened, raft_snapshots, &mut checks);
     }
@@ -61,7 +61,8 @@ pub(crate) fn check_files(
     }
 
     // Damaged records cannot be compared.
-    let comparison = if is_data_usable { logical_damage(opened, options, progress)? } else { None };
+    let comparison =
+        if is_data_usable { find_logical_damage(opened, options, progress)? } else { None };
     add_db_against_wal_check(opened, comparison, db_wal_mismatches, &mut checks);
     Ok(checks)
 }
@@ -189,7 +190,7 @@ fn verify_unused_db(
     let image = Image::of_member(db_bytes);
     let mut checks = match snapshot::verify(&image, Limits::default(), progress) {
         Ok(checks) => checks,
-        Err(ReadError::Bolt(_)) => return Ok(unopened(damage_summary)),
+        Err(ReadError::Bolt(_)) => return Ok(checks_of_unopenable_db(damage_summary)),
         Err(interrupted) => return Err(AgainstError::KeySpace(interrupted.into())),
     };
 
@@ -218,7 +219,7 @@ pub(crate) fn unopenable_db_beside_wal(opened: &Opened) -> Option<Finding> {
 }
 
 /// The checks of a db file that cannot be opened.
-pub(crate) fn unopened(cause: Option<Finding>) -> Verification {
+pub(crate) fn checks_of_unopenable_db(cause: Option<Finding>) -> Verification {
     let cause = cause.unwrap_or_else(|| Finding::unreadable("the db cannot be opened"));
     let detail = match cause.code {
         Code::DbMissing => "the db is missing",
@@ -271,11 +272,12 @@ impl RaftFindings {
 /// Whether the WAL itself shows that its end is missing. Otherwise a db that is ahead of it may
 /// have a wrong index.
 fn is_wal_visibly_truncated(opened: &Opened) -> bool {
-    cut_wal_warning(opened).is_some() || opened.wal().is_some_and(|wal| wal.commit > wal.last_index)
+    truncated_wal_warning(opened).is_some()
+        || opened.wal().is_some_and(|wal| wal.commit > wal.last_index)
 }
 
 /// Describes a WAL that has these `findings`, or returns `None` if no WAL was read.
-pub(crate) fn wal_detail(opened: &Opened, findings: &[Finding]) -> Option<String> {
+pub(crate) fn describe_wal(opened: &Opened, findings: &[Finding]) -> Option<String> {
     let wal = opened.wal()?;
     let after_damage = opened.raft_files().and_then(|files| files.as_log().behind.as_ref());
     let indexes_after_damage = after_damage

@@ -20,7 +20,7 @@ const MAX_NEW_CLUSTER_AGE_SECONDS: u64 = 24 * 3600;
 const KUBEADM_CONFIG_KEY: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
 
 /// Says when a young cluster was bootstrapped.
-pub(super) fn newly_founded(
+pub(super) fn recent_bootstrap_finding(
     opened: &Opened,
     clock: &Clock,
     progress: &dyn Progress,

@@ -100,8 +100,8 @@ pub(super) fn unused_data_finding(opened: &Opened, unused_file: &Stray) -> Findi
     );
 
     // A leader sends a follower what it has lost.
-    let may_be_only_member = opened.report().is_none_or(|replay| replay.target.alone);
-    let are_writes_lost = may_be_only_member && matches!(unused_file.kind, StrayKind::Log { .. });
+    let may_be_only_voter = opened.report().is_none_or(|replay| replay.target.alone);
+    let are_writes_lost = may_be_only_voter && matches!(unused_file.kind, StrayKind::Log { .. });
     let severity = if are_writes_lost { Severity::Damage } else { Severity::Warning };
     Finding::new(severity, Code::StrayData, Place::File, message)
 }
@@ -132,7 +132,7 @@ fn describe_contents(unused_file: &Stray) -> String {
 
 /// Describes the unused files, except those of `examined_files` that are needed. Without a ledger,
 /// nothing shows that one of them can go.
-pub(super) fn unjudged(
+pub(super) fn describe_unused_files(
     opened: &Opened,
     examined_files: &[Stray],
     progress: &dyn Progress,
@@ -166,39 +166,39 @@ fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
         ". etcdsnap moved this data here at a user's request. To use it, specify its path"
     } else if entry.may_hold_data() {
         ". It may contain data, so keep it"
-    } else if is_among_own(opened, path) {
+    } else if is_in_member_or_wal_dir(opened, path) {
         ""
     } else {
         return None;
     };
 
-    let (code, description) = described(opened, path);
+    let (code, description) = describe_leftover_file(opened, path);
     Some(Finding::note(code, Place::File, description + advice))
 }
 
 /// The warnings about unused data for the jobs that have no ledger. The module `logical_damage`
 /// has the findings that are damage.
-pub(crate) fn stray_warnings(
+pub(crate) fn unused_data_warnings(
     opened: &Opened,
     access: Access,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, member::Error> {
     let unused_files = opened.strays(access)?;
 
-    let mut findings = unjudged(opened, &unused_files, progress)?;
+    let mut findings = describe_unused_files(opened, &unused_files, progress)?;
     findings.extend(unused_data_findings(opened, &unused_files));
     findings.retain(|finding| finding.severity == Severity::Warning);
     Ok(findings)
 }
 
 /// Whether `path` lies in the member dir, or directly in its WAL dir.
-pub(super) fn is_among_own(opened: &Opened, path: &Path) -> bool {
+pub(super) fn is_in_member_or_wal_dir(opened: &Opened, path: &Path) -> bool {
     let Some(files) = opened.files() else { return false };
     path.starts_with(&files.member) || path.parent() == Some(&files.wal_dir)
 }
 
 /// Says who left the file at `path`, by its name.
-pub(super) fn described(opened: &Opened, path: &Path) -> (Code, String) {
+pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> (Code, String) {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_in_temporary_wal_dir = path.ancestors().take(2).any(|dir| dir.ends_with("wal.tmp"));
 

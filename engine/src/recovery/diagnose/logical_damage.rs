@@ -9,7 +9,7 @@ use crate::{
 
 /// Compares the data of a member with its WAL, and with parts of its WAL that a server has moved
 /// away. Returns `None` if no WAL was applied to its db and nothing was moved away.
-pub(crate) fn logical_damage(
+pub(crate) fn find_logical_damage(
     opened: &Opened,
     options: &Options,
     progress: &dyn Progress,

@@ -71,7 +71,7 @@ fn db_and_segment_paths(files: &MemberFiles) -> impl Iterator<Item = &Path> {
 }
 
 pub(super) fn missing_permission(opened: &Opened) -> Option<MissingPermission> {
-    MissingPermission::of_owner(&opened.located().path, Some(&opened.files()?.wal_dir))
+    MissingPermission::find_for_dir_owner(&opened.located().path, Some(&opened.files()?.wal_dir))
 }
 
 fn describe_mixed_owners(files: &MemberFiles) -> Option<String> {

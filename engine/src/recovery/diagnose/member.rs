@@ -26,11 +26,12 @@ use crate::{
 /// # Errors
 /// If a page of a db that the verification found sound is damaged.
 pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
-    let mut diagnosis = without_stray_notes(evidence)?;
+    let mut diagnosis = diagnose_without_unused_files(evidence)?;
 
     // Nothing interrupts silent work.
     let unused_file_findings =
-        leftovers::unjudged(evidence.opened, evidence.strays, &Silent).unwrap_or_default();
+        leftovers::describe_unused_files(evidence.opened, evidence.strays, &Silent)
+            .unwrap_or_default();
     diagnosis.findings.extend(unused_file_findings);
 
     finding::sort(&mut diagnosis.findings);
@@ -38,7 +39,9 @@ pub fn diagnose(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
 }
 
 /// Like [`diagnose`], for a caller that leaves the unused files to the ledger.
-pub(super) fn without_stray_notes(evidence: &Evidence<'_>) -> Result<Diagnosis, bolt::Error> {
+pub(super) fn diagnose_without_unused_files(
+    evidence: &Evidence<'_>,
+) -> Result<Diagnosis, bolt::Error> {
     if has_never_stored_data(evidence) {
         return Ok(diagnose_empty_member(evidence));
     }
@@ -217,7 +220,7 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
         };
         // It is normal that a db has no checksum.
         if finding.code != Code::NoTrailer {
-            diagnosis.add(verdict, advised(finding));
+            diagnosis.add(verdict, with_usage_advice(finding));
         }
     }
 
@@ -231,7 +234,7 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
 }
 
 fn add_db_file_findings(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
-    for finding in opened.file_findings().iter().map(advised) {
+    for finding in opened.file_findings().iter().map(with_usage_advice) {
         if diagnosis.findings.contains(&finding) {
             continue;
         }
@@ -246,7 +249,7 @@ fn is_damaged_meta_header(finding: &Finding) -> bool {
 }
 
 /// Adds advice to a finding if the file can be used as it is.
-pub(super) fn advised(finding: &Finding) -> Finding {
+pub(super) fn with_usage_advice(finding: &Finding) -> Finding {
     let mut finding = finding.clone();
     if is_damaged_meta_header(&finding) {
         finding.message += ". etcd can start with this file and rewrites the header during \

@@ -41,10 +41,10 @@ pub use compare::{Difference, compare};
 pub use deprecated::Outcome;
 pub use evidence::Evidence;
 pub(crate) use file_checks::{
-    AGAINST_WAL, check_files, unopenable_db_beside_wal, unopened, wal_detail,
+    AGAINST_WAL, check_files, checks_of_unopenable_db, describe_wal, unopenable_db_beside_wal,
 };
-pub(crate) use leftovers::stray_warnings;
-pub(crate) use logical_damage::logical_damage;
+pub(crate) use leftovers::unused_data_warnings;
+pub(crate) use logical_damage::find_logical_damage;
 pub use member::{diagnose, log_findings};
 pub use permissions::MissingPermission;
 pub(crate) use permissions::ServerUser;
@@ -52,7 +52,7 @@ pub(crate) use records::fingerprint;
 pub use server_start::{ServerStart, StartOutcome};
 pub use shown::shown_findings;
 pub use versions::downgrade;
-pub(crate) use wal_end::cut_wal_warning;
+pub(crate) use wal_end::truncated_wal_warning;
 
 use std::path::PathBuf;
 

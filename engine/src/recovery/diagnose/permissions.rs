@@ -92,16 +92,20 @@ fn recursive_repair_commands(
 
 impl MissingPermission {
     /// Assumes that etcd runs as the owner of `data_dir`, as it usually does.
-    pub(super) fn of_owner(data_dir: &Path, wal_dir: Option<&Path>) -> Option<Self> {
+    pub(super) fn find_for_dir_owner(data_dir: &Path, wal_dir: Option<&Path>) -> Option<Self> {
         let dir = data_dir.metadata().ok().filter(Metadata::is_dir)?;
         let name = format!("{}:{}", dir.uid(), dir.gid());
         let owner = ServerUser { uid: dir.uid(), gid: Some(dir.gid()), name };
 
         let (_, member) = locate(data_dir).ok()?.member?;
-        Self::of_user(&owner, data_dir, &MemberFiles::list(&member, wal_dir).ok()?)
+        Self::find_for_user(&owner, data_dir, &MemberFiles::list(&member, wal_dir).ok()?)
     }
 
-    pub(crate) fn of_user(user: &ServerUser, data_dir: &Path, files: &MemberFiles) -> Option<Self> {
+    pub(crate) fn find_for_user(
+        user: &ServerUser,
+        data_dir: &Path,
+        files: &MemberFiles,
+    ) -> Option<Self> {
         let is_superuser = user.uid == 0;
         if is_superuser {
             return None;

@@ -13,19 +13,19 @@ use crate::{
 
 /// The data of a member with every value that its WAL proves.
 #[derive(Debug)]
-pub(super) struct Proven {
+pub(super) struct RepairedMember {
     pub opened: Opened,
     /// The options that give this data.
     pub options: Options,
     /// One finding for each record that got its value from an incomplete WAL.
     pub repairs: Vec<Finding>,
     /// The differences that remain.
-    pub unsettled: Vec<Finding>,
+    pub remaining_differences: Vec<Finding>,
 }
 
-impl Proven {
+impl RepairedMember {
     /// Reads the member at `path` again.
-    pub fn new(
+    pub fn reopen_with_wal_values(
         path: &Path,
         unrepaired: &Opened,
         mut options: Options,
@@ -46,7 +46,7 @@ impl Proven {
         let mut differences = comparison.map(|comparison| comparison.findings).unwrap_or_default();
         differences.retain(|finding| finding.severity == Severity::Damage);
 
-        Ok(Self { opened: repaired, options, repairs, unsettled: differences })
+        Ok(Self { opened: repaired, options, repairs, remaining_differences: differences })
     }
 }
 
@@ -59,7 +59,7 @@ fn override_values_from_damaged_wal(
     for changed in damaged_log::find_changed_records(opened, options, progress)? {
         let Some(correct_record) = changed.correct_record else { continue };
         repairs.push(repair_finding(&changed.key, changed.record_key, "the intact beginning"));
-        options.values.push((changed.record_key.encode().to_vec(), correct_record));
+        options.replaced_values.push((changed.record_key.encode().to_vec(), correct_record));
     }
     Ok(repairs)
 }
@@ -79,7 +79,7 @@ fn override_values_from_partial_wal(
         let record_key = correction.at;
         let wal_part = format!("entry {}", correction.entry);
         repairs.push(repair_finding(&correction.key, record_key, &wal_part));
-        options.values.push((record_key.encode().to_vec(), correction.record));
+        options.replaced_values.push((record_key.encode().to_vec(), correction.record));
     }
     Ok(repairs)
 }

@@ -76,7 +76,7 @@ pub(super) fn compare_with_rebuilt_buckets(
 
 /// Names the records besides the key space that differ between two members after the same entry, as
 /// `BUCKET/KEY`. Members can have different hashes of the same password.
-pub(super) fn differing<'a>(
+pub(super) fn differing_non_key_records<'a>(
     left: &Store<'a>,
     right: &Store<'a>,
 ) -> Result<Vec<Vec<u8>>, bolt::Error> {

@@ -24,43 +24,43 @@ const RETRIES_FOR_SMALL_INPUTS: u64 = 256;
 const RETRY_BUDGET_BYTES: u64 = 64 << 20;
 
 /// The db to check.
-pub(super) struct Newer<'n> {
+pub(super) struct CheckedDb<'n> {
     pub store: &'n Store<'n>,
     /// The revision of its file. Later ones come from its log, and inherit its damage.
-    pub stored_to: i64,
+    pub last_revision_in_file: i64,
     /// The last entry in its file. Later ones were applied as after a crash.
-    pub stored_index: u64,
+    pub last_index_in_file: u64,
     /// Whether both dbs have the leases of exactly their entries.
-    pub knows_leases: bool,
+    pub are_leases_comparable: bool,
 }
 
 /// How a db differs from the replay.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Mismatch {
+pub(super) struct ReplayMismatch {
     pub keys: BTreeSet<Vec<u8>>,
     /// Names of leases, users and roles.
-    pub others: Vec<String>,
+    pub leases_users_and_roles: Vec<String>,
     db_revision: i64,
     replayed_revision: i64,
     /// The first revision at which the db has a record that the replay never had. A lost write
     /// leaves none.
-    pub foreign: Option<i64>,
+    pub first_unexpected_revision: Option<i64>,
     /// The same, but also for the records that come from the WAL of that db.
     first_wrong_revision: Option<i64>,
     /// Whether the db has something so old that the older db should have it too. That one may be
     /// the damaged one.
-    pub has_older: bool,
+    pub has_record_missing_from_base: bool,
     /// Whether the db lacks something that a stale page may have brought back in the older db.
-    pub lacks_older: bool,
+    pub may_lack_stale_record_of_base: bool,
     /// The first entry on which servers disagree, if the db does not show that it was accepted.
-    pub ambiguous: Option<u64>,
+    pub first_ambiguous_index: Option<u64>,
 }
 
-impl Mismatch {
+impl ReplayMismatch {
     /// Returns `None` if some server gets the newer db from this replay.
-    pub fn of(
+    pub fn find(
         replay: Rerun<'_>,
-        checked_db: &Newer<'_>,
+        checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         match Self::find_unless_any_replay_matches(replay, checked_db, progress) {
@@ -77,7 +77,7 @@ impl Mismatch {
 
     fn find_unless_any_replay_matches(
         replay: Rerun<'_>,
-        checked_db: &Newer<'_>,
+        checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         let db_keys = KeySpace::open(checked_db.store)?;
@@ -86,14 +86,15 @@ impl Mismatch {
         let mut first_mismatch = None;
 
         for _ in 0..=max_retries(replay, checked_db) {
-            let mut decider = OutcomeDecider::new(&db_keys, checked_db.stored_index, &guesses);
+            let mut decider =
+                OutcomeDecider::new(&db_keys, checked_db.last_index_in_file, &guesses);
             let replayed = replay.run(&mut |entry| decider.accepts(entry), progress)?;
             let OutcomeDecider { guessed_entries, first_unconfirmed_index, .. } = decider;
 
             let mut mismatch = Self {
                 db_revision: db_keys.current_revision(),
                 replayed_revision: replayed.keys().revision(),
-                ambiguous: first_unconfirmed_index,
+                first_ambiguous_index: first_unconfirmed_index,
                 ..Self::default()
             };
             mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
@@ -117,13 +118,15 @@ impl Mismatch {
     }
 
     fn is_empty(&self) -> bool {
-        self.keys.is_empty() && self.others.is_empty() && self.db_revision == self.replayed_revision
+        self.keys.is_empty()
+            && self.leases_users_and_roles.is_empty()
+            && self.db_revision == self.replayed_revision
     }
 
     fn score(&self) -> ReplayScore {
         ReplayScore {
             first_wrong_revision: self.first_wrong_revision.unwrap_or(i64::MAX),
-            difference_count: Reverse(self.keys.len() + self.others.len()),
+            difference_count: Reverse(self.keys.len() + self.leases_users_and_roles.len()),
         }
     }
 
@@ -131,14 +134,14 @@ impl Mismatch {
         &mut self,
         replay: Rerun<'_>,
         replayed: &State<'_>,
-        checked_db: &Newer<'_>,
+        checked_db: &CheckedDb<'_>,
     ) -> Result<(), bolt::Error> {
         let changed_buckets = replayed.small_buckets();
 
         for (bucket_name, noun) in
             [(bucket::LEASE, "lease"), (bucket::AUTH_USERS, "user"), (bucket::AUTH_ROLES, "role")]
         {
-            if bucket_name == bucket::LEASE && !checked_db.knows_leases {
+            if bucket_name == bucket::LEASE && !checked_db.are_leases_comparable {
                 continue;
             }
             let changed_records = changed_buckets
@@ -153,9 +156,9 @@ impl Mismatch {
             )?;
 
             for difference in differences {
-                self.others.push(format!("{noun} {}", difference.printable_key));
-                self.has_older |= difference.is_only_in_checked_db;
-                self.lacks_older = true;
+                self.leases_users_and_roles.push(format!("{noun} {}", difference.printable_key));
+                self.has_record_missing_from_base |= difference.is_only_in_checked_db;
+                self.may_lack_stale_record_of_base = true;
             }
         }
         Ok(())
@@ -165,7 +168,7 @@ impl Mismatch {
         &mut self,
         replay: Rerun<'_>,
         replayed: &State<'_>,
-        checked_db: &Newer<'_>,
+        checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<(), mvcc::Error> {
         let base_keys = KeySpace::open(replay.base)?;
@@ -205,7 +208,7 @@ impl Mismatch {
             };
             if differs {
                 self.keys.extend(expected.or(stored).map(|kv| kv.key.to_vec()));
-                self.lacks_older |= is_compacted_in_base;
+                self.may_lack_stale_record_of_base |= is_compacted_in_base;
                 if stored.is_some() {
                     self.note_unexpected_record(revision.main, checked_db);
                 }
@@ -221,10 +224,10 @@ impl Mismatch {
         Ok(())
     }
 
-    fn note_unexpected_record(&mut self, revision: i64, checked_db: &Newer<'_>) {
+    fn note_unexpected_record(&mut self, revision: i64, checked_db: &CheckedDb<'_>) {
         self.first_wrong_revision.get_or_insert(revision);
-        if revision <= checked_db.stored_to {
-            self.foreign.get_or_insert(revision);
+        if revision <= checked_db.last_revision_in_file {
+            self.first_unexpected_revision.get_or_insert(revision);
         }
     }
 
@@ -257,17 +260,18 @@ impl Mismatch {
         for Record { key, kv } in differing {
             self.keys.insert(kv.key.to_vec());
             let predates_replay = kv.mod_revision <= base_keys.current_revision();
-            self.has_older |= predates_replay && find_record(&base_keys, key)?.is_none();
+            self.has_record_missing_from_base |=
+                predates_replay && find_record(&base_keys, key)?.is_none();
         }
         Ok(())
     }
 
     /// Whether lost writes of pages explain it, and the rules of another release do not.
-    pub fn is_loss(&self) -> bool {
-        self.foreign.is_none() && self.ambiguous.is_none()
+    pub fn is_explained_by_lost_writes(&self) -> bool {
+        self.first_unexpected_revision.is_none() && self.first_ambiguous_index.is_none()
     }
 
-    pub fn in_words(&self) -> String {
+    pub fn describe(&self) -> String {
         let Self { db_revision, replayed_revision, .. } = self;
 
         let mut parts = Vec::new();
@@ -281,14 +285,14 @@ impl Mismatch {
                 listed(self.keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS)
             ));
         }
-        if !self.others.is_empty() {
-            parts.push(listed(&self.others, MAX_LISTED_KEYS));
+        if !self.leases_users_and_roles.is_empty() {
+            parts.push(listed(&self.leases_users_and_roles, MAX_LISTED_KEYS));
         }
         parts.join(" and ")
     }
 }
 
-fn max_retries(replay: Rerun<'_>, checked_db: &Newer<'_>) -> u64 {
+fn max_retries(replay: Rerun<'_>, checked_db: &CheckedDb<'_>) -> u64 {
     let wal_bytes: u64 = replay.entries.iter().map(|entry| entry.data.len() as u64).sum();
     let bytes_per_replay =
         wal_bytes + checked_db.store.db().bytes_in_file() + replay.base.db().bytes_in_file();
@@ -397,7 +401,7 @@ pub(super) fn has_emptied_leaf(store: &Store<'_>) -> Result<bool, mvcc::Error> {
 }
 
 /// Returns `None` for a log that cannot be applied. Other findings say why.
-pub(super) fn if_applied<T>(result: Result<T, Error>) -> Result<Option<T>, mvcc::Error> {
+pub(super) fn none_if_wal_unusable<T>(result: Result<T, Error>) -> Result<Option<T>, mvcc::Error> {
     match result {
         Err(Error::Interrupted(interruption)) => Err(interruption.into()),
         Err(Error::KeySpace(error)) => Err(error),

@@ -6,7 +6,7 @@
 use serde::Serialize;
 
 use super::{
-    in_the_way::is_renamed,
+    in_the_way::has_renamed_member_or_wal_dir,
     machine::missing_permission,
     unusable_db::{is_intact_db_ignored, uses_db_from_leader},
 };
@@ -75,7 +75,7 @@ impl ServerStart {
     /// of these files.
     pub(crate) fn on_data_dir(opened: &Opened, findings: &[Finding], server: Server) -> Self {
         let problem = find_db_open_problem(opened, server)
-            .or_else(|| opened.obstacle(server).and_then(start_fails))
+            .or_else(|| opened.start_obstacle(server).and_then(start_fails))
             .or_else(|| find_unsupported_downgrade(opened.meta_on_disk()?, server))
             .or_else(|| find_wal_problem(opened, server))
             .or_else(|| find_db_wal_mismatch(opened, server))
@@ -96,7 +96,7 @@ impl ServerStart {
         }
 
         let has_wrong_member_list = matches!(
-            opened.obstacle(server),
+            opened.start_obstacle(server),
             Some(Obstacle::UnlistedMember(_) | Obstacle::LostPromotion(_) | Obstacle::FormerVoters)
         );
         Self { has_wrong_member_list, ..Self::new(server, problem) }
@@ -122,7 +122,7 @@ impl ServerStart {
     }
 
     /// Corrects a start that the comparison with other members has shown to be unsafe.
-    pub(crate) fn unless(&mut self, outcome: StartOutcome, why: &str) {
+    pub(crate) fn override_if_safe(&mut self, outcome: StartOutcome, why: &str) {
         if self.is_safe() {
             self.outcome = outcome;
             self.why = Some(why.to_owned());
@@ -191,7 +191,7 @@ fn find_wal_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
     if wal.segments == 0 {
         return outcome_unknown("there is no WAL, so etcd would start as a new member");
     }
-    if is_renamed(opened) {
+    if has_renamed_member_or_wal_dir(opened) {
         return outcome_unknown("the files do not have the names that etcd expects");
     }
 

@@ -9,7 +9,7 @@ use crate::{
 
 /// The warning if the sizes of the WAL's files show that its end may be missing, as in an
 /// incomplete copy.
-pub(crate) fn cut_wal_warning(opened: &Opened) -> Option<Finding> {
+pub(crate) fn truncated_wal_warning(opened: &Opened) -> Option<Finding> {
     if opened.has_damaged_wal() {
         return None;
     }

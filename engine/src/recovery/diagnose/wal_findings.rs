@@ -3,8 +3,8 @@
 use std::{error::Error as _, path::PathBuf};
 
 use super::{
-    Verdict, Way, builder::DiagnosisBuilder, in_the_way::in_the_way, unusable_db::has_intact_db,
-    wal_end::check_end_of_wal,
+    Verdict, Way, builder::DiagnosisBuilder, in_the_way::files_blocking_start,
+    unusable_db::has_intact_db, wal_end::check_end_of_wal,
 };
 use crate::{
     base::finding::{Code, Finding, counted},
@@ -89,8 +89,8 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
     );
 
     // The other members applied it at once.
-    let is_only_member = replay.target.alone;
-    let verdict = if is_only_member { Verdict::Recoverable } else { Verdict::Healthy };
+    let is_only_voter = replay.target.alone;
+    let verdict = if is_only_voter { Verdict::Recoverable } else { Verdict::Healthy };
     diagnosis.add_warning(verdict, Code::RefusedTxn, message);
 }
 
@@ -304,7 +304,7 @@ fn check_raft_snapshot_ahead_of_db(
     };
 
     let discard_db = false;
-    let blocking_files = in_the_way(opened, discard_db).unwrap_or_default();
+    let blocking_files = files_blocking_start(opened, discard_db).unwrap_or_default();
     let remedy = if blocking_files.is_empty() {
         "you can recover a new cluster from the WAL".to_owned()
     } else {

@@ -4,7 +4,7 @@
 use std::{collections::BTreeMap, io::Cursor};
 
 use super::{
-    copy::Copy,
+    copy::ReadableCopy,
     family::BASE_COPY,
     plan::{JoinPlan, MergedCopies},
     requests::decode_entry,
@@ -185,7 +185,8 @@ pub(super) fn replay_joined_wal(
     let start = plan.replay_start;
     let oldest_applied_index =
         plan.bucket_groups.iter().map(|buckets| buckets.applied_index).fold(start.index, u64::min);
-    let commit_index = merged.family.copies_sharing_raft_log().map(Copy::known).fold(0, u64::max);
+    let commit_index =
+        merged.family.copies_sharing_raft_log().map(ReadableCopy::commit_index).fold(0, u64::max);
     let db_terms = merged.db_commits.up_to_index(plan.last_index).filter_map(|commit| commit.term);
 
     let mut last_term = db_terms.fold(0, u64::max);
@@ -213,7 +214,7 @@ pub(super) fn replay_joined_wal(
 
 fn release_of_newest_copy(merged: &MergedCopies<'_, '_>) -> Line {
     let copies = merged.family.copies_sharing_raft_log();
-    let newest = copies.max_by_key(|copy| (copy.reach(), copy.etcd_release));
+    let newest = copies.max_by_key(|copy| (copy.last_raft_index(), copy.etcd_release));
     newest.map_or(Line::V3_4, |copy| copy.etcd_release)
 }
 

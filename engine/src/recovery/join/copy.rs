@@ -7,7 +7,7 @@ use crate::{
     forensics::salvage::{Commit, Readable},
     formats::pb::{etcdserverpb::Metadata, wire::EntryRef},
     formats::wal::{Kind, Log, Payload},
-    input::member::RunLog,
+    input::member::ArchivedWal,
     input::replay::{Line, RaftFiles},
     keyspace::rewrite::Records,
     keyspace::schema::{MetaRecords, bucket, meta},
@@ -15,20 +15,20 @@ use crate::{
 
 /// What the checksum of a whole file says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Digest {
+pub(crate) enum FileChecksum {
     Absent,
     Matches,
     /// Any value in the file may be wrong.
     Fails,
 }
 
-pub(crate) struct Files<'a> {
+pub(crate) struct InputFiles<'a> {
     pub path: &'a Path,
     /// Without the entries of its WAL, which a later leader may have replaced.
     pub db: Source,
-    pub digest: Digest,
+    pub checksum: FileChecksum,
     pub wal: Option<&'a RaftFiles>,
-    pub archived: Option<RunLog>,
+    pub archived_wal: Option<ArchivedWal>,
 }
 
 #[derive(Clone, Copy)]
@@ -46,8 +46,8 @@ impl<'a> WalEntry<'a> {
     }
 }
 
-pub(crate) struct Copy<'a> {
-    pub(super) files: &'a Files<'a>,
+pub(crate) struct ReadableCopy<'a> {
+    pub(super) files: &'a InputFiles<'a>,
     pub(super) db: Readable<'a>,
     /// Ascending, each index at most once.
     pub(super) wal_entries: Vec<WalEntry<'a>>,
@@ -58,9 +58,9 @@ pub(crate) struct Copy<'a> {
     pub(super) etcd_release: Line,
 }
 
-impl<'a> Copy<'a> {
+impl<'a> ReadableCopy<'a> {
     /// Returns `None` for a big-endian db, or if the work was interrupted.
-    pub fn read(files: &'a Files<'a>, progress: &dyn Progress) -> Option<Self> {
+    pub fn read(files: &'a InputFiles<'a>, progress: &dyn Progress) -> Option<Self> {
         let db = Readable::of(files.db.bytes(), progress).ok()?;
         let meta_records = meta_for_release_detection(&db.commits);
         let cluster_release = meta_records.cluster_version.as_deref().and_then(Line::of);
@@ -74,7 +74,7 @@ impl<'a> Copy<'a> {
             etcd_release: cluster_release.unwrap_or(Line::V3_4),
         };
 
-        for entry in files.archived.iter().flat_map(RunLog::entries) {
+        for entry in files.archived_wal.iter().flat_map(ArchivedWal::entries) {
             copy.append_entry(WalEntry::before_any_damage(entry));
             copy.raise_commit_index(entry.term, entry.index);
         }
@@ -183,17 +183,17 @@ impl<'a> Copy<'a> {
     }
 
     /// The last entry that the files show to be committed.
-    pub(crate) fn known(&self) -> u64 {
+    pub(crate) fn commit_index(&self) -> u64 {
         let applied_indexes = self.db_commits().map(|commit| commit.index);
         self.commit_index_by_term.values().copied().chain(applied_indexes).fold(0, u64::max)
     }
 
-    pub(crate) fn end_at(&mut self, index: u64) {
+    pub(crate) fn drop_entries_after(&mut self, index: u64) {
         self.wal_entries.truncate(self.entries_up_to(index).len());
     }
 
     /// The last entry that the db or the WAL has.
-    pub(crate) fn reach(&self) -> u64 {
+    pub(crate) fn last_raft_index(&self) -> u64 {
         let last_wal_index = self.wal_entries.last().map_or(0, |last| last.entry.index);
         self.db_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
     }

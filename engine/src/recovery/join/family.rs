@@ -7,7 +7,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{
-    copy::{Copy, Digest},
+    copy::{FileChecksum, ReadableCopy},
     relation::{ComparableCopy, CopyRelation},
 };
 use crate::base::collections::SharedSort;
@@ -59,7 +59,7 @@ pub(super) enum SharedHistory {
 
 pub(super) struct RelatedCopy<'a> {
     pub position_among_all: usize,
-    pub copy: &'a Copy<'a>,
+    pub copy: &'a ReadableCopy<'a>,
     pub shared: SharedHistory,
 }
 
@@ -88,7 +88,7 @@ impl<'a> RelatedCopy<'a> {
 }
 
 /// The inputs of one history.
-pub(crate) struct Family<'a> {
+pub(crate) struct CopyFamily<'a> {
     /// Those that share the raft log come first, beginning with the [`BASE_COPY`].
     pub(super) copies: Vec<RelatedCopy<'a>>,
 }
@@ -98,15 +98,16 @@ struct FamilyCandidate<'c, 'a> {
     relation: CopyRelation,
 }
 
-impl<'a> Family<'a> {
+impl<'a> CopyFamily<'a> {
     /// Each copy shares the raft log of one family. The order of the copies decides nothing.
-    pub fn all(copies: &'a [Copy<'a>]) -> Vec<Self> {
+    pub fn group_by_history(copies: &'a [ReadableCopy<'a>]) -> Vec<Self> {
         let mut newest_first = Vec::new();
         for (position, copy) in copies.iter().enumerate() {
             newest_first.push(ComparableCopy::new(position, copy));
         }
-        newest_first
-            .shared_sort_by_key(|input| (Reverse(input.copy.reach()), input.copy.files.path));
+        newest_first.shared_sort_by_key(|input| {
+            (Reverse(input.copy.last_raft_index()), input.copy.files.path)
+        });
 
         let mut families = Vec::new();
         let mut grouped_positions = BTreeSet::new();
@@ -116,7 +117,7 @@ impl<'a> Family<'a> {
             }
 
             let mut family = Self::collect_related_copies(copy, &newest_first);
-            grouped_positions.extend(family.numbers());
+            grouped_positions.extend(family.positions_sharing_raft_log());
             family.copies.truncate(CopySet::CAPACITY);
             families.push(family);
         }
@@ -160,17 +161,17 @@ impl<'a> Family<'a> {
     }
 
     /// The positions, among the copies of all families, of those that share this raft log.
-    pub fn numbers(&self) -> impl Iterator<Item = usize> {
+    pub fn positions_sharing_raft_log(&self) -> impl Iterator<Item = usize> {
         let sharing = self.copies.iter().filter(|related| related.shares_raft_log());
         sharing.map(|related| related.position_among_all)
     }
 
     /// Enumerating them gives their positions in the family.
-    pub(super) fn copies_sharing_raft_log(&self) -> impl Iterator<Item = &'a Copy<'a>> {
+    pub(super) fn copies_sharing_raft_log(&self) -> impl Iterator<Item = &'a ReadableCopy<'a>> {
         self.copies.iter().filter(|related| related.shares_raft_log()).map(|related| related.copy)
     }
 
-    fn select(&self, set: CopySet) -> impl Iterator<Item = &'a Copy<'a>> + Clone {
+    fn select(&self, set: CopySet) -> impl Iterator<Item = &'a ReadableCopy<'a>> + Clone {
         let positions = (0..self.copies.len()).filter(move |position| set.contains(*position));
         positions.map(|position| self.copies[position].copy)
     }
@@ -190,7 +191,8 @@ impl<'a> Family<'a> {
     }
 
     pub(super) fn is_single_file_with_bad_checksum(&self, set: CopySet) -> bool {
-        set.is_single_copy() && self.select(set).all(|copy| copy.files.digest == Digest::Fails)
+        set.is_single_copy()
+            && self.select(set).all(|copy| copy.files.checksum == FileChecksum::Fails)
     }
 }
 

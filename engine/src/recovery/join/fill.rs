@@ -7,7 +7,7 @@
 use super::{
     anchors::{ContiguousEntries, RevisionAnchor, RevisionAtIndex, WriteEntry},
     effects::{RequestEffect, possible_effects},
-    family::Family,
+    family::CopyFamily,
     partial_keys::PartialKeySpace,
     requests::decode_request,
     slot::{
@@ -31,7 +31,7 @@ pub(super) struct FilledHistory<'a> {
 
 /// Stops at `target`, from where a replay does better.
 pub(super) fn fill_history_from_wal<'a>(
-    family: &Family<'a>,
+    family: &CopyFamily<'a>,
     db_slots: &[HistorySlot<'a>],
     wal_parts: &[ContiguousEntries<'_, 'a>],
     db_positions: &[RevisionAtIndex],
@@ -113,7 +113,7 @@ impl<'a> SearchResult<'a> {
 }
 
 struct HistoryFiller<'f, 'a> {
-    family: &'f Family<'a>,
+    family: &'f CopyFamily<'a>,
     db_slots: &'f [HistorySlot<'a>],
     target: RevisionAtIndex,
     /// The result so far. It ends with the boundary after `revision`.
@@ -125,7 +125,7 @@ struct HistoryFiller<'f, 'a> {
 
 impl<'f, 'a> HistoryFiller<'f, 'a> {
     fn new(
-        family: &'f Family<'a>,
+        family: &'f CopyFamily<'a>,
         db_slots: &'f [HistorySlot<'a>],
         target: RevisionAtIndex,
     ) -> Self {

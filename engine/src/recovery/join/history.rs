@@ -3,8 +3,8 @@
 use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{
-    copy::Digest,
-    family::{CopySet, Family, RelatedCopy},
+    copy::FileChecksum,
+    family::{CopyFamily, CopySet, RelatedCopy},
     slot::{
         FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP, RecordDoubt, SlotContent,
         are_adjacent, compaction_of_gap_at, is_start_of_txn, last_txn_before, last_txn_up_to,
@@ -21,7 +21,7 @@ use crate::{
 ///
 /// No compaction of the family may have gone further than `max_compact_revision`.
 pub(super) fn merge_db_records<'a>(
-    family: &Family<'a>,
+    family: &CopyFamily<'a>,
     max_compact_revision: i64,
     progress: &dyn Progress,
 ) -> Result<Vec<HistorySlot<'a>>, Interrupted> {
@@ -38,7 +38,7 @@ pub(super) fn merge_db_records<'a>(
 }
 
 /// The revisions of all records, and a boundary where a readable range ends between transactions.
-fn slot_revisions(family: &Family<'_>) -> Vec<Revision> {
+fn slot_revisions(family: &CopyFamily<'_>) -> Vec<Revision> {
     let mut revisions = vec![start_of_txn(FIRST_WRITE_REVISION)];
 
     for source in &family.copies {
@@ -69,11 +69,11 @@ struct RecordVariant<'a> {
 }
 
 impl RecordVariant<'_> {
-    fn votes(&self, family: &Family<'_>) -> usize {
+    fn votes(&self, family: &CopyFamily<'_>) -> usize {
         family.count_distinct_members(self.found_in)
     }
 
-    fn doubt(&self, family: &Family<'_>) -> Option<RecordDoubt> {
+    fn doubt(&self, family: &CopyFamily<'_>) -> Option<RecordDoubt> {
         if family.is_single_file_with_bad_checksum(self.found_in) {
             return Some(RecordDoubt::ChecksumFailed);
         }
@@ -117,7 +117,7 @@ impl<'a> RecordMerger<'a> {
         let range_end = range.revisions.end.min(start_of_txn(last_shared_revision + 1));
         let compact_revision = self.highest_possible_compaction(range, source);
         let key_complete_until = survived_compaction(range, range_end).min(last_shared_revision);
-        let has_valid_checksum = source.copy.files.digest == Digest::Matches;
+        let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
 
         let records = source.copy.db.records_of(range).iter();
         let mut records =
@@ -187,7 +187,7 @@ impl<'a> RecordMerger<'a> {
         }
     }
 
-    fn resolve_conflicts(mut self, family: &Family<'a>) -> Vec<HistorySlot<'a>> {
+    fn resolve_conflicts(mut self, family: &CopyFamily<'a>) -> Vec<HistorySlot<'a>> {
         for (position, slot) in self.slots.iter_mut().enumerate() {
             let SlotContent::FromDb(encoded) = slot.content else { continue };
             let first_seen = RecordVariant {
@@ -236,7 +236,7 @@ fn explain_gap_in_readable_range(
 fn store_best_variant<'a>(
     slot: &mut HistorySlot<'a>,
     mut variants: Vec<RecordVariant<'a>>,
-    family: &Family<'_>,
+    family: &CopyFamily<'_>,
 ) {
     variants.sort_by_key(|variant| {
         let flaw_if_suspect = variant.doubt(family).is_some().then_some(variant.flaw);
@@ -256,7 +256,7 @@ fn store_best_variant<'a>(
 
 /// Puts the records that prove nothing into the gaps that are left, and in place of damaged ones.
 /// The doubts stay.
-pub(super) fn add_unproven_records<'a>(slots: &mut Vec<HistorySlot<'a>>, family: &Family<'a>) {
+pub(super) fn add_unproven_records<'a>(slots: &mut Vec<HistorySlot<'a>>, family: &CopyFamily<'a>) {
     let mut guesses = Vec::new();
 
     for (position, source) in family.copies.iter().enumerate() {

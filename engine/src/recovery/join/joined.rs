@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 
 use super::{
     build::{ReplayResult, build_db_at_replay_start, replay_joined_wal},
-    family::Family,
+    family::CopyFamily,
     plan::{JoinPlan, MergedCopies},
-    report::Mending,
+    report::JoinReport,
 };
 use crate::{
     base::collections::SharedSort,
@@ -17,19 +17,19 @@ use crate::{
     keyspace::snapshot::{Image, Verification, verify},
 };
 
-pub(crate) struct Joined<'a> {
+pub(crate) struct JoinedDb<'a> {
     pub db: Source,
     pub verification: Verification,
     /// The entries that it claims to contain.
     pub entries: Vec<EntryRef<'a>>,
     /// Index of the entry after which the replay began.
-    pub start: u64,
-    pub mending: Mending,
+    pub replay_start_index: u64,
+    pub join_report: JoinReport,
 }
 
-impl<'a> Family<'a> {
+impl<'a> CopyFamily<'a> {
     /// Returns the newest complete db if there is one, and then the newest of all if that has more.
-    pub fn join(&self, progress: &dyn Progress) -> Result<Vec<Joined<'a>>, Error> {
+    pub fn join(&self, progress: &dyn Progress) -> Result<Vec<JoinedDb<'a>>, Error> {
         let mut merged = MergedCopies::new(self, progress)?;
         let mut newest_plan = merged.newest_plan();
         if !merged.is_confirmed_by_two_members(&newest_plan) {
@@ -40,7 +40,7 @@ impl<'a> Family<'a> {
         let newest_index = newest_plan.last_index;
         let is_newest_verified = newest_plan.is_verified_with_history();
         let newest_db = build_and_verify(&merged, newest_plan, progress)?;
-        if is_newest_verified && newest_db.as_ref().is_some_and(|db| db.mending.is_complete()) {
+        if is_newest_verified && newest_db.as_ref().is_some_and(|db| db.join_report.is_complete()) {
             return Ok(Vec::from_iter(newest_db));
         }
 
@@ -52,7 +52,7 @@ impl<'a> Family<'a> {
         for plan in plans {
             let lacks_newest_entries = plan.last_index < newest_index;
             let Some(db) = build_and_verify(&merged, plan, progress)? else { continue };
-            if db.mending.is_complete() {
+            if db.join_report.is_complete() {
                 let mut dbs = vec![db];
                 if lacks_newest_entries {
                     dbs.extend(newest_db);
@@ -70,8 +70,8 @@ fn build_and_verify<'a>(
     merged: &MergedCopies<'_, 'a>,
     mut plan: JoinPlan<'a>,
     progress: &dyn Progress,
-) -> Result<Option<Joined<'a>>, Error> {
-    let mut report = Mending::for_plan(merged, &plan);
+) -> Result<Option<JoinedDb<'a>>, Error> {
+    let mut report = JoinReport::for_plan(merged, &plan);
     let start = plan.replay_start;
 
     loop {
@@ -94,12 +94,12 @@ fn build_and_verify<'a>(
 
         if verification.is_usable() {
             let entries = merged.wal.entries_between(0, plan.last_index).to_vec();
-            return Ok(Some(Joined {
+            return Ok(Some(JoinedDb {
                 db,
                 verification,
                 entries,
-                start: start.index,
-                mending: report,
+                replay_start_index: start.index,
+                join_report: report,
             }));
         }
 

@@ -42,8 +42,8 @@ mod tables;
 mod tests;
 mod transaction;
 
-pub(crate) use copy::{Copy, Digest, Files};
-pub(crate) use family::Family;
-pub(crate) use joined::Joined;
-pub(crate) use report::Mending;
+pub(crate) use copy::{FileChecksum, InputFiles, ReadableCopy};
+pub(crate) use family::CopyFamily;
+pub(crate) use joined::JoinedDb;
+pub(crate) use report::JoinReport;
 pub use report::Taken;

@@ -7,7 +7,7 @@ use super::{
     chain::JoinedWal,
     copy::{intact_bucket, started_compaction},
     cut::{RecordSelection, gaps_up_to},
-    family::Family,
+    family::CopyFamily,
     fill::fill_history_from_wal,
     history::{add_unproven_records, merge_db_records},
     requests::decode_request,
@@ -64,7 +64,7 @@ struct ReplayRange {
 
 /// All that the copies of a family have together.
 pub(super) struct MergedCopies<'f, 'a> {
-    pub family: &'f Family<'a>,
+    pub family: &'f CopyFamily<'a>,
     pub wal: JoinedWal<'a>,
     pub db_commits: DbCommits<'f, 'a>,
     slots: Vec<HistorySlot<'a>>,
@@ -76,7 +76,7 @@ pub(super) struct MergedCopies<'f, 'a> {
 }
 
 impl<'f, 'a> MergedCopies<'f, 'a> {
-    pub fn new(family: &'f Family<'a>, progress: &dyn Progress) -> Result<Self, Interrupted> {
+    pub fn new(family: &'f CopyFamily<'a>, progress: &dyn Progress) -> Result<Self, Interrupted> {
         let wal = JoinedWal::new(family);
         let db_commits = DbCommits::collect(family, &wal);
         let known_positions = drop_contradicted_positions(&db_positions(&db_commits));

@@ -1,7 +1,7 @@
 //! Compares two inputs for signs that they share a raft log, and for signs that they diverged.
 
 use super::{
-    copy::Copy,
+    copy::ReadableCopy,
     requests::{always_creates_revision, can_have_written, decode_entry, decode_request},
 };
 use crate::{
@@ -23,13 +23,13 @@ const MAX_SEARCHED_ENTRIES: usize = 256;
 pub(super) struct ComparableCopy<'a> {
     /// Among the copies of all families.
     pub position: usize,
-    pub copy: &'a Copy<'a>,
+    pub copy: &'a ReadableCopy<'a>,
     /// Ascending by revision.
     intact_records: Vec<&'a Held<'a>>,
 }
 
 impl<'a> ComparableCopy<'a> {
-    pub fn new(position: usize, copy: &'a Copy<'a>) -> Self {
+    pub fn new(position: usize, copy: &'a ReadableCopy<'a>) -> Self {
         let mut intact_records =
             Vec::from_iter(copy.db.records.iter().filter(|record| record.flaw == Flaw::None));
         intact_records.shared_sort_by_key(|record| record.at());
@@ -42,13 +42,13 @@ impl<'a> ComparableCopy<'a> {
         self.intact_records.get(position).copied().filter(|record| record.at().main == revision)
     }
 
-    fn has_applied_wal_of(&self, other: &Copy<'_>) -> bool {
+    fn has_applied_wal_of(&self, other: &ReadableCopy<'_>) -> bool {
         self.copy.db_commits().any(|commit| self.last_puts_match_wal(commit, other))
     }
 
     /// Whether `other` has logged the last writes of `commit` in their order, with at least one
     /// put.
-    fn last_puts_match_wal(&self, commit: &Commit, other: &Copy<'_>) -> bool {
+    fn last_puts_match_wal(&self, commit: &Commit, other: &ReadableCopy<'_>) -> bool {
         let Some(last_revision) = commit.revision else { return false };
         let Some(last_applied) = other.entry_at(commit.index) else { return false };
         if commit.term.is_some_and(|term| term != last_applied.entry.term) {
@@ -122,8 +122,9 @@ impl CopyRelation {
         self.compare_wals(left.copy, right.copy);
     }
 
-    fn compare_wals(&mut self, left_copy: &Copy<'_>, right_copy: &Copy<'_>) {
-        let commit_index = |copy: &Copy<'_>| copy.commit_index_by_term.values().copied().max();
+    fn compare_wals(&mut self, left_copy: &ReadableCopy<'_>, right_copy: &ReadableCopy<'_>) {
+        let commit_index =
+            |copy: &ReadableCopy<'_>| copy.commit_index_by_term.values().copied().max();
         let committed_in_both = commit_index(left_copy).min(commit_index(right_copy));
 
         for left in &left_copy.wal_entries {
@@ -190,7 +191,7 @@ pub(super) fn count_differing_bytes(left: &[u8], right: &[u8]) -> usize {
     left.iter().zip(right).filter(|(left, right)| left != right).count()
 }
 
-fn cluster_ids_differ(left: &Copy<'_>, right: &Copy<'_>) -> bool {
+fn cluster_ids_differ(left: &ReadableCopy<'_>, right: &ReadableCopy<'_>) -> bool {
     match (left.wal_owner, right.wal_owner) {
         (Some(left), Some(right)) => left.cluster_id() != right.cluster_id(),
         _ => false,
@@ -211,7 +212,7 @@ fn are_at_same_entry(left: &Commit, right: &Commit) -> bool {
 }
 
 /// Whether a forced start or a removal lies between `copy` and the last entries of `other`.
-fn has_removed_owner_of(copy: &Copy<'_>, other: &Copy<'_>) -> bool {
+fn has_removed_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
     let Some(owner) = other.wal_owner else { return false };
     let member = MemberId(owner.node_id());
 

@@ -35,25 +35,26 @@ pub struct Taken {
 
 /// How a state was joined.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Mending {
-    pub taken: Vec<Taken>,
+pub(crate) struct JoinReport {
+    pub contributions: Vec<Taken>,
     /// Number of records that only the WALs had.
-    pub from_logs: u64,
+    pub records_only_in_wal: u64,
     /// The later revisions come from a replay.
-    pub replayed_after: i64,
+    pub replay_start_revision: i64,
     pub revision_committed: i64,
     /// What no input has. With any of these, the cluster may never have had this state.
-    pub holes: Vec<Finding>,
-    pub unsettled: Vec<Finding>,
+    pub missing_data: Vec<Finding>,
+    pub unverified_data: Vec<Finding>,
     /// The keys that any of the findings name, in order.
-    pub doubtful_keys: Vec<KeyName>,
+    pub unverified_keys: Vec<KeyName>,
     /// The records from the WALs whose version is not proven.
     pub guessed_records: BTreeSet<Revision>,
 }
 
-impl Mending {
+impl JoinReport {
     pub(super) fn for_plan(merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) -> Self {
-        let mut report = Self { replayed_after: plan.replay_start.revision, ..Self::default() };
+        let mut report =
+            Self { replay_start_revision: plan.replay_start.revision, ..Self::default() };
         report.count_contributions(merged, plan);
         report.report_missing_writes(plan);
         report.report_damaged_buckets(plan);
@@ -62,20 +63,20 @@ impl Mending {
             report.report_unverified_keys(*doubt, keys);
         }
         let keys = set_of(plan.records.keys_by_doubt.values().flatten());
-        report.doubtful_keys = keys.into_iter().map(|key| KeyName::from(*key)).collect();
+        report.unverified_keys = keys.into_iter().map(|key| KeyName::from(*key)).collect();
         report
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.holes.is_empty()
+        self.missing_data.is_empty()
     }
 
     pub(super) fn add_missing_data(&mut self, message: String) {
-        self.holes.push(Finding::damage(Code::NoIntactCopy, Place::File, message));
+        self.missing_data.push(Finding::damage(Code::NoIntactCopy, Place::File, message));
     }
 
     fn add_unverified_data(&mut self, message: String) {
-        self.unsettled.push(Finding::damage(Code::NotSettled, Place::File, message));
+        self.unverified_data.push(Finding::damage(Code::NotSettled, Place::File, message));
     }
 
     fn count_contributions(&mut self, merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) {
@@ -84,7 +85,7 @@ impl Mending {
                 .bucket_groups
                 .iter()
                 .filter(|buckets| buckets.source_copies.contains(position));
-            self.taken.push(Taken {
+            self.contributions.push(Taken {
                 path: source.copy.files.path.display().to_string(),
                 others: bucket_groups.map(|buckets| buckets.group.name()).collect(),
                 ..Taken::default()
@@ -93,10 +94,10 @@ impl Mending {
 
         for slot in merged.selected_slots(plan) {
             if let Some(source_copy) = slot.found_in.first() {
-                self.taken[source_copy].records += 1;
+                self.contributions[source_copy].records += 1;
                 continue;
             }
-            self.from_logs += 1;
+            self.records_only_in_wal += 1;
             if slot.doubt.is_some() {
                 self.guessed_records.insert(slot.revision);
             }
@@ -105,10 +106,11 @@ impl Mending {
         for source_copy in
             merged.wal.source_copies_between(plan.replay_start.index, plan.last_index)
         {
-            self.taken[usize::from(*source_copy)].entries += 1;
+            self.contributions[usize::from(*source_copy)].entries += 1;
         }
 
-        self.taken.retain(|input| input.records + input.entries > 0 || !input.others.is_empty());
+        self.contributions
+            .retain(|input| input.records + input.entries > 0 || !input.others.is_empty());
     }
 
     fn report_missing_writes(&mut self, plan: &JoinPlan<'_>) {

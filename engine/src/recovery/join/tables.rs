@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::{
     chain::JoinedWal,
-    family::{CopySet, Family},
+    family::{CopyFamily, CopySet},
     relation::count_differing_bytes,
 };
 use crate::{
@@ -84,13 +84,13 @@ struct SourcedCommit<'a> {
 
 /// The bbolt commits in all dbs that share the raft log of a family.
 pub(super) struct DbCommits<'f, 'a> {
-    family: &'f Family<'a>,
+    family: &'f CopyFamily<'a>,
     commits: Vec<SourcedCommit<'a>>,
     pub cluster_began_empty: bool,
 }
 
 impl<'f, 'a> DbCommits<'f, 'a> {
-    pub fn collect(family: &'f Family<'a>, wal: &JoinedWal<'a>) -> Self {
+    pub fn collect(family: &'f CopyFamily<'a>, wal: &JoinedWal<'a>) -> Self {
         let cluster_began_empty =
             family.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
 
@@ -211,7 +211,7 @@ impl JoinedBuckets {
     fn choose_by_vote(
         &mut self,
         mut versions: Vec<BucketVersion<'_>>,
-        family: &Family<'_>,
+        family: &CopyFamily<'_>,
     ) -> Option<Records> {
         let votes = |version: &BucketVersion<'_>| family.count_distinct_members(version.found_in);
         versions.retain(|version| !family.is_single_file_with_bad_checksum(version.found_in));
@@ -232,7 +232,7 @@ impl JoinedBuckets {
         &mut self,
         bucket_name: &str,
         copies: &[BucketCopy<'_>],
-        family: &Family<'_>,
+        family: &CopyFamily<'_>,
     ) -> Records {
         let mut trusted = copies.to_vec();
         trusted.retain(|copy| {

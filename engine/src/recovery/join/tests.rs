@@ -5,10 +5,10 @@ use std::path::Path;
 
 use super::{
     chain::JoinedWal,
-    copy::{Copy, Digest, Files, WalEntry},
+    copy::{FileChecksum, InputFiles, ReadableCopy, WalEntry},
     cut::RecordSelection,
     effects::possible_effects,
-    family::{Family, RelatedCopy, SharedHistory},
+    family::{CopyFamily, RelatedCopy, SharedHistory},
     history::merge_db_records,
     partial_keys::PartialKeySpace,
     requests::{always_creates_revision, request_may_fail},
@@ -28,11 +28,16 @@ const BACKUP: u64 = 0;
 const NO_DB: &str = "";
 const NO_WAL: &str = "";
 
-fn copy_of_member(member_id: u64, db_sketch: &str, wal_sketch: &str) -> Copy<'static> {
+fn copy_of_member(member_id: u64, db_sketch: &str, wal_sketch: &str) -> ReadableCopy<'static> {
     let db = Source::from_bytes(sketch::file(db_sketch));
-    let files =
-        Files { path: Path::new(""), db, digest: Digest::Absent, wal: None, archived: None };
-    let mut copy = Copy::read(Box::leak(Box::new(files)), &Silent).unwrap();
+    let files = InputFiles {
+        path: Path::new(""),
+        db,
+        checksum: FileChecksum::Absent,
+        wal: None,
+        archived_wal: None,
+    };
+    let mut copy = ReadableCopy::read(Box::leak(Box::new(files)), &Silent).unwrap();
     if member_id != BACKUP {
         copy.wal_owner = Some(Metadata { node_id: Some(member_id), ..Metadata::default() });
     }
@@ -49,12 +54,12 @@ fn copy_of_member(member_id: u64, db_sketch: &str, wal_sketch: &str) -> Copy<'st
     copy
 }
 
-fn family_of<'a>(copies: &'a [Copy<'a>]) -> Family<'a> {
+fn family_of<'a>(copies: &'a [ReadableCopy<'a>]) -> CopyFamily<'a> {
     let mut related = Vec::new();
     for (position_among_all, copy) in copies.iter().enumerate() {
         related.push(RelatedCopy { position_among_all, copy, shared: SharedHistory::RaftLog });
     }
-    Family { copies: related }
+    CopyFamily { copies: related }
 }
 
 fn format_records<'s>(slots: impl IntoIterator<Item = &'s HistorySlot<'s>>) -> String {
@@ -83,7 +88,11 @@ fn copies_are_one_family_only_if_they_number_their_entries_alike() {
         let reference = copy_of_member(2, "a=1 b=1 index:6", "a=1 b=1 c=1 .");
         let copies = [reference, copy_of_member(1, other_db, other_wal)];
 
-        assert_eq!(Family::all(&copies).len(), expected_families, "{other_db} | {other_wal}");
+        assert_eq!(
+            CopyFamily::group_by_history(&copies).len(),
+            expected_families,
+            "{other_db} | {other_wal}"
+        );
     }
 }
 

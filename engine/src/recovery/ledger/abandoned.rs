@@ -8,12 +8,12 @@ use std::{fs::Metadata, path::Path};
 
 use super::{
     account::Ledger,
-    folder::FallCause,
+    folder::RevisionDropCause,
     intact_db::IntactDb,
-    line::{LedgerLine, Part},
+    line::{LedgerLine, PartKind},
     nearby_files::NearbyFiles,
-    parts::{DbAndWal, Error, Input},
-    reason::Reason,
+    parts::{DbAndWal, LedgerError, LedgerInput},
+    reason::LedgerReason,
     requests::highest_revision_seen_by_clients,
     wal_match::WalMatch,
 };
@@ -44,8 +44,8 @@ impl Ledger {
         self.possible_losses_from(first_line).any(|line| {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
-            if line.is_forked() {
-                line.kind != Part::Log
+            if line.has_diverged() {
+                line.kind != PartKind::Log
             } else {
                 line.contradicts_recovered_data()
             }
@@ -75,9 +75,9 @@ impl NearbyFiles<'_> {
     pub fn skip_given_dir_if_abandoned(
         &self,
         ledger: &mut Ledger,
-        input: &Input<'_>,
+        input: &LedgerInput<'_>,
         first_line: usize,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let is_inside_other_input =
             self.given_inputs.iter().any(|other| input.path.parent() == Some(other.path));
         let is_member_dir = self.main_input.files().is_some();
@@ -94,8 +94,8 @@ impl NearbyFiles<'_> {
             ledger.replace_lines_from(
                 first_line,
                 input.path,
-                Part::File,
-                Reason::AbandonedByRestore,
+                PartKind::File,
+                LedgerReason::AbandonedByRestore,
             );
         }
         Ok(())
@@ -107,9 +107,9 @@ impl NearbyFiles<'_> {
     /// data lacks.
     pub fn is_abandoned_by_restore(
         &self,
-        input: &Input<'_>,
+        input: &LedgerInput<'_>,
         has_unrecovered_writes: bool,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let db_and_wal = DbAndWal::read(input, None)?;
 
         // `revision_drop_cause` is set if the next backup in the folder has a lower revision than
@@ -117,9 +117,9 @@ impl NearbyFiles<'_> {
         // the cluster went back for another reason, nobody has accepted that. If the files may only
         // be in the wrong order, because copying them changed their times, the fall says nothing.
         let was_backed_up_after_restore = match self.revision_drop_cause {
-            Some(FallCause::Restore) => true,
-            Some(FallCause::StepBack | FallCause::Unknown) => false,
-            Some(FallCause::Order) | None => {
+            Some(RevisionDropCause::Restore) => true,
+            Some(RevisionDropCause::MemberRollback | RevisionDropCause::Unknown) => false,
+            Some(RevisionDropCause::UnreliableFileTimes) | None => {
                 self.has_backup_after_restore(input, &db_and_wal, has_unrecovered_writes)?
             }
         };
@@ -136,10 +136,10 @@ impl NearbyFiles<'_> {
     /// need not report the writes that it discarded as lost.
     fn has_backup_after_restore(
         &self,
-        input: &Input<'_>,
+        input: &LedgerInput<'_>,
         db_and_wal: &DbAndWal<'_>,
         has_unrecovered_writes: bool,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let Some(old_copy) = self.describe_old_copy(input, db_and_wal, has_unrecovered_writes)
         else {
             return Ok(false);
@@ -193,7 +193,7 @@ impl NearbyFiles<'_> {
     /// data lacks. Returns `None` if it has neither an intact db nor a WAL.
     fn describe_old_copy(
         &self,
-        input: &Input<'_>,
+        input: &LedgerInput<'_>,
         db_and_wal: &DbAndWal<'_>,
         has_unrecovered_writes: bool,
     ) -> Option<OldCopy> {
@@ -225,7 +225,7 @@ impl NearbyFiles<'_> {
         &self,
         old_copy: &OldCopy,
         db_and_wal: &DbAndWal<'_>,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let Some(db) = &db_and_wal.db else { return Ok(false) };
         Ok(!old_copy.is_renamed_member_dir
             && self.proof.has_diverged_before_restore(db)?

@@ -3,15 +3,15 @@
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
 use super::{
-    applied_wals::AppliedLog,
+    applied_wals::AppliedWal,
     intact_db::IntactDb,
-    line::{LedgerLine, Origin, Part},
-    log_entries::LogEntries,
+    line::{LedgerLine, PartKind, PartOrigin},
+    log_entries::WalEntries,
     member_lines::EarlierResults,
     nearby_files::NearbyFiles,
-    parts::{DbAndWal, Error, Input, InputWithDb},
+    parts::{DbAndWal, InputWithDb, LedgerError, LedgerInput},
     proof::{ContainedWal, ContainmentProof},
-    reason::Reason,
+    reason::LedgerReason,
     requests::MAX_PLAUSIBLE_REVISION,
 };
 use crate::{
@@ -19,28 +19,28 @@ use crate::{
     formats::pb::wire::EntryRef,
     input::{
         datadir::is_empty_dir,
-        member::{Base, Opened, Options, RunLog},
+        member::{ArchivedWal, Base, Opened, Options},
     },
     recovery::input_index::{InputIndex, PerInput},
 };
 
 /// A finished state, and what it claims to be made of.
-pub struct State<'s> {
+pub struct RecoveredData<'s> {
     pub opened: &'s Opened,
     /// Index of the input whose db it begins with.
-    pub base: usize,
+    pub base_input_index: usize,
     /// The logs of other inputs that were applied, in order.
-    pub applied_logs: &'s [AppliedLog],
+    pub applied_wals: &'s [AppliedWal],
     /// Whether the caller says that the cluster was restored from that db.
-    pub is_vouched: bool,
+    pub is_restore_confirmed: bool,
     /// If it is joined from parts of several inputs: its entries. It then has no base, so every
     /// input needs evidence.
-    pub joined: Option<&'s [EntryRef<'s>]>,
+    pub joined_entries: Option<&'s [EntryRef<'s>]>,
 }
 
-impl State<'_> {
+impl RecoveredData<'_> {
     pub(super) fn base_input(&self) -> InputIndex {
-        InputIndex::new(self.base)
+        InputIndex::new(self.base_input_index)
     }
 
     fn is_rebuilt_from_wal(&self, inputs: &[DbAndWal<'_>]) -> bool {
@@ -48,7 +48,7 @@ impl State<'_> {
             self.opened.report().is_some_and(|replay| replay.base == Base::Empty);
         let is_base_rebuilt =
             inputs.for_input(self.base_input()).is_some_and(|base| base.is_rebuilt_from_wal);
-        was_replayed_on_empty_db || (self.joined.is_none() && is_base_rebuilt)
+        was_replayed_on_empty_db || (self.joined_entries.is_none() && is_base_rebuilt)
     }
 }
 
@@ -58,17 +58,17 @@ pub struct Ledger {
     /// In the order of the inputs.
     pub lines: Vec<LedgerLine>,
     /// No revision that can be read anywhere is higher.
-    pub highest: i64,
+    pub highest_revision: i64,
     /// Whether an input may have had a much higher revision than `highest`.
-    pub is_top_revision_unknown: bool,
+    pub is_highest_revision_unknown: bool,
     /// Whether a log was applied to a db of another history. No cluster ever had such a state.
-    pub is_misjoined: bool,
+    pub has_mismatched_wal: bool,
 }
 
 /// What must be read of an input besides its opened state.
 struct ExtraFiles {
     /// The entries of the run, if the input is a continuous archive.
-    archived_wal: Option<RunLog>,
+    archived_wal: Option<ArchivedWal>,
     /// The db file as it is on disk, if entries were applied to it although it has lost writes.
     damaged_db: Option<Source>,
 }
@@ -76,17 +76,21 @@ struct ExtraFiles {
 impl ExtraFiles {
     /// Reads what opening `input` did not keep. The applied entries of a continuous archive are
     /// only read if there are other inputs to compare them with.
-    fn read(input: &Input<'_>, has_other_inputs: bool, options: &Options) -> Result<Self, Error> {
+    fn read(
+        input: &LedgerInput<'_>,
+        has_other_inputs: bool,
+        options: &Options,
+    ) -> Result<Self, LedgerError> {
         let mut files = Self { archived_wal: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
-        files.archived_wal = opened.run_log(has_other_inputs, options)?;
+        files.archived_wal = opened.read_archived_wal(has_other_inputs, options)?;
 
         // The entries that were applied to a damaged db got wrong revisions, so only its file
         // counts.
         let was_wal_replayed_on_db =
             opened.report().is_some_and(|replay| replay.base == Base::Db && replay.applied > 0);
-        if was_wal_replayed_on_db && !input.is_sound {
-            files.damaged_db = Some(opened.db_file(options.access)?);
+        if was_wal_replayed_on_db && !input.is_intact {
+            files.damaged_db = Some(opened.reopen_db_file(options.access)?);
         }
         Ok(files)
     }
@@ -99,12 +103,12 @@ impl Ledger {
     ///
     /// It works in three passes: the WALs that the recovered data has applied, then the intact dbs,
     /// then everything else. Each pass can use what the earlier ones have proven.
-    pub fn of(
-        recovered: &State<'_>,
-        given_inputs: &[Input<'_>],
+    pub fn check_inputs(
+        recovered: &RecoveredData<'_>,
+        given_inputs: &[LedgerInput<'_>],
         options: &Options,
         progress: &dyn Progress,
-    ) -> Result<Self, Error> {
+    ) -> Result<Self, LedgerError> {
         let has_several_inputs = given_inputs.len() > 1;
         let mut extra_files = Vec::new();
         for input in given_inputs {
@@ -116,7 +120,7 @@ impl Ledger {
         let is_rebuilt_from_wal = recovered.is_rebuilt_from_wal(&dbs_and_wals);
         let mut proof =
             ContainmentProof::new(&recovered_db, is_rebuilt_from_wal, &dbs_and_wals, progress);
-        let mut ledger = Self { highest: recovered_db.revision, ..Self::default() };
+        let mut ledger = Self { highest_revision: recovered_db.revision, ..Self::default() };
 
         let mut replay_warnings = ledger.check_applied_wals(&mut proof, recovered, given_inputs)?;
         proof.record_wals_with_last_recovered_entry()?;
@@ -155,7 +159,7 @@ impl Ledger {
             }
 
             for line in &mut ledger.lines[first_line..] {
-                line.place = input_index.as_usize();
+                line.input_index = input_index.as_usize();
                 line.input = input.path.display().to_string();
             }
         }
@@ -166,7 +170,7 @@ impl Ledger {
 
     /// The results for those dbs, WALs and files whose writes the recovered data lacks or may lack.
     /// It is complete only if there is none.
-    pub fn open(&self) -> impl Iterator<Item = &LedgerLine> {
+    pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
         self.possible_losses_from(0)
     }
 
@@ -186,8 +190,12 @@ impl Ledger {
         }
 
         for delta_path in opened.applied_deltas() {
-            let line = LedgerLine::new(Reason::DeltaOfContainedDb);
-            self.add_line(delta_path, Part::Delta, LedgerLine { origin: Origin::Delta, ..line });
+            let line = LedgerLine::new(LedgerReason::DeltaOfContainedDb);
+            self.add_line(
+                delta_path,
+                PartKind::Delta,
+                LedgerLine { origin: PartOrigin::Delta, ..line },
+            );
         }
     }
 
@@ -195,12 +203,17 @@ impl Ledger {
         self.possible_losses_from(first_line).next().is_some()
     }
 
-    pub(super) fn add_line(&mut self, path: &Path, kind: Part, line: LedgerLine) {
+    pub(super) fn add_line(&mut self, path: &Path, kind: PartKind, line: LedgerLine) {
         let path = path.display().to_string();
         self.lines.push(LedgerLine { path, kind, part: kind.as_str(), ..line });
     }
 
-    pub(super) fn add_line_with_reason(&mut self, path: &Path, kind: Part, reason: Reason) {
+    pub(super) fn add_line_with_reason(
+        &mut self,
+        path: &Path,
+        kind: PartKind,
+        reason: LedgerReason,
+    ) {
         self.add_line(path, kind, LedgerLine::new(reason));
     }
 
@@ -210,8 +223,8 @@ impl Ledger {
         &mut self,
         first_line: usize,
         path: &Path,
-        kind: Part,
-        reason: Reason,
+        kind: PartKind,
+        reason: LedgerReason,
     ) {
         self.lines.truncate(first_line);
         self.add_line_with_reason(path, kind, reason);
@@ -219,20 +232,20 @@ impl Ledger {
 
     /// Notes that some input shows `revision`, so that a new cluster begins above it.
     pub(super) fn raise_highest_revision(&mut self, revision: i64) {
-        self.highest = self.highest.max(revision.min(MAX_PLAUSIBLE_REVISION));
+        self.highest_revision = self.highest_revision.max(revision.min(MAX_PLAUSIBLE_REVISION));
     }
 
     /// Reports that `path` cannot be opened because of `error`. An empty directory is harmless.
     /// Anything else may hide any revision, so the highest revision of the inputs is then unknown.
     pub(super) fn report_unreadable(&mut self, path: &Path, error: &str) {
         if is_empty_dir(path) {
-            self.add_line_with_reason(path, Part::File, Reason::EmptyDirectory);
+            self.add_line_with_reason(path, PartKind::File, LedgerReason::EmptyDirectory);
         } else {
-            self.is_top_revision_unknown = true;
+            self.is_highest_revision_unknown = true;
             self.add_line_with_reason(
                 path,
-                Part::File,
-                Reason::Unreadable { error: error.to_owned() },
+                PartKind::File,
+                LedgerReason::Unreadable { error: error.to_owned() },
             );
         }
     }
@@ -244,10 +257,10 @@ impl Ledger {
 /// input has its raft log. The entries that it claims are then appended as the WAL of one more
 /// input, so that the real WALs can be compared with them.
 fn read_dbs_and_wals<'a>(
-    recovered: &State<'a>,
-    given_inputs: &[Input<'a>],
+    recovered: &RecoveredData<'a>,
+    given_inputs: &[LedgerInput<'a>],
     extra_files: &'a [ExtraFiles],
-) -> Result<Vec<DbAndWal<'a>>, Error> {
+) -> Result<Vec<DbAndWal<'a>>, LedgerError> {
     let mut dbs_and_wals = Vec::new();
     for ((input_index, input), extra) in given_inputs.with_input_indexes().zip(extra_files) {
         let mut db_and_wal = DbAndWal::read(input, extra.archived_wal.as_ref())?;
@@ -258,8 +271,8 @@ fn read_dbs_and_wals<'a>(
         dbs_and_wals.push(db_and_wal);
     }
 
-    if let Some(joined_entries) = recovered.joined {
-        let joined_wal = LogEntries { entries: joined_entries.to_vec(), ..LogEntries::default() };
+    if let Some(joined_entries) = recovered.joined_entries {
+        let joined_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
         dbs_and_wals.push(DbAndWal {
             input_index: InputIndex::new(given_inputs.len()),
             wal: Some(joined_wal),
@@ -271,14 +284,14 @@ fn read_dbs_and_wals<'a>(
 
 /// The results are void if a file has changed while it was read.
 fn ensure_damaged_dbs_unchanged(
-    given_inputs: &[Input<'_>],
+    given_inputs: &[LedgerInput<'_>],
     extra_files: &[ExtraFiles],
-) -> Result<(), Error> {
+) -> Result<(), LedgerError> {
     for (input, extra) in given_inputs.iter().zip(extra_files) {
         if let Ok(opened) = input.opened
             && let Some(db_file) = &extra.damaged_db
         {
-            db_file.check().map_err(|change| opened.moved(change))?;
+            db_file.check().map_err(|change| opened.file_changed_error(change))?;
         }
     }
     Ok(())
@@ -290,12 +303,12 @@ fn ensure_damaged_dbs_unchanged(
 /// Data that was joined from several damaged inputs may have the replay of any input that ends at
 /// the same revision.
 fn may_depend_on_replay_of(
-    recovered: &State<'_>,
+    recovered: &RecoveredData<'_>,
     recovered_db: &IntactDb<'_>,
     input_index: InputIndex,
     input: &Opened,
 ) -> bool {
-    if recovered.joined.is_none() {
+    if recovered.joined_entries.is_none() {
         return input_index == recovered.base_input();
     }
     input.known_revisions().is_some_and(|(revision, _)| revision == recovered_db.revision)
@@ -309,8 +322,8 @@ fn may_depend_on_replay_of(
 /// for the older ones.
 fn check_intact_dbs(
     proof: &mut ContainmentProof<'_, '_>,
-    recovered: &State<'_>,
-) -> Result<BTreeMap<InputIndex, LedgerLine>, Error> {
+    recovered: &RecoveredData<'_>,
+) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
     let mut intact_dbs = Vec::from_iter(proof.inputs.iter().filter_map(DbAndWal::with_intact_db));
     intact_dbs.shared_sort_by_key(|InputWithDb { input, db }| {
         let base_first = input.input_index != recovered.base_input();
@@ -328,10 +341,11 @@ fn check_intact_dbs(
         // The db that the recovery started from needs no comparison. The exceptions are data that
         // was joined from several inputs, and data in which another WAL has replaced the last
         // entries that were replayed onto that db.
-        let is_base = input.input_index == recovered.base_input() && recovered.joined.is_none();
+        let is_base =
+            input.input_index == recovered.base_input() && recovered.joined_entries.is_none();
         let is_fully_used = !input.is_wal_replayed || covers_entries_of_db(contained_wal);
         let line = if is_base && is_fully_used {
-            LedgerLine::new(Reason::BaseOfRecoveredData)
+            LedgerLine::new(LedgerReason::BaseOfRecoveredData)
         } else {
             proof.check_db(input, db, &mut contained_wal)?
         };

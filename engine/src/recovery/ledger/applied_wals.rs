@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    account::{Ledger, State},
+    account::{Ledger, RecoveredData},
     damaged_db::DamagedDbScan,
     intact_db::IntactDb,
     leases_and_auth::has_write,
     line::{LedgerLine, TimelineRelation},
-    log_entries::{LogEntries, request},
-    parts::{DbAndWal, Error, Input},
+    log_entries::{WalEntries, decode_request},
+    parts::{DbAndWal, LedgerError, LedgerInput},
     proof::{ContainedWal, ContainmentProof},
-    reason::{Reason, WalEvidence},
+    reason::{LedgerReason, WalEvidence},
     requests::{
         RevisionCondition, highest_revision_seen_by_clients, may_put_key, revision_conditions,
     },
@@ -29,9 +29,9 @@ const USUAL_BUMP_UNIT: i64 = 1000;
 
 /// The claim that the log of an input was applied to another db than its own. The ledger checks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AppliedLog {
+pub struct AppliedWal {
     /// Index of the input.
-    pub place: usize,
+    pub input_index: usize,
     /// The consistent index and the revision of the db before the first applied entry.
     pub index_before: u64,
     pub revision_before: i64,
@@ -39,13 +39,13 @@ pub struct AppliedLog {
     pub last_index: u64,
 }
 
-impl AppliedLog {
+impl AppliedWal {
     /// Records the last WAL replay on `opened`, for a later check that the WAL belongs to that db.
     /// Returns `None` if no WAL was replayed.
-    pub fn of(wal_input_index: usize, opened: &Opened) -> Option<Self> {
+    pub fn from_last_replay(wal_input_index: usize, opened: &Opened) -> Option<Self> {
         let replay = opened.report()?;
         Some(Self {
-            place: wal_input_index,
+            input_index: wal_input_index,
             index_before: replay.consistent_index,
             revision_before: replay.revision_before,
             last_index: replay.applied_to(),
@@ -53,10 +53,10 @@ impl AppliedLog {
     }
 
     fn wal_input(self) -> InputIndex {
-        InputIndex::new(self.place)
+        InputIndex::new(self.input_index)
     }
 
-    fn starts_at_restore_of(self, wal: &LogEntries<'_>) -> bool {
+    fn starts_at_restore_of(self, wal: &WalEntries<'_>) -> bool {
         wal.restore_index == Some(self.index_before)
     }
 }
@@ -71,14 +71,14 @@ impl Ledger {
     pub(super) fn check_applied_wals(
         &mut self,
         proof: &mut ContainmentProof<'_, '_>,
-        recovered: &State<'_>,
-        given_inputs: &[Input<'_>],
-    ) -> Result<BTreeMap<InputIndex, LedgerLine>, Error> {
+        recovered: &RecoveredData<'_>,
+        given_inputs: &[LedgerInput<'_>],
+    ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
         let inputs = proof.inputs;
         let base = inputs.for_input(recovered.base_input());
         let mut warnings = BTreeMap::new();
 
-        if let Some(joined_entries) = recovered.joined {
+        if let Some(joined_entries) = recovered.joined_entries {
             if let Some(last_index) =
                 applied_index_in_joined_wal(proof.recovered_db, joined_entries, base)?
             {
@@ -96,15 +96,19 @@ impl Ledger {
             && let Some(base) = base
         {
             original_db = base.db.as_ref();
-            proof.record_wal_of_base(base, recovered.applied_logs.first());
+            proof.record_wal_of_base(base, recovered.applied_wals.first());
         }
 
-        for &replay in replay_on_db_file.iter().chain(recovered.applied_logs) {
+        for &replay in replay_on_db_file.iter().chain(recovered.applied_wals) {
             let Some(input) = inputs.for_input(replay.wal_input()) else { continue };
             let Some(wal) = &input.wal else { continue };
 
-            let mut wal_match =
-                proof.check_wal_continues_db(wal, replay, original_db, recovered.is_vouched)?;
+            let mut wal_match = proof.check_wal_continues_db(
+                wal,
+                replay,
+                original_db,
+                recovered.is_restore_confirmed,
+            )?;
             if wal_match == WalMatch::Unknown
                 && proof.damaged_db_confirms_replay(input, replay, original_db)?
             {
@@ -114,9 +118,9 @@ impl Ledger {
                 warnings.insert(replay.wal_input(), warning);
             }
 
-            self.is_misjoined |= wal_match == WalMatch::Contradicted;
+            self.has_mismatched_wal |= wal_match == WalMatch::Contradicted;
             // Without a confirmed match, the real cluster may have had any revision.
-            self.is_top_revision_unknown |= wal_match != WalMatch::Confirmed;
+            self.is_highest_revision_unknown |= wal_match != WalMatch::Confirmed;
             if wal_match != WalMatch::Confirmed || wal.restore_index.is_some() {
                 self.raise_highest_revision(highest_revision_seen_by_clients(wal));
             }
@@ -136,7 +140,7 @@ fn applied_index_in_joined_wal(
     recovered_db: &IntactDb<'_>,
     entries: &[EntryRef<'_>],
     base: Option<&DbAndWal<'_>>,
-) -> Result<Option<u64>, Error> {
+) -> Result<Option<u64>, LedgerError> {
     let applied_index = recovered_db.applied_index;
     if entries.last().is_some_and(|entry| entry.index == applied_index) {
         let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, entries)?;
@@ -157,7 +161,7 @@ fn applied_index_in_joined_wal(
     // Someone may have copied an old db into a cluster that had just started. Then the WAL begins
     // at index 1, and the db has none of its puts, although the db's index is higher.
     let starts_at_bootstrap = entries.first().is_some_and(|entry| entry.index == 1);
-    let has_put = entries.iter().filter_map(request).any(|request| may_put_key(&request));
+    let has_put = entries.iter().filter_map(decode_request).any(|request| may_put_key(&request));
     let is_db_from_other_cluster =
         starts_at_bootstrap && has_put && find_last_applied_write(recovered_db, entries)?.is_none();
     Ok((!is_db_from_other_cluster).then_some(applied_index))
@@ -165,26 +169,28 @@ fn applied_index_in_joined_wal(
 
 /// The caller may have given a db file together with the WAL of some member.
 fn replay_on_standalone_db_file(
-    recovered: &State<'_>,
-    given_inputs: &[Input<'_>],
-) -> Option<AppliedLog> {
+    recovered: &RecoveredData<'_>,
+    given_inputs: &[LedgerInput<'_>],
+) -> Option<AppliedWal> {
     let base = given_inputs.for_input(recovered.base_input())?.opened.ok()?;
     let is_data_dir = base.located().member.is_some();
-    if is_data_dir { None } else { AppliedLog::of(recovered.base, base) }
+    if is_data_dir { None } else { AppliedWal::from_last_replay(recovered.base_input_index, base) }
 }
 
 /// Warns about entries that were applied to another db than their own, unless they are proven to
 /// continue it. Either way they count as a part of the recovered raft log.
 fn warning_about_replay(
-    replay: AppliedLog,
-    wal: &LogEntries<'_>,
+    replay: AppliedWal,
+    wal: &WalEntries<'_>,
     wal_match: WalMatch,
 ) -> Option<LedgerLine> {
     let reason = match wal_match {
         WalMatch::Confirmed => return None,
-        WalMatch::Contradicted => Reason::AppliedToDivergedTimeline,
-        WalMatch::Unknown if replay.starts_at_restore_of(wal) => Reason::AppliedToUnprovenBackup,
-        WalMatch::Unknown => Reason::AppliedToUnprovenDb,
+        WalMatch::Contradicted => LedgerReason::AppliedToDivergedTimeline,
+        WalMatch::Unknown if replay.starts_at_restore_of(wal) => {
+            LedgerReason::AppliedToUnprovenBackup
+        }
+        WalMatch::Unknown => LedgerReason::AppliedToUnprovenDb,
     };
 
     let has_applied_entries = replay.index_before < replay.last_index;
@@ -204,7 +210,7 @@ impl<'a> ContainmentProof<'_, 'a> {
 
     /// The WAL of the db that the recovery began with is a part of the recovered raft log, unless a
     /// restore has begun a new log after it.
-    fn record_wal_of_base(&mut self, base: &DbAndWal<'_>, next_replay: Option<&AppliedLog>) {
+    fn record_wal_of_base(&mut self, base: &DbAndWal<'_>, next_replay: Option<&AppliedWal>) {
         let is_followed_by_restore = next_replay.is_some_and(|replay| {
             let next_wal =
                 self.inputs.for_input(replay.wal_input()).and_then(|input| input.wal.as_ref());
@@ -224,8 +230,8 @@ impl<'a> ContainmentProof<'_, 'a> {
     /// `original_db` is that db as it was before, unless the user gave it together with the WAL.
     fn check_wal_continues_db(
         &self,
-        wal: &LogEntries<'_>,
-        replay: AppliedLog,
+        wal: &WalEntries<'_>,
+        replay: AppliedWal,
         original_db: Option<&IntactDb<'_>>,
         is_restore_confirmed: bool,
     ) -> Result<WalMatch, mvcc::Error> {
@@ -284,11 +290,11 @@ impl<'a> ContainmentProof<'_, 'a> {
     /// right db.
     fn clients_saw_replayed_revisions(
         &self,
-        wal: &LogEntries<'_>,
-        replay: AppliedLog,
+        wal: &WalEntries<'_>,
+        replay: AppliedWal,
     ) -> Result<bool, mvcc::Error> {
         let mut versions_seen_by_clients = BTreeSet::new();
-        for request in wal.after(replay.index_before).iter().filter_map(request) {
+        for request in wal.after(replay.index_before).iter().filter_map(decode_request) {
             for RevisionCondition { revision, key } in revision_conditions(&request) {
                 if revision > replay.revision_before {
                     versions_seen_by_clients.insert((revision, key.to_vec()));
@@ -320,7 +326,7 @@ impl<'a> ContainmentProof<'_, 'a> {
     fn damaged_db_confirms_replay(
         &self,
         input: &DbAndWal<'a>,
-        replay: AppliedLog,
+        replay: AppliedWal,
         original_db: Option<&IntactDb<'_>>,
     ) -> Result<bool, mvcc::Error> {
         let Some(damaged_db) = input.damaged_db else { return Ok(false) };

@@ -11,7 +11,7 @@ use super::{
     },
     line::{LedgerLine, MAX_LISTED},
     proof::ContainmentProof,
-    reason::Reason,
+    reason::LedgerReason,
 };
 use crate::{
     base::limits::Limits,
@@ -204,27 +204,27 @@ impl<'a> DamagedDbScan<'a> {
     ) -> Result<LedgerLine, Error> {
         if let Some(RevisionRange { first, last }) = self.later_revisions {
             let line =
-                LedgerLine::new(Reason::DamagedAndNewer).with_affected_keys(&self.later_keys);
+                LedgerLine::new(LedgerReason::DamagedAndNewer).with_affected_keys(&self.later_keys);
             return Ok(LedgerLine { revisions: Some((first, last)), ..line });
         }
         if self.revisions_with_other_key.len() > MAX_RECORDS_CHANGED_BY_DAMAGE {
-            return Ok(LedgerLine::new(Reason::DamagedWithOtherKeys));
+            return Ok(LedgerLine::new(LedgerReason::DamagedWithOtherKeys));
         }
 
         let unverified_keys = self.keys_with_unverified_value(proof)?;
         if !unverified_keys.is_empty() {
-            return Ok(LedgerLine::new(Reason::DamagedWithOtherValues)
+            return Ok(LedgerLine::new(LedgerReason::DamagedWithOtherValues)
                 .with_affected_keys(&unverified_keys));
         }
 
         let reason = if is_covered_by_wal {
-            Reason::DamagedButCoveredByWal
+            LedgerReason::DamagedButCoveredByWal
         } else if self.ends_with_same_entry(proof.recovered_db) {
-            Reason::DamagedButEndsAtSameEntry
+            LedgerReason::DamagedButEndsAtSameEntry
         } else if self.is_earlier_than(proof.recovered_db) {
-            Reason::DamagedButEarlier
+            LedgerReason::DamagedButEarlier
         } else {
-            Reason::DamagedWithUnknownEnd
+            LedgerReason::DamagedWithUnknownEnd
         };
         Ok(LedgerLine::new(reason))
     }

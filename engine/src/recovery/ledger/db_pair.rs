@@ -8,7 +8,7 @@ use super::{
     line::{LedgerLine, TimelineRelation},
     parts::DbAndWal,
     proof::{ContainedWal, ContainmentProof},
-    reason::Reason,
+    reason::LedgerReason,
     records::{RecordComparison, estimate_revision_before_bump},
     wal_match::WalMatch,
 };
@@ -222,7 +222,7 @@ impl DbPair<'_> {
         comparison: &RecordComparison<'_>,
         last_write_revision: i64,
         shares_log_entries: bool,
-    ) -> Option<Reason> {
+    ) -> Option<LedgerReason> {
         // A bump's record gives this revision, if the bump was large and round. Otherwise the
         // distance between revision and raft index does.
         let min_restored_revision = match (comparison.restored_revision, comparison.bumped_revision)
@@ -235,7 +235,7 @@ impl DbPair<'_> {
             && comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
             && self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth);
         if is_restored_from_later_backup {
-            return Some(Reason::BeforeRestoredBackup);
+            return Some(LedgerReason::BeforeRestoredBackup);
         }
 
         let old_never_had_keys = last_write_revision <= 1;
@@ -246,9 +246,9 @@ impl DbPair<'_> {
         let has_common_records = comparison.newest_shared_revision != 0;
         let suggests_restore = has_common_records && !shares_log_entries;
         Some(if suggests_restore {
-            Reason::CompactedAcrossRestore
+            LedgerReason::CompactedAcrossRestore
         } else {
-            Reason::CompactedWithoutTrace
+            LedgerReason::CompactedWithoutTrace
         })
     }
 
@@ -279,16 +279,16 @@ impl DbPair<'_> {
 fn reason_for_contained_db(
     comparison: &RecordComparison<'_>,
     is_source_of_restore: bool,
-) -> Reason {
+) -> LedgerReason {
     if comparison.first_differing_revision.is_some() {
-        Reason::DiffersOnlyByDamage
+        LedgerReason::DiffersOnlyByDamage
     } else if is_source_of_restore {
-        Reason::SourceOfRestore
+        LedgerReason::SourceOfRestore
     } else if comparison.equal_records == 0 && comparison.keys_with_equal_creation == 0 {
         // Only the WAL entries can have been the evidence.
-        Reason::ProducedByRecoveredEntries
+        LedgerReason::ProducedByRecoveredEntries
     } else {
-        Reason::SharesRecords {
+        LedgerReason::SharesRecords {
             records: comparison.equal_records,
             creations: comparison.keys_with_equal_creation,
         }

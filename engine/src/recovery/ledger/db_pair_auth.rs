@@ -6,7 +6,7 @@ use super::{
     db_pair::DbPair,
     leases_and_auth::{RecordId, describe_leases_and_auth, remove_differences_explained_by},
     line::LedgerLine,
-    reason::Reason,
+    reason::LedgerReason,
 };
 use crate::keyspace::mvcc::Error;
 
@@ -45,9 +45,9 @@ impl DbPair<'_> {
         let is_proven_loss =
             !self.may_old_leases_and_users_be_older() || self.is_any_difference_a_loss();
         let reason = if is_proven_loss {
-            Reason::LeasesOrUsersAreNewer
+            LedgerReason::LeasesOrUsersAreNewer
         } else {
-            Reason::LeasesOrUsersDiffer
+            LedgerReason::LeasesOrUsersDiffer
         };
         Ok(Some(LedgerLine {
             others: describe_leases_and_auth(&differences),

@@ -3,7 +3,7 @@
 use super::{
     db_pair::DbPair,
     line::LedgerLine,
-    reason::Reason,
+    reason::LedgerReason,
     records::RecordComparison,
     simulation::{SimulationResult, simulate_and_compare},
     vanished::find_vanished_keys,
@@ -120,9 +120,9 @@ impl DbPair<'_> {
 
     fn describe_mismatch(&self, simulation: &SimulationResult) -> LedgerLine {
         let reason = if simulation.revision == self.new_db.revision {
-            Reason::EntriesGiveOtherKeys
+            LedgerReason::EntriesGiveOtherKeys
         } else {
-            Reason::EntriesGiveOtherRevision {
+            LedgerReason::EntriesGiveOtherRevision {
                 expected: simulation.revision,
                 found: self.new_db.revision,
             }
@@ -164,7 +164,7 @@ impl DbPair<'_> {
             return Ok(EntryEvidence::Inconclusive);
         }
 
-        let line = LedgerLine::new(Reason::KeysVanished).with_affected_keys(&vanished_keys);
+        let line = LedgerLine::new(LedgerReason::KeysVanished).with_affected_keys(&vanished_keys);
         Ok(EntryEvidence::Contradiction(Box::new(line)))
     }
 }

@@ -8,7 +8,7 @@ use super::{
     leases_and_auth::{RecordId, describe_leases_and_auth},
     leaves::is_difference_from_disk_damage,
     line::{LedgerLine, TimelineRelation},
-    reason::Reason,
+    reason::LedgerReason,
     records::RecordComparison,
 };
 use crate::{
@@ -34,14 +34,17 @@ impl DbPair<'_> {
 
         if last_write_revision > self.new_db.revision {
             return self
-                .describe_old_writes_after(self.new_db.revision, Reason::NewerThanRecoveredData)
+                .describe_old_writes_after(
+                    self.new_db.revision,
+                    LedgerReason::NewerThanRecoveredData,
+                )
                 .map(Some);
         }
 
         if let Some(restored_revision) = comparison.restored_revision
             && restored_revision < last_write_revision
         {
-            let reason = Reason::AfterRestoredRevision { revision: restored_revision };
+            let reason = LedgerReason::AfterRestoredRevision { revision: restored_revision };
             let line = self.describe_old_writes_after(restored_revision, reason)?;
             return Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }));
         }
@@ -83,7 +86,8 @@ impl DbPair<'_> {
             differing_revision - 1
         };
         let diverged_after = last_equal_revision.min(self.old_db.revision - 1);
-        let line = self.describe_old_writes_after(diverged_after, Reason::DivergedTimeline)?;
+        let line =
+            self.describe_old_writes_after(diverged_after, LedgerReason::DivergedTimeline)?;
         Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }))
     }
 
@@ -158,9 +162,9 @@ impl DbPair<'_> {
         }
 
         let reason = if is_old_outnumbered {
-            Reason::RecordDiffersFromMostFiles { revision }
+            LedgerReason::RecordDiffersFromMostFiles { revision }
         } else {
-            Reason::RecordDiffers { revision }
+            LedgerReason::RecordDiffers { revision }
         };
         Ok(LedgerLine::new(reason).with_affected_keys(&comparison.differing_keys))
     }
@@ -171,7 +175,7 @@ impl DbPair<'_> {
     fn describe_old_writes_after(
         &self,
         revision: i64,
-        reason: Reason,
+        reason: LedgerReason,
     ) -> Result<LedgerLine, Error> {
         let mut written_keys = BTreeSet::new();
         let mut transaction_count = 0;

@@ -6,7 +6,7 @@ use super::{
     line::LedgerLine,
     parts::{DbAndWal, InputWithDb},
     proof::{ContainedWal, ContainmentProof},
-    reason::{LedgerStatus, Reason, WalEvidence},
+    reason::{LedgerReason, LedgerStatus, WalEvidence},
 };
 use crate::keyspace::mvcc::Error;
 
@@ -33,7 +33,7 @@ impl ContainmentProof<'_, '_> {
             if !committed_line.may_lack_writes() {
                 // The check of the WAL needs to know that these last entries made other revisions
                 // than the recovered data has.
-                if line.is_forked() {
+                if line.has_diverged() {
                     committed_line.mark_as_diverged();
                 }
                 checked_position = committed_position;
@@ -73,7 +73,7 @@ impl ContainmentProof<'_, '_> {
         contained_wal: Option<ContainedWal>,
     ) -> Result<LedgerLine, Error> {
         if db.is_blank() {
-            return Ok(LedgerLine::new(Reason::HasNoWrites));
+            return Ok(LedgerLine::new(LedgerReason::HasNoWrites));
         }
         let pair = DbPair {
             new_history: self,
@@ -90,7 +90,7 @@ impl ContainmentProof<'_, '_> {
         let has_forced_start =
             input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_forced_starts.is_empty());
         if input.is_rebuilt_from_wal && has_forced_start && pair.new_has_all_entries_of_old() {
-            return Ok(LedgerLine::new(Reason::ProducedByRecoveredEntries));
+            return Ok(LedgerLine::new(LedgerReason::ProducedByRecoveredEntries));
         }
 
         let line = pair.check_containment()?;
@@ -140,8 +140,8 @@ fn combine_comparisons(
 ) -> LedgerLine {
     let seems_contained = !against_recovered_db.may_lack_writes();
     if against_later_db.may_lack_writes() {
-        if seems_contained && against_later_db.is_forked() {
-            return LedgerLine::new(Reason::DivergesFrom { later_db });
+        if seems_contained && against_later_db.has_diverged() {
+            return LedgerLine::new(LedgerReason::DivergesFrom { later_db });
         }
         return against_recovered_db;
     }
@@ -155,6 +155,6 @@ fn combine_comparisons(
     if is_proven_directly {
         against_recovered_db
     } else {
-        LedgerLine::new(Reason::ContainedThrough { later_db })
+        LedgerLine::new(LedgerReason::ContainedThrough { later_db })
     }
 }

@@ -5,7 +5,7 @@ use crate::input::{inventory::Entry, member::BackupFacts};
 
 /// A file of the folder that was not taken.
 #[derive(Clone, Debug)]
-pub struct Sibling {
+pub struct SiblingFile {
     pub entry: Entry,
     pub role: SiblingRole,
 }
@@ -18,14 +18,14 @@ pub enum SiblingRole {
     /// It might have been taken, but it is damaged or cannot be read.
     Unusable(BackupFacts),
     /// It is the last backup on one side of a fall of the revision.
-    Fall { from: i64, to: i64, cause: FallCause },
+    RevisionDrop { from: i64, to: i64, cause: RevisionDropCause },
     /// Its revision is lower than that of the next one, but a copy may have mixed their times.
     Unordered(BackupFacts),
     /// The `next` backup has at least its revision, and shows no restore. But the revision may have
     /// fallen and caught up.
     Earlier {
         /// Describes this backup.
-        own: BackupFacts,
+        facts: BackupFacts,
         next: Box<BackupFacts>,
     },
     /// It may be later.
@@ -37,8 +37,8 @@ impl SiblingRole {
     /// their file times are trusted or not. Such backups can show past restores.
     pub fn facts_if_older_backup(&self) -> Option<&BackupFacts> {
         match self {
-            Self::Unordered(facts) | Self::Earlier { own: facts, .. } => Some(facts),
-            Self::Skipped(_) | Self::Unusable(_) | Self::Fall { .. } | Self::Later => None,
+            Self::Unordered(facts) | Self::Earlier { facts, .. } => Some(facts),
+            Self::Skipped(_) | Self::Unusable(_) | Self::RevisionDrop { .. } | Self::Later => None,
         }
     }
 }
@@ -58,12 +58,12 @@ pub enum SkipCause {
 
 /// Why the revision may have fallen between two backups.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FallCause {
+pub enum RevisionDropCause {
     /// The later one shows a restore.
     Restore,
     /// A copy may have mixed their times.
-    Order,
+    UnreliableFileTimes,
     /// One member went back, and stood there at the latest backup.
-    StepBack,
+    MemberRollback,
     Unknown,
 }

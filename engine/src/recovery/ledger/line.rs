@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use super::{
-    reason::{LedgerStatus, Reason},
+    reason::{LedgerReason, LedgerStatus},
     sentences::explanation_of,
 };
 use crate::keyspace::mvcc::KeyName;
@@ -15,24 +15,24 @@ pub(super) const MAX_LISTED: usize = 20;
 
 /// The kinds of parts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Part {
+pub(crate) enum PartKind {
     #[default]
     Db,
     Log,
-    DbAndLog,
-    History,
+    DbAndWal,
+    ArchivedTimeline,
     Delta,
     File,
 }
 
-impl Part {
+impl PartKind {
     /// The name in the JSON report. `History` is a timeline in a continuous archive.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Db => "db",
             Self::Log => "log",
-            Self::DbAndLog => "db and log",
-            Self::History => "history",
+            Self::DbAndWal => "db and log",
+            Self::ArchivedTimeline => "history",
             Self::Delta => "delta",
             Self::File => "file",
         }
@@ -41,7 +41,7 @@ impl Part {
 
 /// Where a part was found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum PartOrigin {
     /// It is the input itself: its db, its log, or the history that was read from an archive.
     #[default]
     Input,
@@ -50,9 +50,9 @@ pub(crate) enum Origin {
     /// In an archive or a chain, outside its state.
     Unapplied,
     /// In a data dir, where no server reads it.
-    Stray,
+    UnusedFile,
     /// In a data dir, and it could not be read.
-    Unread,
+    UnreadableFile,
     /// In the folder from which the input was taken.
     Sibling,
 }
@@ -114,24 +114,24 @@ pub struct LedgerLine {
     pub others: Vec<String>,
     /// What `part` names.
     #[serde(skip)]
-    pub(crate) kind: Part,
+    pub(crate) kind: PartKind,
     #[serde(skip)]
-    pub(crate) origin: Origin,
+    pub(crate) origin: PartOrigin,
     /// Index of the input.
     #[serde(skip)]
-    pub(crate) place: usize,
+    pub(crate) input_index: usize,
     #[serde(skip)]
     pub(crate) timeline: TimelineRelation,
     /// What `status` and `reason` are derived from.
     #[serde(skip)]
-    pub(crate) cause: Reason,
+    pub(crate) cause: LedgerReason,
 }
 
 impl LedgerLine {
     /// A line of the ledger whose status and explanation follow from `cause`. If the recovered data
     /// has all writes of the file, or that file has none, the counts of lacking writes and keys are
     /// zero. Otherwise they are unknown so far.
-    pub(super) fn new(cause: Reason) -> Self {
+    pub(super) fn new(cause: LedgerReason) -> Self {
         let mut line = Self::default();
         line.set_cause(cause);
         if matches!(line.status, LedgerStatus::Contained | LedgerStatus::Companion) {
@@ -141,7 +141,7 @@ impl LedgerLine {
         line
     }
 
-    pub(super) fn set_cause(&mut self, cause: Reason) {
+    pub(super) fn set_cause(&mut self, cause: LedgerReason) {
         self.status = cause.status();
         self.reason = explanation_of(&cause);
         self.cause = cause;
@@ -182,7 +182,7 @@ impl LedgerLine {
 
     /// Whether the db or WAL that this line reports on has other writes than the recovered data at
     /// the same revisions or raft indexes.
-    pub(crate) fn is_forked(&self) -> bool {
+    pub(crate) fn has_diverged(&self) -> bool {
         matches!(
             self.timeline,
             TimelineRelation::Diverged | TimelineRelation::SameRaftLogThenDiverged
@@ -198,7 +198,7 @@ impl LedgerLine {
     /// members have diverged. Its status, which says whether the recovered data has those writes,
     /// stays, because it follows from the wrapped cause.
     pub(crate) fn blame_divergence(&mut self) {
-        self.set_cause(Reason::Diverged(Box::new(self.cause.clone())));
+        self.set_cause(LedgerReason::Diverged(Box::new(self.cause.clone())));
     }
 
     /// This line says whether a recovery kept the writes of some file. If the cluster which that
@@ -210,13 +210,13 @@ impl LedgerLine {
     /// diverged stays as it was.
     pub(crate) fn move_to_recovered_cluster(&mut self, input_index: usize) {
         let shares_log_entries = false;
-        self.place = input_index;
-        self.timeline = TimelineRelation::new(shares_log_entries, self.is_forked());
+        self.input_index = input_index;
+        self.timeline = TimelineRelation::new(shares_log_entries, self.has_diverged());
     }
 
     /// Stops counting the reported file as a possible loss, because an earlier recovery has already
     /// left its writes out. The old reason stays in the explanation.
     pub(crate) fn excuse_by_earlier_recovery(&mut self) {
-        self.set_cause(Reason::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
+        self.set_cause(LedgerReason::DroppedByEarlierRecovery(Box::new(self.cause.clone())));
     }
 }

@@ -18,7 +18,7 @@ use crate::{
 
 /// A WAL, or the entries of a run of an archive.
 #[derive(Default)]
-pub struct LogEntries<'a> {
+pub struct WalEntries<'a> {
     /// Ascending, each index at most once.
     pub entries: Vec<EntryRef<'a>>,
     /// The entries that each forced start overrode. No election overruled them, so a client may
@@ -35,7 +35,7 @@ pub struct LogEntries<'a> {
     pub voters: BTreeSet<MemberId>,
 }
 
-impl<'a> LogEntries<'a> {
+impl<'a> WalEntries<'a> {
     /// Collects the readable entries of `raw_wal`, including those behind a damaged record.
     /// `is_only_voter` says whether its member is the only voter at its end, so that all its
     /// entries count as committed.
@@ -43,7 +43,7 @@ impl<'a> LogEntries<'a> {
     /// As in raft, an entry with a repeated index replaces the earlier ones from that index on. If
     /// a start with `--force-new-cluster` did that, the replaced entries are kept in
     /// `discarded_by_forced_starts`, because clients may have seen them succeed.
-    pub fn of(raw_wal: &Log<'a>, is_only_voter: bool) -> Self {
+    pub fn from_wal(raw_wal: &Log<'a>, is_only_voter: bool) -> Self {
         let after_damage = raw_wal.behind.as_ref();
         let entries_after_damage = after_damage.iter().flat_map(|section| &section.entries);
         let in_written_order =
@@ -121,7 +121,7 @@ impl<'a> LogEntries<'a> {
             self.restore_index.is_some() || !self.discarded_by_forced_starts.is_empty();
 
         let is_client_write = |entry: &EntryRef<'_>| {
-            let Some(request) = request(entry) else { return false };
+            let Some(request) = decode_request(entry) else { return false };
             let is_unapplied_lease_expiry =
                 request.lease_revoke.is_some() && entry.index <= db_index;
             is_write(&request) && !is_unapplied_lease_expiry
@@ -147,7 +147,7 @@ impl<'a> LogEntries<'a> {
     /// Request ids are unique, so one equal request proves a common history up to there, and the
     /// equal entries right after it count too. Other entries alone prove nothing, because all
     /// clusters with the same flags begin with equal ones.
-    pub fn shared(&self, other_entries: &[EntryRef<'_>]) -> Option<u64> {
+    pub fn last_shared_index(&self, other_entries: &[EntryRef<'_>]) -> Option<u64> {
         let first_index = other_entries.first()?.index;
         let last_index = other_entries.last()?.index;
         let is_in_both = |entry: &EntryRef<'_>| {
@@ -167,7 +167,11 @@ impl<'a> LogEntries<'a> {
 
     /// The first entry of `other_entries` after the raft `index` that conflicts with this log: it
     /// has the same index as an entry here, but another term or other data.
-    pub fn rival<'o>(&self, other_entries: &[EntryRef<'o>], index: u64) -> Option<EntryRef<'o>> {
+    pub fn first_conflict_with<'o>(
+        &self,
+        other_entries: &[EntryRef<'o>],
+        index: u64,
+    ) -> Option<EntryRef<'o>> {
         for entry in self.after(index) {
             // Each member writes the entries of term 1 itself, and releases encode them
             // differently.
@@ -184,7 +188,7 @@ impl<'a> LogEntries<'a> {
 }
 
 /// The entries up to `index`, and those after it.
-pub fn split<'e, 'a>(
+pub fn split_after_index<'e, 'a>(
     entries: &'e [EntryRef<'a>],
     index: u64,
 ) -> (&'e [EntryRef<'a>], &'e [EntryRef<'a>]) {
@@ -192,12 +196,12 @@ pub fn split<'e, 'a>(
 }
 
 pub fn entries_up_to<'e, 'a>(entries: &'e [EntryRef<'a>], index: u64) -> &'e [EntryRef<'a>] {
-    let (up_to_index, _) = split(entries, index);
+    let (up_to_index, _) = split_after_index(entries, index);
     up_to_index
 }
 
 pub fn entries_after<'e, 'a>(entries: &'e [EntryRef<'a>], index: u64) -> &'e [EntryRef<'a>] {
-    let (_, after_index) = split(entries, index);
+    let (_, after_index) = split_after_index(entries, index);
     after_index
 }
 
@@ -268,7 +272,7 @@ pub fn is_force_new_cluster_entry(entry: &EntryRef<'_>) -> bool {
 }
 
 /// The v3 request in `entry`, or `None` if it has something else or cannot be decoded.
-pub fn request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
+pub fn decode_request(entry: &EntryRef<'_>) -> Option<InternalRaftRequest> {
     match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
         Decoded::Request(request) => Some(*request),
         _ => None,

@@ -4,14 +4,14 @@ use super::{
     account::Ledger,
     damaged_db::DamagedDbScan,
     intact_db::DbPosition,
-    line::{LedgerLine, Part, TimelineRelation},
-    log_entries::LogEntries,
-    parts::{DbAndWal, Error, Input},
+    line::{LedgerLine, PartKind, TimelineRelation},
+    log_entries::WalEntries,
+    parts::{DbAndWal, LedgerError, LedgerInput},
     proof::{ContainedWal, ContainmentProof},
     reason::LedgerStatus,
     requests::highest_revision_seen_by_clients,
 };
-use crate::input::member::{Options, RunLog};
+use crate::input::member::{ArchivedWal, Options};
 
 /// What is known about a db and its log before their lines are written.
 #[derive(Default)]
@@ -32,7 +32,7 @@ impl Ledger {
         proof: &ContainmentProof<'_, '_>,
         input: &DbAndWal<'_>,
         mut earlier_results: EarlierResults,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let mut wal_lines = Vec::from_iter(earlier_results.replay_warning.take());
         let has_all_writes = match &input.wal {
             Some(wal) => {
@@ -43,7 +43,7 @@ impl Ledger {
 
         self.report_db(proof, input, earlier_results, has_all_writes)?;
         for line in wal_lines {
-            self.add_line(&input.path, Part::Log, line);
+            self.add_line(&input.path, PartKind::Log, line);
         }
         Ok(has_all_writes)
     }
@@ -58,10 +58,10 @@ impl Ledger {
         &mut self,
         proof: &ContainmentProof<'_, '_>,
         input: &DbAndWal<'_>,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         earlier_results: &mut EarlierResults,
         wal_lines: &mut Vec<LedgerLine>,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let EarlierResults { db_line, contained_wal, .. } = earlier_results;
         let wal_line = proof.check_wal(input, wal, db_line.as_ref(), contained_wal)?;
         let has_common_entries = contained_wal.is_some();
@@ -98,7 +98,7 @@ impl Ledger {
         input: &DbAndWal<'_>,
         earlier_results: EarlierResults,
         is_whole_wal_contained: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         self.raise_highest_revision(input.db.as_ref().map_or(0, |db| db.revision));
 
         let mut db_line = earlier_results.db_line;
@@ -115,7 +115,7 @@ impl Ledger {
             if !already_reports_loss {
                 db_line = Some(line);
             } else if line.may_lack_writes() {
-                self.add_line(&input.path, Part::Db, line);
+                self.add_line(&input.path, PartKind::Db, line);
             }
         } else if input.is_rebuilt_from_wal {
             // This db was rebuilt from the WAL and is no file of the input, so only a possible loss
@@ -124,7 +124,8 @@ impl Ledger {
         }
 
         if let Some(line) = db_line {
-            let kind = if input.is_continuous_archive { Part::History } else { line.kind };
+            let kind =
+                if input.is_continuous_archive { PartKind::ArchivedTimeline } else { line.kind };
             self.add_line(&input.path, kind, line);
         }
         Ok(())
@@ -136,10 +137,10 @@ impl Ledger {
     pub(super) fn report_nearby_input(
         &mut self,
         proof: &ContainmentProof<'_, '_>,
-        input: &Input<'_>,
-        archived_wal: Option<&RunLog>,
+        input: &LedgerInput<'_>,
+        archived_wal: Option<&ArchivedWal>,
         options: &Options,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let has_all_writes = self.read_and_report_input(proof, input, archived_wal, options);
 
         // If the files changed, another error may only be a consequence of that.
@@ -152,10 +153,10 @@ impl Ledger {
     fn read_and_report_input(
         &mut self,
         proof: &ContainmentProof<'_, '_>,
-        input: &Input<'_>,
-        archived_wal: Option<&RunLog>,
+        input: &LedgerInput<'_>,
+        archived_wal: Option<&ArchivedWal>,
         options: &Options,
-    ) -> Result<bool, Error> {
+    ) -> Result<bool, LedgerError> {
         let db_and_wal = DbAndWal::read(input, archived_wal)?;
         let contained_wal =
             db_and_wal.wal.as_ref().and_then(|wal| proof.prove_by_shared_entries(wal));
@@ -178,7 +179,7 @@ impl Ledger {
         &mut self,
         proof: &ContainmentProof<'_, '_>,
         input: &DbAndWal<'_>,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         wal_line: &LedgerLine,
         has_common_entries: bool,
     ) {
@@ -203,7 +204,7 @@ impl Ledger {
 
         let is_start_revision_unknown = input.replayed_db().is_none() && !has_common_entries;
         if is_start_revision_unknown {
-            self.is_top_revision_unknown |=
+            self.is_highest_revision_unknown |=
                 wal_line.may_lack_writes() || wal.restore_index.is_some();
         }
     }
@@ -221,7 +222,7 @@ impl Ledger {
         damaged_db: &[u8],
         contained_wal: Option<ContainedWal>,
         is_whole_wal_contained: bool,
-    ) -> Result<LedgerLine, Error> {
+    ) -> Result<LedgerLine, LedgerError> {
         let page_scan = DamagedDbScan::read(proof, damaged_db)?;
 
         // A db may be ahead of its WAL. If that WAL is the recovered data's own log, the recovered
@@ -237,7 +238,7 @@ impl Ledger {
 
         let line = page_scan.check_containment(proof, is_covered_by_wal)?;
         self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-        self.is_top_revision_unknown |= line.may_lack_writes();
+        self.is_highest_revision_unknown |= line.may_lack_writes();
         Ok(line)
     }
 }
@@ -249,7 +250,7 @@ impl Ledger {
 /// comparable with the recovered data's: they are in the same raft log, or the WAL
 /// `has_common_entries` with the recovered data while the db's line proves nothing.
 fn merge_into_db_line(db_line: &mut LedgerLine, wal_line: LedgerLine, has_common_entries: bool) {
-    if wal_line.is_forked() {
+    if wal_line.has_diverged() {
         db_line.mark_as_diverged();
     }
 
@@ -258,8 +259,8 @@ fn merge_into_db_line(db_line: &mut LedgerLine, wal_line: LedgerLine, has_common
     let is_wal_line_more_precise =
         wal_line.status == LedgerStatus::LeftOut && are_entries_comparable;
     if is_wal_line_more_precise {
-        let timeline = TimelineRelation::new(wal_line.shares_log_entries(), db_line.is_forked());
+        let timeline = TimelineRelation::new(wal_line.shares_log_entries(), db_line.has_diverged());
         *db_line = LedgerLine { revisions: db_line.revisions, timeline, ..wal_line };
     }
-    db_line.kind = Part::DbAndLog;
+    db_line.kind = PartKind::DbAndWal;
 }

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    log_entries::{LogEntries, request},
+    log_entries::{WalEntries, decode_request},
     proof::ContainmentProof,
     records::for_each_live_key,
     requests::{RevisionCondition, deletes_key, may_put_key, revision_conditions},
@@ -34,7 +34,7 @@ impl ContainmentProof<'_, '_> {
             return self.are_simulated_revisions_all_tombstones(entries, revision);
         }
 
-        let requests = Vec::from_iter(entries.iter().filter_map(request));
+        let requests = Vec::from_iter(entries.iter().filter_map(decode_request));
         let put_count = requests.iter().filter(|request| may_put_key(request)).count() as u64;
         let last_put_revision = revision.saturating_add_unsigned(put_count);
         let put_revisions = revision + 1..=last_put_revision;
@@ -95,7 +95,7 @@ impl ContainmentProof<'_, '_> {
 
     /// Whether the recovered data has the last writes of `wal`, but has missed an earlier one, so
     /// that a key still has an outdated value. Returns `false` if the last writes are not found.
-    pub fn lacks_earlier_write_of(&self, wal: &LogEntries<'_>) -> Result<bool, Error> {
+    pub fn lacks_earlier_write_of(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
         let entries = wal.up_to(self.recovered_db.applied_index);
         let Some(last_applied) = find_last_applied_write(self.recovered_db, entries)? else {
             return Ok(false);
@@ -115,7 +115,7 @@ impl ContainmentProof<'_, '_> {
         let live_keys = self.recovered_db.latest_key_index(self.progress)?;
         let mut up_to_date_keys = BTreeSet::new();
 
-        for request in entries.iter().rev().filter_map(request) {
+        for request in entries.iter().rev().filter_map(decode_request) {
             let earlier_writes_may_be_refused = self.recovered_db.may_refuse_writes
                 || request.alarm.is_some()
                 || request.auth_disable.is_some();

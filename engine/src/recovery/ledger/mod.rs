@@ -59,11 +59,11 @@ mod wal_match;
 mod wal_search;
 mod wals;
 
-pub use account::{Ledger, State};
-pub use applied_wals::AppliedLog;
-pub use folder::{FallCause, Sibling, SiblingRole, SkipCause};
+pub use account::{Ledger, RecoveredData};
+pub use applied_wals::AppliedWal;
+pub use folder::{RevisionDropCause, SiblingFile, SiblingRole, SkipCause};
 pub use line::LedgerLine;
-pub(crate) use line::{Origin, Part};
-pub use parts::{Error, Input};
+pub(crate) use line::{PartKind, PartOrigin};
+pub use parts::{LedgerError, LedgerInput};
+pub(crate) use reason::LedgerReason;
 pub use reason::LedgerStatus;
-pub(crate) use reason::Reason;

@@ -4,11 +4,11 @@ use std::path::Path;
 
 use super::{
     account::Ledger,
-    folder::{FallCause, Sibling},
-    line::{Origin, Part},
-    parts::{Error, Input},
+    folder::{RevisionDropCause, SiblingFile},
+    line::{PartKind, PartOrigin},
+    parts::{LedgerError, LedgerInput},
     proof::ContainmentProof,
-    reason::Reason,
+    reason::LedgerReason,
 };
 use crate::{
     base::limits::Limits,
@@ -29,25 +29,25 @@ pub(super) struct NearbyFiles<'s> {
     pub proof: &'s ContainmentProof<'s, 's>,
     pub main_input: &'s Opened,
     /// If the main input was taken from a folder: the other files there.
-    pub siblings: &'s [Sibling],
+    pub siblings: &'s [SiblingFile],
     /// Whether the recovered data has all that the member of `main_input` ever applied.
     pub has_all_writes_of_main_input: bool,
     /// The inputs that the caller gave.
-    pub given_inputs: &'s [Input<'s>],
+    pub given_inputs: &'s [LedgerInput<'s>],
     pub options: &'s Options,
     /// In how many archives the main input lies.
     nesting_depth: usize,
     /// Set while it judges a backup beside a fall of the revision.
-    pub revision_drop_cause: Option<FallCause>,
+    pub revision_drop_cause: Option<RevisionDropCause>,
 }
 
 impl<'s> NearbyFiles<'s> {
     pub fn new(
         proof: &'s ContainmentProof<'s, 's>,
-        input: &Input<'s>,
+        input: &LedgerInput<'s>,
         main_input: &'s Opened,
         has_all_writes_of_main_input: bool,
-        given_inputs: &'s [Input<'s>],
+        given_inputs: &'s [LedgerInput<'s>],
         options: &'s Options,
     ) -> Self {
         Self {
@@ -65,14 +65,14 @@ impl<'s> NearbyFiles<'s> {
     /// A copy of this context for checking one of two consecutive backups between which the
     /// revision goes backwards. `cause` is the likely reason, which decides whether the backup's
     /// writes count as given up by a deliberate restore.
-    pub fn with_revision_drop(&self, cause: FallCause) -> Self {
+    pub fn with_revision_drop(&self, cause: RevisionDropCause) -> Self {
         Self { revision_drop_cause: Some(cause), ..*self }
     }
 
     /// Checks the files in a data dir that etcd does not read and, for a backup that was chosen
     /// from a directory, the other files there. Files that are checked with another input are left
     /// out.
-    pub fn report_all(&self, ledger: &mut Ledger) -> Result<(), Error> {
+    pub fn report_all(&self, ledger: &mut Ledger) -> Result<(), LedgerError> {
         let unused_files =
             self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
         for file in &unused_files {
@@ -93,7 +93,7 @@ impl<'s> NearbyFiles<'s> {
         Ok(())
     }
 
-    fn report_unused_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), Error> {
+    fn report_unused_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), LedgerError> {
         let first_line = ledger.lines.len();
         match self.siblings.iter().find(|sibling| sibling.entry == *file) {
             Some(sibling) => self.report_sibling(ledger, sibling)?,
@@ -103,14 +103,15 @@ impl<'s> NearbyFiles<'s> {
         let needs_decryption_key = file.needs_to_open() == Some(Needs::Key);
         let is_unreadable = file.read_error().is_some() || needs_decryption_key;
         for line in &mut ledger.lines[first_line..] {
-            line.origin = if is_unreadable { Origin::Unread } else { Origin::Stray };
+            line.origin =
+                if is_unreadable { PartOrigin::UnreadableFile } else { PartOrigin::UnusedFile };
         }
         Ok(())
     }
 
     /// The inputs that the user gave, except the one whose nearby files are being checked, and any
     /// directory that contains it.
-    fn other_inputs(&self) -> impl Iterator<Item = &Input<'_>> {
+    fn other_inputs(&self) -> impl Iterator<Item = &LedgerInput<'_>> {
         let main_path = real_path(&self.main_input.located().path);
         self.given_inputs.iter().filter(move |input| !main_path.starts_with(real_path(input.path)))
     }
@@ -130,7 +131,7 @@ impl<'s> NearbyFiles<'s> {
         let main_path = real_path(&self.main_input.located().path);
         let nested_inputs =
             self.other_inputs().filter(|input| real_path(input.path).starts_with(&main_path));
-        nested_inputs.flat_map(|input| input.siblings).any(|Sibling { entry, .. }| {
+        nested_inputs.flat_map(|input| input.siblings).any(|SiblingFile { entry, .. }| {
             entry.path.file_name() == path.file_name() && real_path(&entry.path) == real_path(path)
         })
     }
@@ -142,19 +143,23 @@ impl<'s> NearbyFiles<'s> {
     /// and WAL entries from a continuous backup. What this tool moved away at the user's request
     /// (`SetAside`) and special files such as devices are only listed. Something unreadable counts
     /// as a possible loss if it may hold etcd data.
-    pub fn report_file_or_dir(&self, ledger: &mut Ledger, entry: &Entry) -> Result<(), Error> {
+    pub fn report_file_or_dir(
+        &self,
+        ledger: &mut Ledger,
+        entry: &Entry,
+    ) -> Result<(), LedgerError> {
         let path = &entry.path;
         match (&entry.kind, entry.read_error()) {
             (EntryKind::SetAside, _) => {
-                ledger.add_line_with_reason(path, Part::File, Reason::SetAside)
+                ledger.add_line_with_reason(path, PartKind::File, LedgerReason::SetAside)
             }
             (EntryKind::Special, _) => {
-                ledger.add_line_with_reason(path, Part::File, Reason::SpecialFile)
+                ledger.add_line_with_reason(path, PartKind::File, LedgerReason::SpecialFile)
             }
             (_, Some(error)) if entry.may_hold_data() => ledger.report_unreadable(path, error),
             (_, Some(error)) => {
-                let reason = Reason::UnreadableSidecarFile { error: error.to_owned() };
-                ledger.add_line_with_reason(path, Part::File, reason);
+                let reason = LedgerReason::UnreadableSidecarFile { error: error.to_owned() };
+                ledger.add_line_with_reason(path, PartKind::File, reason);
             }
             (EntryKind::Member | EntryKind::Run, None) => match self.open_path(path)? {
                 Ok(opened) => self.report_opened_input(ledger, &opened, self.is_intact(&opened))?,
@@ -168,7 +173,7 @@ impl<'s> NearbyFiles<'s> {
     /// Checks whether the recovered data has the writes in `file`, and reports the result in
     /// `ledger`. If the file opens as an intact backup, or as a packed one, it is compared as a
     /// backup. Otherwise its raw bytes are searched.
-    fn report_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), Error> {
+    fn report_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), LedgerError> {
         let path = &file.path;
         // An interrupted defragmentation leaves a db that looks intact, but lacks records.
         let is_unfinished_defrag =
@@ -204,7 +209,7 @@ impl<'s> NearbyFiles<'s> {
 
     /// Opens the member or the backup at `path`. The inner error says why that failed, and the
     /// outer one is an interruption.
-    fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, Error> {
+    fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, LedgerError> {
         let mut options = self.options.clone();
         // The user's choice of one backup within a tar or zip file was meant for another path.
         options.unpacking.choose_entry(None);
@@ -225,21 +230,26 @@ impl<'s> NearbyFiles<'s> {
         ledger: &mut Ledger,
         opened: &Opened,
         is_intact: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let path = &opened.located().path;
         let include_applied_entries = true;
-        let archived_wal = opened.run_log(include_applied_entries, self.options)?;
-        let input = Input { path, opened: Ok(opened), is_sound: is_intact, siblings: &[] };
+        let archived_wal = opened.read_archived_wal(include_applied_entries, self.options)?;
+        let input = LedgerInput { path, opened: Ok(opened), is_intact, siblings: &[] };
 
         let first_line = ledger.lines.len();
-        let was_highest_revision_unknown = ledger.is_top_revision_unknown;
+        let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
         let has_all_writes =
             ledger.report_nearby_input(self.proof, &input, archived_wal.as_ref(), self.options)?;
         if ledger.may_restore_explain_losses_from(first_line)
             && self.is_abandoned_by_restore(&input, ledger.has_proven_loss_from(first_line))?
         {
-            ledger.replace_lines_from(first_line, path, Part::File, Reason::AbandonedByRestore);
-            ledger.is_top_revision_unknown = was_highest_revision_unknown;
+            ledger.replace_lines_from(
+                first_line,
+                path,
+                PartKind::File,
+                LedgerReason::AbandonedByRestore,
+            );
+            ledger.is_highest_revision_unknown = was_highest_revision_unknown;
         }
 
         // The inventory has listed the files of a member dir already, but not those in a tar or zip
@@ -249,8 +259,8 @@ impl<'s> NearbyFiles<'s> {
             return Ok(());
         }
         if self.nesting_depth >= MAX_NESTING_DEPTH {
-            ledger.is_top_revision_unknown = true;
-            ledger.add_line_with_reason(path, Part::File, Reason::NestedTooDeeply);
+            ledger.is_highest_revision_unknown = true;
+            ledger.add_line_with_reason(path, PartKind::File, LedgerReason::NestedTooDeeply);
             return Ok(());
         }
 

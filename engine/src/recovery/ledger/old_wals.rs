@@ -9,7 +9,7 @@ use std::{
 use super::{
     intact_db::{RevisionRange, is_revision_bump, revision_of},
     leases_and_auth::changes_auth,
-    log_entries::{LogEntries, are_consecutive, request},
+    log_entries::{WalEntries, are_consecutive, decode_request},
     proof::{ContainedWal, ContainmentProof},
     reason::WalEvidence,
     records::{ROUND_BUMP_UNIT, estimate_revision_before_bump},
@@ -32,7 +32,7 @@ impl ContainmentProof<'_, '_> {
     /// `wal` has no db. If the recovered data's cluster has removed that member in an orderly way
     /// and gone on, raft has kept each of its acknowledged entries. The result then says that the
     /// recovered data has this whole WAL.
-    pub fn prove_by_member_removal(&self, wal: &LogEntries<'_>) -> Option<ContainedWal> {
+    pub fn prove_by_member_removal(&self, wal: &WalEntries<'_>) -> Option<ContainedWal> {
         let recovered_db = self.recovered_db;
         let last_entry = wal.entries.last()?;
         let is_member_removed = recovered_db.removed_members.contains(&wal.owner?);
@@ -64,7 +64,7 @@ impl ContainmentProof<'_, '_> {
     /// has this whole WAL.
     pub fn prove_by_later_restore(
         &self,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
     ) -> Result<Option<ContainedWal>, Error> {
         let Some(last_entry) = wal.entries.last() else { return Ok(None) };
         let fully_contained = |evidence| ContainedWal {
@@ -75,7 +75,7 @@ impl ContainmentProof<'_, '_> {
 
         // Users and roles have no revisions, so a revision does not show that the restore had the
         // last changes of them.
-        let requests_newest_first = wal.entries.iter().rev().filter_map(request);
+        let requests_newest_first = wal.entries.iter().rev().filter_map(decode_request);
         let mut after_last_key_write =
             requests_newest_first.take_while(|request| !may_write_keys(request));
         if after_last_key_write.any(|request| changes_auth(&request)) {
@@ -109,7 +109,7 @@ impl ContainmentProof<'_, '_> {
     /// and the recovered data would be the same with and without its remaining writes.
     fn has_overwritten_last_writes_of(
         &self,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         bump_gap: Range<i64>,
     ) -> Result<bool, Error> {
         let Some(last_matched_index) =
@@ -118,7 +118,7 @@ impl ContainmentProof<'_, '_> {
             return Ok(false);
         };
         let remaining_requests =
-            Vec::from_iter(wal.after(last_matched_index).iter().filter_map(request));
+            Vec::from_iter(wal.after(last_matched_index).iter().filter_map(decode_request));
         if remaining_requests.iter().any(changes_auth) {
             return Ok(false);
         }
@@ -144,7 +144,7 @@ impl ContainmentProof<'_, '_> {
 
         // The compaction has also removed the tombstones of keys that the restored cluster deleted.
         if let Some(restored_wal) = self.find_restored_wal_with_revision(bump_gap.end)? {
-            for request in restored_wal.entries.iter().filter_map(request) {
+            for request in restored_wal.entries.iter().filter_map(decode_request) {
                 if let Some(delete) = &request.delete_range {
                     unexplained_changes.put_keys.retain(|key| !deletes_key(delete, key));
                 }
@@ -158,7 +158,7 @@ impl ContainmentProof<'_, '_> {
     fn find_restored_wal_with_revision(
         &self,
         revision: i64,
-    ) -> Result<Option<&LogEntries<'_>>, Error> {
+    ) -> Result<Option<&WalEntries<'_>>, Error> {
         let Some(Record { kv, .. }) = self.recovered_db.first_record_at(revision)? else {
             return Ok(None);
         };
@@ -172,7 +172,7 @@ impl ContainmentProof<'_, '_> {
         let wals = self.inputs.iter().filter_map(|input| input.wal.as_ref());
         let mut wals_begun_by_restore = wals.filter(|wal| wal.restore_index.is_some());
         Ok(wals_begun_by_restore.find(|wal| {
-            let mut requests = wal.entries.iter().filter_map(request);
+            let mut requests = wal.entries.iter().filter_map(decode_request);
             requests.any(|request| request.writes().any(is_matching_put))
         }))
     }
@@ -188,7 +188,7 @@ impl ContainmentProof<'_, '_> {
     /// must match.
     fn was_restored_from_end_of(
         &self,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         bump_gap: Range<i64>,
     ) -> Result<bool, Error> {
         let possible_final_revisions = estimate_final_revision(wal);
@@ -221,13 +221,13 @@ impl ContainmentProof<'_, '_> {
 /// It looks backwards for a put whose revision a later transaction has named in a compare, and
 /// counts the writes since. The result is a range, because revoking a lease makes a revision only
 /// if the lease had keys.
-fn estimate_final_revision(wal: &LogEntries<'_>) -> Option<RevisionRange> {
+fn estimate_final_revision(wal: &WalEntries<'_>) -> Option<RevisionRange> {
     let last_contiguous_entries = wal.entries.chunk_by(are_consecutive).next_back()?;
     let mut revisions_seen_by_clients = BTreeMap::<Vec<u8>, i64>::new();
     let mut later_writes = 0;
     let mut later_lease_revokes = 0;
 
-    for request in last_contiguous_entries.iter().rev().filter_map(request) {
+    for request in last_contiguous_entries.iter().rev().filter_map(decode_request) {
         let revision_of_request = request.writes().find_map(|write| match write {
             KeyWrite::Put(put) => revisions_seen_by_clients.get(&put.key),
             KeyWrite::Delete(_) => None,

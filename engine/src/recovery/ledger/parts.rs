@@ -3,43 +3,43 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    folder::Sibling,
+    folder::SiblingFile,
     intact_db::{DbPosition, IntactDb},
-    log_entries::LogEntries,
+    log_entries::WalEntries,
 };
 use crate::{
     base::{collections::CollectTree, ids::MemberId},
     formats::{bolt, wal::Log},
-    input::member::{self, Base, DbState, Opened, RunLog},
+    input::member::{self, ArchivedWal, Base, DbState, Opened},
     keyspace::mvcc,
     recovery::input_index::InputIndex,
 };
 
 /// Why the ledger could not be completed.
 #[derive(Debug, thiserror::Error)]
-pub enum Error {
+pub enum LedgerError {
     #[error(transparent)]
     Open(#[from] member::Error),
     #[error(transparent)]
     KeySpace(#[from] mvcc::Error),
 }
 
-impl From<bolt::Error> for Error {
+impl From<bolt::Error> for LedgerError {
     fn from(error: bolt::Error) -> Self {
         Self::KeySpace(error.into())
     }
 }
 
 /// A path that the caller gave.
-pub struct Input<'a> {
+pub struct LedgerInput<'a> {
     pub path: &'a Path,
     /// Its state with its own log, or why it cannot be read.
     pub opened: Result<&'a Opened, &'a str>,
     /// Whether that state has passed the checks of pages, records and digest, and agrees with its
     /// own log.
-    pub is_sound: bool,
+    pub is_intact: bool,
     /// If it was taken from a folder: the other files there.
-    pub siblings: &'a [Sibling],
+    pub siblings: &'a [SiblingFile],
 }
 
 /// A db and the log that belongs to it. Either may be missing.
@@ -59,7 +59,7 @@ pub struct DbAndWal<'a> {
     /// Whether `db` comes from the log alone, whose checksums cover every value.
     pub is_rebuilt_from_wal: bool,
     pub is_continuous_archive: bool,
-    pub wal: Option<LogEntries<'a>>,
+    pub wal: Option<WalEntries<'a>>,
 }
 
 pub struct InputWithDb<'i, 'a> {
@@ -87,24 +87,28 @@ impl Default for DbAndWal<'_> {
 impl<'a> DbAndWal<'a> {
     /// A continuous archive stores raft entries in files of its own. These are passed as
     /// `archived_wal`, and stand in for a WAL.
-    pub fn read(input: &Input<'a>, archived_wal: Option<&'a RunLog>) -> Result<Self, Error> {
+    pub fn read(
+        input: &LedgerInput<'a>,
+        archived_wal: Option<&'a ArchivedWal>,
+    ) -> Result<Self, LedgerError> {
         let mut db_and_wal = Self { path: input.path.to_owned(), ..Self::default() };
 
         // The names of the files show this index, even if that entry cannot be read.
-        let last_archived_index = archived_wal.map_or(0, |archived_wal| archived_wal.promised);
+        let last_archived_index =
+            archived_wal.map_or(0, |archived_wal| archived_wal.expected_last_index);
         if let Some(archived_wal) = archived_wal {
-            db_and_wal.wal = Some(LogEntries {
+            db_and_wal.wal = Some(WalEntries {
                 entries: archived_wal.entries(),
                 last_known_index: last_archived_index,
                 commit_index: last_archived_index,
-                ..LogEntries::default()
+                ..WalEntries::default()
             });
             db_and_wal.is_continuous_archive = true;
         }
 
         if let Ok(opened) = input.opened {
             db_and_wal.read_replay_report(opened);
-            db_and_wal.read_db(opened, input.is_sound)?;
+            db_and_wal.read_db(opened, input.is_intact)?;
             if let Some(mut wal) = db_and_wal.read_wal(opened) {
                 wal.last_known_index = wal.last_known_index.max(last_archived_index);
                 db_and_wal.wal = Some(wal);
@@ -129,7 +133,7 @@ impl<'a> DbAndWal<'a> {
 
     /// An intact db goes into `self.db`, to be compared record by record. Bytes that may hold
     /// further writes go into `self.damaged_db`, to be scanned page by page.
-    fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), Error> {
+    fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), LedgerError> {
         let mut may_hide_writes = true;
         if is_intact && let Ok(bolt_db) = opened.database() {
             let db = IntactDb::from_opened(opened)?;
@@ -168,7 +172,7 @@ impl<'a> DbAndWal<'a> {
     /// Collects the entries in the WAL of `opened`, or returns `None` if it has no WAL. Its raft
     /// snapshots and its db add what the WAL alone does not show: the voters, entries that existed
     /// but are lost, and how many are committed.
-    fn read_wal(&self, opened: &'a Opened) -> Option<LogEntries<'a>> {
+    fn read_wal(&self, opened: &'a Opened) -> Option<WalEntries<'a>> {
         let raft_files = opened.raft_files()?;
         let raw_wal = raft_files.as_log();
         let raft_snapshots = raft_files.snapfiles();
@@ -178,7 +182,7 @@ impl<'a> DbAndWal<'a> {
 
         let replay = opened.report();
         let is_only_voter = replay.is_some_and(|replay| replay.target.alone);
-        let mut wal = LogEntries::of(raw_wal, is_only_voter);
+        let mut wal = WalEntries::from_wal(raw_wal, is_only_voter);
         if self.may_have_forced_start_after_end_of(raw_wal) && !is_only_voter {
             wal.discard_uncommitted_before_gap(raw_wal);
         }
@@ -202,11 +206,11 @@ impl<'a> DbAndWal<'a> {
             // The raft snapshots belong to the lost WAL, and only the entries after the db count.
             let entries = wal.after(db.applied_index).to_vec();
             let last_known_index = entries.last().map_or(0, |entry| entry.index);
-            return Some(LogEntries {
+            return Some(WalEntries {
                 entries,
                 last_known_index,
                 owner: wal.owner,
-                ..LogEntries::default()
+                ..WalEntries::default()
             });
         }
         Some(wal)
@@ -223,7 +227,7 @@ impl<'a> DbAndWal<'a> {
     /// etcd may have lost its WAL, and begun a new one beside the old db. The times of the files
     /// show that. So does a WAL that could not be replayed onto the db and has no write of a
     /// client.
-    fn was_wal_recreated(&self, opened: &Opened, db: &IntactDb<'_>, wal: &LogEntries<'_>) -> bool {
+    fn was_wal_recreated(&self, opened: &Opened, db: &IntactDb<'_>, wal: &WalEntries<'_>) -> bool {
         if opened.has_damaged_wal() {
             return false;
         }

@@ -8,8 +8,8 @@ use super::{
     leases_and_auth::{RecordId, has_write, remove_differences_explained_by},
     leaves::find_copies_of_record,
     log_entries::{
-        LogEntries, are_consecutive, decode_member_removal, entries_after, entries_up_to, entry_at,
-        is_force_new_cluster_entry, request,
+        WalEntries, are_consecutive, decode_member_removal, decode_request, entries_after,
+        entries_up_to, entry_at, is_force_new_cluster_entry,
     },
     parts::DbAndWal,
     reason::WalEvidence,
@@ -48,7 +48,7 @@ impl ContainedWal {
 
 /// The WAL of an input, of which the recovered data is known to have entries.
 struct ProvenWal<'p, 'a> {
-    wal: &'p LogEntries<'a>,
+    wal: &'p WalEntries<'a>,
     contained: ContainedWal,
 }
 
@@ -195,9 +195,9 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
 
     /// If `wal` has entries in common with a WAL that the recovered data is known to have, returns
     /// up to which raft index the recovered data therefore has `wal` too.
-    pub fn prove_by_shared_entries(&self, wal: &LogEntries<'_>) -> Option<ContainedWal> {
+    pub fn prove_by_shared_entries(&self, wal: &WalEntries<'_>) -> Option<ContainedWal> {
         let contained_through = |proven: ProvenWal<'_, '_>| {
-            let last_index = wal.shared(proven.contained_entries())?;
+            let last_index = wal.last_shared_index(proven.contained_entries())?;
             Some(ContainedWal {
                 last_index,
                 evidence: WalEvidence::SameEntries,
@@ -210,9 +210,9 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
     /// Finds where `wal` diverges from the recovered data's raft log after the raft `index`.
     /// Returns the recovered data's first entry for whose index `wal` has another term or other
     /// data, or `None` if they agree wherever both have entries.
-    pub fn first_conflict_after(&self, wal: &LogEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
+    pub fn first_conflict_after(&self, wal: &WalEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
         self.recovered_log_slices()
-            .filter_map(|slice| wal.rival(slice, index))
+            .filter_map(|slice| wal.first_conflict_with(slice, index))
             .min_by_key(|entry| entry.index)
     }
 
@@ -347,7 +347,9 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
         let key_finder = memchr::memmem::Finder::new(kv.key);
         let entries = self.proven_wals().flat_map(|proven| proven.contained_entries());
         let entries_with_key = entries.filter(|entry| key_finder.find(entry.data).is_some());
-        entries_with_key.filter_map(request).any(|request| request.writes().any(is_matching_put))
+        entries_with_key
+            .filter_map(decode_request)
+            .any(|request| request.writes().any(is_matching_put))
     }
 
     /// Whether at least two members have the recovered copy of a record, and fewer have the

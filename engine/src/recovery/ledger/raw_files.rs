@@ -5,13 +5,13 @@ use std::path::Path;
 use super::{
     account::Ledger,
     damaged_db::DamagedDbScan,
-    line::Part,
-    log_entries::LogEntries,
+    line::PartKind,
+    log_entries::WalEntries,
     member_lines::EarlierResults,
     nearby_files::NearbyFiles,
-    parts::{DbAndWal, Error},
+    parts::{DbAndWal, LedgerError},
     proof::ContainedWal,
-    reason::{Reason, WalEvidence},
+    reason::{LedgerReason, WalEvidence},
 };
 use crate::{
     formats::wal::{Log, LogEnd, Segment, SegmentName},
@@ -33,13 +33,13 @@ impl NearbyFiles<'_> {
         ledger: &mut Ledger,
         file: &Entry,
         should_have_data: bool,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let path = &file.path;
         let access = self.options.access;
         // A main input that was rebuilt in memory has no files beside it.
         let open_result = self
             .main_input
-            .open_beside(path, access)
+            .open_member_file(path, access)
             .or_else(|_| self.options.unpacking.source(path, access));
         let content = match open_result {
             Ok(content) => content,
@@ -66,24 +66,32 @@ impl NearbyFiles<'_> {
                 && !page_scan.has_later_records()
             {
                 ledger.raise_highest_revision(compact_revision);
-                ledger.is_top_revision_unknown = true;
-                ledger.add_line_with_reason(path, Part::File, Reason::DamagedAndCompactedLater);
+                ledger.is_highest_revision_unknown = true;
+                ledger.add_line_with_reason(
+                    path,
+                    PartKind::File,
+                    LedgerReason::DamagedAndCompactedLater,
+                );
             } else if let Some(highest_revision) = page_scan.highest_revision {
                 let line = page_scan.check_containment(self.proof, is_copy_of_contained_db)?;
                 ledger.raise_highest_revision(highest_revision);
-                ledger.is_top_revision_unknown |= line.may_lack_writes();
-                ledger.add_line(path, Part::File, line);
+                ledger.is_highest_revision_unknown |= line.may_lack_writes();
+                ledger.add_line(path, PartKind::File, line);
             } else if should_have_data && !is_copy_of_contained_db {
-                ledger.is_top_revision_unknown = true;
+                ledger.is_highest_revision_unknown = true;
                 ledger.add_line_with_reason(
                     path,
-                    Part::File,
+                    PartKind::File,
                     reason_for_file_without_records(file),
                 );
             } else {
                 // This may be a server's text log, which grows meanwhile. So a change of it is no
                 // error.
-                ledger.add_line_with_reason(path, Part::File, Reason::HasNoRecordsOrEntries);
+                ledger.add_line_with_reason(
+                    path,
+                    PartKind::File,
+                    LedgerReason::HasNoRecordsOrEntries,
+                );
                 return Ok(());
             }
         }
@@ -116,7 +124,7 @@ impl NearbyFiles<'_> {
         ledger: &mut Ledger,
         path: &Path,
         bytes: &[u8],
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let placeholder_name = SegmentName { sequence: 0, index: 0 };
         let segment = Log::read(&[Segment { name: placeholder_name, bytes }]);
         let kept_by_repair = self.entries_kept_by_repair(path, &segment);
@@ -124,7 +132,7 @@ impl NearbyFiles<'_> {
         let segment_read_past_damage = segment.rejoined();
         // One segment does not show the members, so assume that there were several.
         let is_only_voter = false;
-        let wal = LogEntries::of(&segment_read_past_damage, is_only_voter);
+        let wal = WalEntries::from_wal(&segment_read_past_damage, is_only_voter);
         let mut contained_wal = self.proof.prove_by_shared_entries(&wal);
         if contained_wal.is_none() && self.proof.first_conflict_after(&wal, 0).is_none() {
             contained_wal = kept_by_repair;
@@ -140,7 +148,7 @@ impl NearbyFiles<'_> {
             // Check the earlier writes too: first as `verify` compares a db with its WAL, and then
             // for a db that has gone on since the segment ended.
             let recovered_db = self.proof.recovered_db;
-            let lacks_earlier_write = member::lacks_writes(
+            let lacks_earlier_write = member::db_lacks_writes_of_wal(
                 recovered_db.bolt_db,
                 recovered_db.applied_index,
                 &segment_read_past_damage,
@@ -149,8 +157,8 @@ impl NearbyFiles<'_> {
                 ledger.replace_lines_from(
                     first_line,
                     path,
-                    Part::Log,
-                    Reason::SegmentContradictsDb,
+                    PartKind::Log,
+                    LedgerReason::SegmentContradictsDb,
                 );
             }
         }
@@ -193,15 +201,15 @@ impl NearbyFiles<'_> {
 /// The reason to report for a `file` that should have data, but in whose raw bytes no record
 /// and no WAL entry was found. If it is known to be a WAL segment, it must be a compressed one,
 /// because a plain one would have been read.
-fn reason_for_file_without_records(file: &Entry) -> Reason {
+fn reason_for_file_without_records(file: &Entry) -> LedgerReason {
     let is_compressed_wal_segment = file.kind == EntryKind::Segment;
     let needs_external_program = matches!(file.needs_to_open(), Some(Needs::Program { .. }));
 
     if is_compressed_wal_segment || needs_external_program {
-        Reason::NeedsUnpacking
+        LedgerReason::NeedsUnpacking
     } else if file.kind == EntryKind::Delta {
-        Reason::DeltaWithoutSnapshot
+        LedgerReason::DeltaWithoutSnapshot
     } else {
-        Reason::NothingReadable
+        LedgerReason::NothingReadable
     }
 }

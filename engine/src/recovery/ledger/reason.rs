@@ -52,7 +52,7 @@ pub enum WalEvidence {
 
 /// Why a part has its status. In the names, "it" is the part.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Reason {
+pub enum LedgerReason {
     // Any part.
     #[default]
     NoEvidence,
@@ -64,9 +64,9 @@ pub enum Reason {
     /// A restore has left its history, and the cluster has been backed up since.
     AbandonedByRestore,
     /// The members have diverged, which explains the inner reason.
-    Diverged(Box<Reason>),
+    Diverged(Box<LedgerReason>),
     /// It is open for the inner reason, but an earlier recovery has gone on without it.
-    DroppedByEarlierRecovery(Box<Reason>),
+    DroppedByEarlierRecovery(Box<LedgerReason>),
 
     // An intact db.
     BaseOfRecoveredData,
@@ -177,7 +177,7 @@ pub enum Reason {
     },
     /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision
     /// than the recovered data.
-    OlderByRevision(Box<Reason>),
+    OlderByRevision(Box<LedgerReason>),
     LaterBackupsHaveDiverged,
     UnorderedAndDiverged,
     UnorderedAfterRestore,
@@ -187,7 +187,7 @@ pub enum Reason {
     },
 }
 
-impl Reason {
+impl LedgerReason {
     /// Classifies this reason by what it means for the writes in the db, WAL or other file for
     /// which it was found.
     ///
@@ -200,7 +200,7 @@ impl Reason {
     /// the file is passed over without proof, for example as an older backup or one of another
     /// cluster.
     pub fn status(&self) -> LedgerStatus {
-        use Reason::*;
+        use LedgerReason::*;
         match self {
             HasNoWrites
             | BaseOfRecoveredData

@@ -5,11 +5,11 @@ use super::{
     account::Ledger,
     damaged_db::DamagedDbScan,
     intact_db::IntactDb,
-    line::Part,
-    log_entries::LogEntries,
-    parts::{DbAndWal, Error},
+    line::PartKind,
+    log_entries::WalEntries,
+    parts::{DbAndWal, LedgerError},
     proof::ContainmentProof,
-    reason::Reason,
+    reason::LedgerReason,
     wal_match::{WalMatch, match_wal_with_db},
 };
 use crate::{
@@ -28,7 +28,7 @@ impl Ledger {
         input: &DbAndWal<'_>,
         opened: &Opened,
         options: &Options,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         // A damaged db, or one without a WAL replay, is scanned elsewhere if it needs it. A db
         // rebuilt from the WAL has lost no commit.
         let was_wal_replayed = opened.report().is_some();
@@ -43,7 +43,7 @@ impl Ledger {
             return Ok(());
         }
 
-        let db_file = opened.db_file(options.access)?;
+        let db_file = opened.reopen_db_file(options.access)?;
         let page_scan = DamagedDbScan::read(proof, db_file.bytes())?;
         let is_file_ahead_of = |db: &IntactDb<'_>| {
             page_scan.highest_revision > Some(db.revision)
@@ -53,10 +53,10 @@ impl Ledger {
             let is_covered_by_wal = false;
             let line = page_scan.check_containment(proof, is_covered_by_wal)?;
             self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-            self.add_line(&input.path, Part::Db, line);
+            self.add_line(&input.path, PartKind::Db, line);
         }
 
-        db_file.check().map_err(|change| opened.moved(change))?;
+        db_file.check().map_err(|change| opened.file_changed_error(change))?;
         Ok(())
     }
 
@@ -72,7 +72,7 @@ impl Ledger {
         input: &DbAndWal<'_>,
         opened: &Opened,
         options: &Options,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let Some(replay) = opened.report() else { return Ok(()) };
         let Some(wal) = &input.wal else { return Ok(()) };
         let is_data_dir = opened.files().is_some();
@@ -96,7 +96,7 @@ impl Ledger {
         // A client can repeat the last writes of a backup, which looks the same. So the previous
         // commit of the db decides, if it can be read: with the same members and a higher index, it
         // shows that the index has gone backwards.
-        let db_file = opened.db_file(options.access)?;
+        let db_file = opened.reopen_db_file(options.access)?;
         let bolt_db = Db::from_bytes(db_file.bytes(), Limits::default()).ok();
         let previous_commit = bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
         let index_may_have_gone_backwards = previous_commit.is_none_or(|previous| {
@@ -104,12 +104,12 @@ impl Ledger {
                 && previous.applied_index <= wal.last_known_index
                 && previous.members == proof.recovered_db.members
         });
-        db_file.check().map_err(|change| opened.moved(change))?;
+        db_file.check().map_err(|change| opened.file_changed_error(change))?;
 
         // etcd would refuse to start on such a raft snapshot.
         let is_raft_snapshot_ahead_of_db = replay.refused_at.is_some();
         if index_may_have_gone_backwards || is_raft_snapshot_ahead_of_db {
-            self.add_line_with_reason(&input.path, Part::Log, Reason::MayBeAppliedTwice);
+            self.add_line_with_reason(&input.path, PartKind::Log, LedgerReason::MayBeAppliedTwice);
         }
         Ok(())
     }
@@ -120,9 +120,9 @@ impl Ledger {
 fn revisions_match_entries_after(
     db: &IntactDb<'_>,
     revision: i64,
-    wal: &LogEntries<'_>,
+    wal: &WalEntries<'_>,
     index: u64,
-) -> Result<bool, Error> {
+) -> Result<bool, LedgerError> {
     /// How many of the last entries are tried as the true end of the db.
     const MAX_TRIED_ENTRIES: usize = 256;
     for last_applied_entry in wal.after(index).iter().rev().take(MAX_TRIED_ENTRIES) {

@@ -1,6 +1,6 @@
 //! What the requests in a WAL can change, and which revisions their clients have seen.
 
-use super::log_entries::{LogEntries, request};
+use super::log_entries::{WalEntries, decode_request};
 use crate::formats::pb::{
     kvpb::{DeleteRangeRequest, TargetUnion},
     requestpb::{AlarmAction, InternalRaftRequest, KeyWrite},
@@ -55,9 +55,9 @@ pub const MAX_PLAUSIBLE_REVISION: i64 = 1 << 53;
 
 /// The highest revision that a client has named in `wal`, in a compare or a compaction. It is 0 if
 /// there is none.
-pub fn highest_revision_seen_by_clients(wal: &LogEntries<'_>) -> i64 {
+pub fn highest_revision_seen_by_clients(wal: &WalEntries<'_>) -> i64 {
     let mut highest_revision = None;
-    for request in wal.entries.iter().filter_map(request) {
+    for request in wal.entries.iter().filter_map(decode_request) {
         let compared_revisions = revision_conditions(&request).map(|condition| condition.revision);
         let compact_revision = request.compaction.as_ref().map(|compaction| compaction.revision);
 

@@ -4,7 +4,7 @@
 use super::{
     db_pair::MIN_SHARED_RECORDS_OF_SAME_CLUSTER,
     intact_db::{IntactDb, is_revision_bump, revision_of},
-    parts::{DbAndWal, Error},
+    parts::{DbAndWal, LedgerError},
     proof::ContainmentProof,
     records::RecordComparison,
 };
@@ -14,7 +14,7 @@ impl ContainmentProof<'_, '_> {
     /// Whether the recovered data's raft log began with a restore, and `old_member` has
     /// nothing of that log, so that it is from before the restore. This finds a restore that has
     /// kept the member ids and the revision.
-    pub fn is_before_restored_log(&self, old_member: &DbAndWal<'_>) -> Result<bool, Error> {
+    pub fn is_before_restored_log(&self, old_member: &DbAndWal<'_>) -> Result<bool, LedgerError> {
         let Some(old_wal) = &old_member.wal else { return Ok(false) };
         if self.restore_index().is_none() || self.prove_by_shared_entries(old_wal).is_some() {
             return Ok(false);
@@ -42,7 +42,7 @@ impl ContainmentProof<'_, '_> {
     /// Whether the records allow that `old_db` is from before a restore, and the recovered data
     /// from after it. Both must have a common past, and `old_db` must have nothing that the
     /// recovered data's cluster wrote since its last restore.
-    pub fn records_allow_restore_after(&self, old_db: &IntactDb<'_>) -> Result<bool, Error> {
+    pub fn records_allow_restore_after(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
         let shares_write_after_restore = self.shares_record_written_after_restore(old_db)?;
         let comparison =
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?;
@@ -59,7 +59,10 @@ impl ContainmentProof<'_, '_> {
 
     /// A revision bump shows where the last restore was. Without one, only the very last recovered
     /// record is sure to be from after it.
-    fn shares_record_written_after_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, Error> {
+    fn shares_record_written_after_restore(
+        &self,
+        old_db: &IntactDb<'_>,
+    ) -> Result<bool, LedgerError> {
         let mut is_after_last_restore = false;
         let mut shares_record_after_bump = false;
         let mut shares_last_record = false;
@@ -90,7 +93,7 @@ impl ContainmentProof<'_, '_> {
     /// The recovered data's records up to its `min_revision_at_bootstrap` came from the restored
     /// backup. If `old_db` continues that backup, it had each of them too. Records from before the
     /// raft log of `old_db` are not compared, because `old_db` may itself come from a restore.
-    pub fn has_diverged_before_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, Error> {
+    pub fn has_diverged_before_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
         let last_inherited_revision =
             self.recovered_db.min_revision_at_bootstrap().min(old_db.revision);
         // Building this index reads the whole db, so it waits until a compacted record needs it.

@@ -2,15 +2,15 @@
 
 use super::{
     folder::SkipCause,
-    line::{LedgerLine, MAX_LISTED, Part},
-    reason::{Reason, WalEvidence},
+    line::{LedgerLine, MAX_LISTED, PartKind},
+    reason::{LedgerReason, WalEvidence},
 };
 use crate::base::finding::{counted, first_of};
 
 /// The text that tells a user why the recovered data has, lacks or may lack the writes of one db,
 /// WAL or other file. It is printed after the path of that file, to which "it" and "this db" refer.
-pub(super) fn explanation_of(reason: &Reason) -> String {
-    use Reason::*;
+pub(super) fn explanation_of(reason: &LedgerReason) -> String {
+    use LedgerReason::*;
     const SET_BACK: &str =
         "which can happen when etcd starts with no data or a machine is rolled back";
     const WHICH_IS_WANTED: &str = "etcdsnap cannot determine which timeline you want";
@@ -292,11 +292,11 @@ impl LedgerLine {
         }
 
         let part_name = match self.kind {
-            Part::File => return path.clone(),
-            Part::Log => "WAL",
-            Part::DbAndLog => "db and WAL",
-            Part::History => "timeline",
-            Part::Db | Part::Delta => self.part,
+            PartKind::File => return path.clone(),
+            PartKind::Log => "WAL",
+            PartKind::DbAndWal => "db and WAL",
+            PartKind::ArchivedTimeline => "timeline",
+            PartKind::Db | PartKind::Delta => self.part,
         };
         format!("the {part_name} of {path}")
     }

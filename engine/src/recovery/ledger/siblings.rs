@@ -3,11 +3,11 @@
 use super::{
     abandoned::last_write_time,
     account::Ledger,
-    folder::{FallCause, Sibling, SiblingRole},
-    line::{LedgerLine, Origin, Part},
+    folder::{RevisionDropCause, SiblingFile, SiblingRole},
+    line::{LedgerLine, PartKind, PartOrigin},
     nearby_files::NearbyFiles,
-    parts::Error,
-    reason::{LedgerStatus, Reason},
+    parts::LedgerError,
+    reason::{LedgerReason, LedgerStatus},
 };
 use crate::input::{
     inventory::{Entry, EntryKind},
@@ -22,9 +22,13 @@ impl NearbyFiles<'_> {
     /// every write anyway. And if the revision goes backwards between this backup and its neighbour
     /// (`Fall`), that is given as the reason for a possible loss. If one member sent both backups
     /// (`StepBack`), it was rolled back, which is reported even without a loss.
-    pub fn report_sibling(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
+    pub fn report_sibling(
+        &self,
+        ledger: &mut Ledger,
+        sibling: &SiblingFile,
+    ) -> Result<(), LedgerError> {
         let first_line = ledger.lines.len();
-        let was_highest_revision_unknown = ledger.is_top_revision_unknown;
+        let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
         self.report_sibling_by_role(ledger, sibling)?;
 
         let is_merely_unreadable = ledger.has_possible_loss_from(first_line)
@@ -36,22 +40,22 @@ impl NearbyFiles<'_> {
             ledger.replace_lines_from(
                 first_line,
                 path,
-                Part::File,
-                Reason::UnusableButWalsComplete,
+                PartKind::File,
+                LedgerReason::UnusableButWalsComplete,
             );
-            ledger.is_top_revision_unknown = was_highest_revision_unknown;
+            ledger.is_highest_revision_unknown = was_highest_revision_unknown;
         }
 
         for line in &mut ledger.lines[first_line..] {
-            line.origin = Origin::Sibling;
-            let SiblingRole::Fall { from, to, cause } = sibling.role else { continue };
+            line.origin = PartOrigin::Sibling;
+            let SiblingRole::RevisionDrop { from, to, cause } = sibling.role else { continue };
 
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
             // data beyond the revision before the rollback rules that out.
-            let may_be_current_data =
-                cause == FallCause::StepBack && self.proof.recovered_db.revision <= from;
+            let may_be_current_data = cause == RevisionDropCause::MemberRollback
+                && self.proof.recovered_db.revision <= from;
             if line.may_lack_writes() || may_be_current_data {
-                line.set_cause(Reason::RevisionDropsInDirectory { from, to });
+                line.set_cause(LedgerReason::RevisionDropsInDirectory { from, to });
             }
         }
         Ok(())
@@ -65,12 +69,16 @@ impl NearbyFiles<'_> {
     /// data: nothing if it is irrelevant (`Skipped`), a sample if it is `Earlier`, and all of it if
     /// the file times give no order (`Unordered`) or it may be `Later`. A damaged one (`Unusable`)
     /// is searched unless the recovered data is past the revision that it claims.
-    fn report_sibling_by_role(&self, ledger: &mut Ledger, sibling: &Sibling) -> Result<(), Error> {
-        let Sibling { entry, role } = sibling;
+    fn report_sibling_by_role(
+        &self,
+        ledger: &mut Ledger,
+        sibling: &SiblingFile,
+    ) -> Result<(), LedgerError> {
+        let SiblingFile { entry, role } = sibling;
         let line = match role {
-            SiblingRole::Skipped(cause) => Some(LedgerLine::new(Reason::Skipped(*cause))),
+            SiblingRole::Skipped(cause) => Some(LedgerLine::new(LedgerReason::Skipped(*cause))),
             SiblingRole::Unusable(facts) if self.is_recovered_db_past(facts) => {
-                Some(LedgerLine::new(Reason::UnusableButSuperseded))
+                Some(LedgerLine::new(LedgerReason::UnusableButSuperseded))
             }
             // An empty file still shows that the cluster ran on. That is a possible loss if its
             // name gives a revision that the recovered data has not reached, or if no WAL covers
@@ -80,15 +88,15 @@ impl NearbyFiles<'_> {
                     && (facts.revision.is_some() || !self.proof.has_wal_of_recovered_db()) =>
             {
                 ledger.raise_highest_revision(facts.revision.unwrap_or_default());
-                Some(LedgerLine::new(Reason::UnusableAndLater))
+                Some(LedgerLine::new(LedgerReason::UnusableAndLater))
             }
-            SiblingRole::Earlier { own: facts, next } => {
+            SiblingRole::Earlier { facts, next } => {
                 self.check_earlier_backup(entry, facts, next)?
             }
             SiblingRole::Unordered(facts) => self.check_backup_of_unknown_order(entry, facts)?,
             // The revision falls between this backup and its neighbour, so it may have another
             // history.
-            SiblingRole::Fall { cause, .. } => {
+            SiblingRole::RevisionDrop { cause, .. } => {
                 return self.with_revision_drop(*cause).report_file_or_dir(ledger, entry);
             }
             SiblingRole::Unusable(_) | SiblingRole::Later => {
@@ -97,7 +105,7 @@ impl NearbyFiles<'_> {
         };
 
         if let Some(line) = line {
-            ledger.add_line(&entry.path, Part::File, line);
+            ledger.add_line(&entry.path, PartKind::File, line);
         }
         Ok(())
     }
@@ -114,30 +122,35 @@ impl NearbyFiles<'_> {
         file: &Entry,
         backup: &BackupFacts,
         next_backup: &BackupFacts,
-    ) -> Result<Option<LedgerLine>, Error> {
+    ) -> Result<Option<LedgerLine>, LedgerError> {
         let sample_matches = self.has_sample_of_recovered_puts(backup)?;
         let is_last_on_other_timeline = sample_matches == Some(false)
             && self.has_sample_of_recovered_puts(next_backup)? != Some(false);
         if is_last_on_other_timeline {
             // Treat it as if the cluster's revision had gone backwards between the two backups, and
             // then caught up.
-            let nearby_files = self.with_revision_drop(FallCause::Unknown);
+            let nearby_files = self.with_revision_drop(RevisionDropCause::Unknown);
             return nearby_files
-                .check_backup_with_lower_revision(file, Reason::LaterBackupsHaveDiverged);
+                .check_backup_with_lower_revision(file, LedgerReason::LaterBackupsHaveDiverged);
         }
 
-        Ok(Some(LedgerLine::new(Reason::EarlierBackup { is_sampled: sample_matches.is_some() })))
+        Ok(Some(LedgerLine::new(LedgerReason::EarlierBackup {
+            is_sampled: sample_matches.is_some(),
+        })))
     }
 
     /// Whether `backup` has the last few puts that the recovered data has up to that backup's
     /// revision, as a backup of the same history must. Returns `None` if the recovered data has
     /// compacted them all, or the backup would have to be unpacked.
-    fn has_sample_of_recovered_puts(&self, backup: &BackupFacts) -> Result<Option<bool>, Error> {
+    fn has_sample_of_recovered_puts(
+        &self,
+        backup: &BackupFacts,
+    ) -> Result<Option<bool>, LedgerError> {
         let puts = self.proof.recovered_db.sample_last_puts(backup.revision.unwrap_or_default())?;
         if puts.is_empty() {
             return Ok(None);
         }
-        Ok(backup.has_writes(&puts, self.options, self.proof.progress))
+        Ok(backup.has_as_last_writes(&puts, self.options, self.proof.progress))
     }
 
     /// The result for the backup `entry`, whose `facts` give a lower revision than the recovered
@@ -151,15 +164,16 @@ impl NearbyFiles<'_> {
         &self,
         entry: &Entry,
         facts: &BackupFacts,
-    ) -> Result<Option<LedgerLine>, Error> {
-        let line = self.check_backup_with_lower_revision(entry, Reason::UnorderedAndDiverged)?;
+    ) -> Result<Option<LedgerLine>, LedgerError> {
+        let line =
+            self.check_backup_with_lower_revision(entry, LedgerReason::UnorderedAndDiverged)?;
 
         let is_contained = line.as_ref().is_some_and(|line| line.status == LedgerStatus::Contained);
         let last_record =
             self.proof.recovered_db.first_record_at(facts.revision.unwrap_or_default())?;
         let has_last_write = is_contained && last_record.is_some();
         if !has_last_write && self.may_follow_hidden_restore(facts) {
-            return Ok(Some(LedgerLine::new(Reason::UnorderedAfterRestore)));
+            return Ok(Some(LedgerLine::new(LedgerReason::UnorderedAfterRestore)));
         }
         Ok(line)
     }
@@ -173,15 +187,15 @@ impl NearbyFiles<'_> {
     fn check_backup_with_lower_revision(
         &self,
         file: &Entry,
-        reason_if_diverged: Reason,
-    ) -> Result<Option<LedgerLine>, Error> {
+        reason_if_diverged: LedgerReason,
+    ) -> Result<Option<LedgerLine>, LedgerError> {
         let mut scratch_ledger = Ledger::default();
         self.report_file_or_dir(&mut scratch_ledger, file)?;
 
         let severity = |line: &LedgerLine| {
             (
                 line.may_lack_writes(),
-                line.is_forked(),
+                line.has_diverged(),
                 line.contradicts_recovered_data(),
                 line.cause.deserves_note(),
             )
@@ -194,13 +208,13 @@ impl NearbyFiles<'_> {
         }
 
         let has_diverged =
-            worst_line.is_forked() || worst_line.cause == Reason::DamagedWithOtherKeys;
+            worst_line.has_diverged() || worst_line.cause == LedgerReason::DamagedWithOtherKeys;
         let line = if has_diverged {
             LedgerLine::new(reason_if_diverged)
         } else if worst_line.contradicts_recovered_data() {
             worst_line
         } else {
-            LedgerLine::new(Reason::OlderByRevision(Box::new(worst_line.cause)))
+            LedgerLine::new(LedgerReason::OlderByRevision(Box::new(worst_line.cause)))
         };
         Ok(Some(line))
     }
@@ -246,8 +260,8 @@ impl NearbyFiles<'_> {
     /// recovered data lacks, because the recovered data has the complete WALs of the members. That
     /// does not hold if the file suggests that these WALs are old copies, or if a decryption key or
     /// a permission would open it.
-    fn is_covered_by_member_wals(&self, sibling: &Sibling) -> bool {
-        let Sibling { entry, role } = sibling;
+    fn is_covered_by_member_wals(&self, sibling: &SiblingFile) -> bool {
+        let SiblingFile { entry, role } = sibling;
         let may_be_newer_than_wals = match role {
             // A damaged backup with a known revision only gets here if the recovered data has not
             // passed that revision.

@@ -12,7 +12,7 @@ use std::{
 use super::{
     intact_db::IntactDb,
     leases_and_auth::RecordId,
-    log_entries::request,
+    log_entries::decode_request,
     records::for_each_live_key,
     requests::{changes_alarm, deletes_key},
 };
@@ -93,7 +93,7 @@ pub fn simulate_and_compare<'a>(
         simulation.keys_by_lease.entry(record.kv.lease).or_default().push(record.kv.key.to_vec());
     })?;
 
-    for request in entries.iter().filter_map(request) {
+    for request in entries.iter().filter_map(decode_request) {
         progress.go_on()?;
         simulation.apply(&request)?;
     }

@@ -4,7 +4,7 @@
 use super::{
     intact_db::IntactDb,
     leases_and_auth::{describe_leases_and_auth, is_write},
-    log_entries::LogEntries,
+    log_entries::WalEntries,
     parts::DbAndWal,
     proof::{ContainedWal, ContainmentProof},
     reason::{
@@ -26,8 +26,8 @@ fn db_with_records(sketch: &str) -> IntactDb<'static> {
     IntactDb::read(db(sketch)).unwrap()
 }
 
-fn wal_starting_at(first_index: u64, sketch: &str) -> LogEntries<'static> {
-    LogEntries { entries: entries(first_index, sketch), ..LogEntries::default() }
+fn wal_starting_at(first_index: u64, sketch: &str) -> WalEntries<'static> {
+    WalEntries { entries: entries(first_index, sketch), ..WalEntries::default() }
 }
 
 #[test]
@@ -142,8 +142,8 @@ fn two_logs_are_equal_up_to_their_last_common_request() {
         let wal = wal_starting_at(5, ". a=1 b=1 .");
         let other_entries = entries(first_index, other_requests);
 
-        assert_eq!(wal.shared(&other_entries), last_shared_index, "{other_requests}");
-        let conflict = wal.rival(&other_entries, 0);
+        assert_eq!(wal.last_shared_index(&other_entries), last_shared_index, "{other_requests}");
+        let conflict = wal.first_conflict_with(&other_entries, 0);
         assert_eq!(conflict.map(|entry| entry.index), conflict_index, "{other_requests}");
     }
 }
@@ -280,7 +280,7 @@ fn a_backup_is_only_contained_if_evidence_connects_it_to_the_state() {
         let backup = db_with_records("a=1 b=1 index:6 member:1");
         let recovered_db = db_with_records(&format!("{recovered_records} member:1"));
         let restore_index = (first_index == 1).then_some(1);
-        let wal = LogEntries { restore_index, ..wal_starting_at(first_index, wal_requests) };
+        let wal = WalEntries { restore_index, ..wal_starting_at(first_index, wal_requests) };
         let inputs = [DbAndWal { wal: Some(wal), ..DbAndWal::default() }];
 
         let is_rebuilt_from_wal = false;

@@ -6,15 +6,15 @@ use std::path::Path;
 use super::{
     account::Ledger,
     intact_db::IntactDb,
-    line::{LedgerLine, Origin, Part},
+    line::{LedgerLine, PartKind, PartOrigin},
     nearby_files::NearbyFiles,
-    parts::{Error, Input},
-    reason::Reason,
+    parts::{LedgerError, LedgerInput},
+    reason::LedgerReason,
 };
 use crate::input::{
     archive::{Unapplied, UnappliedKind},
     continuous::Run,
-    member::{Opened, RunLog},
+    member::{ArchivedWal, Opened},
 };
 
 impl Ledger {
@@ -26,7 +26,7 @@ impl Ledger {
     pub(super) fn report_unused_parts(
         &mut self,
         nearby_files: &NearbyFiles<'_>,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let NearbyFiles { proof, main_input, given_inputs, .. } = *nearby_files;
         nearby_files.report_all(self)?;
 
@@ -43,15 +43,18 @@ impl Ledger {
 
         // Other runs and deltas are parts of the input itself, unlike the files near it.
         for line in &mut self.lines[first_line..] {
-            line.origin = Origin::Unapplied;
+            line.origin = PartOrigin::Unapplied;
         }
         Ok(())
     }
 
-    fn report_other_archiver_runs(&mut self, nearby_files: &NearbyFiles<'_>) -> Result<(), Error> {
+    fn report_other_archiver_runs(
+        &mut self,
+        nearby_files: &NearbyFiles<'_>,
+    ) -> Result<(), LedgerError> {
         let NearbyFiles { main_input, given_inputs, .. } = *nearby_files;
         let Some(archive) = main_input.archived() else { return Ok(()) };
-        self.raise_highest_revision(archive.highest);
+        self.raise_highest_revision(archive.highest_revision);
 
         let has_user_chosen_point_in_time = archive.moment.is_some();
         for run in main_input.other_runs() {
@@ -62,7 +65,11 @@ impl Ledger {
             }
 
             if has_user_chosen_point_in_time {
-                self.add_line_with_reason(&run.path, Part::History, Reason::OtherRunChosen);
+                self.add_line_with_reason(
+                    &run.path,
+                    PartKind::ArchivedTimeline,
+                    LedgerReason::OtherRunChosen,
+                );
             } else {
                 self.report_archiver_run(nearby_files, run)?;
             }
@@ -80,14 +87,15 @@ impl Ledger {
         &mut self,
         nearby_files: &NearbyFiles<'_>,
         run: &Run,
-    ) -> Result<(), Error> {
+    ) -> Result<(), LedgerError> {
         let NearbyFiles { proof, main_input: archive, options, .. } = *nearby_files;
         let first_line = self.lines.len();
-        let (final_data, archived_wal) = RunLog::with_end(run, options, proof.progress)?;
-        let input = Input {
+        let (final_data, archived_wal) =
+            ArchivedWal::read_with_final_state(run, options, proof.progress)?;
+        let input = LedgerInput {
             path: &run.path,
             opened: final_data.as_ref().ok_or(""),
-            is_sound: true,
+            is_intact: true,
             siblings: &[],
         };
         let has_all_writes =
@@ -97,11 +105,15 @@ impl Ledger {
         let Some(final_data) = final_data else {
             // Raft indexes cannot order two timelines, because each counts from 1.
             let is_later_timeline =
-                archive.own_run().is_some_and(|used_run| used_run.history < run.history);
-            let has_entries = archived_wal.promised > 0;
+                archive.opened_run().is_some_and(|used_run| used_run.history < run.history);
+            let has_entries = archived_wal.expected_last_index > 0;
             let may_have_writes = archived_wal.has_base || (is_later_timeline && has_entries);
             if !has_all_writes && may_have_writes {
-                self.add_line_with_reason(&run.path, Part::History, Reason::NoBaseSnapshotReadable);
+                self.add_line_with_reason(
+                    &run.path,
+                    PartKind::ArchivedTimeline,
+                    LedgerReason::NoBaseSnapshotReadable,
+                );
             }
             return Ok(());
         };
@@ -113,8 +125,8 @@ impl Ledger {
             self.replace_lines_from(
                 first_line,
                 &run.path,
-                Part::History,
-                Reason::AbandonedByRestore,
+                PartKind::ArchivedTimeline,
+                LedgerReason::AbandonedByRestore,
             );
         }
 
@@ -123,13 +135,15 @@ impl Ledger {
         if let Some((final_revision, _)) = final_data.known_revisions()
             && final_revision < proof.recovered_db.compact_revision
             && !self.has_possible_loss_from(first_line)
-            && let Some(next_run_revision) = archive.revision_after(run, options)
+            && let Some(next_run_revision) = archive.first_revision_of_next_timeline(run, options)
             && next_run_revision < final_revision
             && !archive.is_restored_after(run, options)
         {
-            let reason =
-                Reason::RevisionDropsInArchive { from: final_revision, to: next_run_revision };
-            self.replace_lines_from(first_line, &run.path, Part::History, reason);
+            let reason = LedgerReason::RevisionDropsInArchive {
+                from: final_revision,
+                to: next_run_revision,
+            };
+            self.replace_lines_from(first_line, &run.path, PartKind::ArchivedTimeline, reason);
         }
         Ok(())
     }
@@ -148,27 +162,27 @@ impl Ledger {
             let missing_revisions = (recovered_revision + 1, last_revision);
             LedgerLine {
                 revisions: Some(missing_revisions),
-                ..LedgerLine::new(Reason::LaterButNotApplied { cause })
+                ..LedgerLine::new(LedgerReason::LaterButNotApplied { cause })
             }
         } else if file.kind == UnappliedKind::Declined {
-            LedgerLine::new(Reason::OtherBackupChosen)
+            LedgerLine::new(LedgerReason::OtherBackupChosen)
         } else {
-            LedgerLine::new(Reason::NotApplied { cause })
+            LedgerLine::new(LedgerReason::NotApplied { cause })
         };
 
         if let Some(last_revision) = file.last_revision {
             self.raise_highest_revision(last_revision);
-            self.add_line(&file.path, Part::Delta, line);
+            self.add_line(&file.path, PartKind::Delta, line);
         } else {
-            self.is_top_revision_unknown |= line.may_lack_writes();
-            self.add_line(&file.path, Part::File, line);
+            self.is_highest_revision_unknown |= line.may_lack_writes();
+            self.add_line(&file.path, PartKind::File, line);
         }
     }
 }
 
 /// Whether another `input` of the recovery covers `path`, which was found in `main_input` but not
 /// used there. It then need not be reported as unused.
-fn is_read_by_other_input(input: &Input<'_>, path: &Path, main_input: &Opened) -> bool {
+fn is_read_by_other_input(input: &LedgerInput<'_>, path: &Path, main_input: &Opened) -> bool {
     let Ok(opened) = input.opened else { return false };
     if std::ptr::eq(opened, main_input) {
         return false;

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     intact_db::{IntactDb, RevisionRange, revision_of},
-    log_entries::request,
+    log_entries::decode_request,
     records::for_each_live_key,
     requests::deletes_key,
 };
@@ -68,7 +68,7 @@ fn remove_possibly_deleted_keys(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     let mut revoked_leases = BTreeSet::new();
-    for request in entries.iter().filter_map(request) {
+    for request in entries.iter().filter_map(decode_request) {
         progress.go_on()?;
         if let Some(revoke) = &request.lease_revoke
             && revoke.id != 0

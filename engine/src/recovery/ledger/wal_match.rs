@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
     intact_db::IntactDb,
-    log_entries::{is_force_new_cluster_entry, request},
+    log_entries::{decode_request, is_force_new_cluster_entry},
     requests::{changes_alarm, deletes_key, may_put_key, may_write_keys},
 };
 use crate::{
@@ -136,7 +136,7 @@ fn last_writes_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<
         {
             break;
         }
-        let Some(request) = request(entry) else { continue };
+        let Some(request) = decode_request(entry) else { continue };
 
         // This goes back in time: before such a request, an alarm or authentication may have been
         // on.

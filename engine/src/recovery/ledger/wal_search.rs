@@ -1,7 +1,7 @@
 //! Proves that the recovered data has applied a WAL, by finding its writes among the revisions.
 
 use super::{
-    log_entries::{LogEntries, entries_after, entry_at},
+    log_entries::{WalEntries, entries_after, entry_at},
     proof::{ContainedWal, ContainmentProof},
     reason::WalEvidence,
     requests::highest_revision_seen_by_clients,
@@ -28,7 +28,7 @@ impl ContainmentProof<'_, '_> {
         Ok(())
     }
 
-    fn is_last_recovered_entry_in(&self, wal: &LogEntries<'_>) -> Result<bool, Error> {
+    fn is_last_recovered_entry_in(&self, wal: &WalEntries<'_>) -> Result<bool, Error> {
         let applied_index = self.recovered_db.applied_index;
         let Some(entry) = entry_at(&wal.entries, applied_index) else { return Ok(false) };
         let has_same_term = self.recovered_db.term.is_none_or(|term| term == entry.term);
@@ -49,7 +49,7 @@ impl ContainmentProof<'_, '_> {
     /// result says up to which entry.
     pub fn prove_by_matching_writes(
         &self,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
     ) -> Result<Option<ContainedWal>, Error> {
         let recovered_db = self.recovered_db;
         // A client can repeat the values of the backup, so the WAL of a restored cluster needs data
@@ -98,7 +98,7 @@ impl ContainmentProof<'_, '_> {
     /// Whether `wal` can be a copy of the recovered data's own raft log up to the entry `index`: no
     /// entry conflicts, the recovered data lists its member, and its term is not later than the
     /// recovered data's.
-    fn may_be_copy_of_recovered_log(&self, wal: &LogEntries<'_>, index: u64) -> bool {
+    fn may_be_copy_of_recovered_log(&self, wal: &WalEntries<'_>, index: u64) -> bool {
         let has_conflict =
             self.first_conflict_after(wal, 0).is_some_and(|conflict| conflict.index <= index);
         let is_from_unknown_member =

@@ -10,10 +10,10 @@ use super::{
         RecordId, describe_leases_and_auth, has_write, is_write, lease_or_auth_record_changed_by,
     },
     line::{LedgerLine, TimelineRelation},
-    log_entries::{LogEntries, entries_up_to, is_force_new_cluster_entry, request},
+    log_entries::{WalEntries, decode_request, entries_up_to, is_force_new_cluster_entry},
     parts::DbAndWal,
     proof::{ContainedWal, ContainmentProof},
-    reason::Reason,
+    reason::LedgerReason,
     requests::{deletes_key, highest_revision_seen_by_clients},
     wal_match::find_last_applied_write,
 };
@@ -25,7 +25,7 @@ use crate::{
 
 /// The end of a log, which the recovered data is not shown to have.
 struct WalTail<'t> {
-    wal: &'t LogEntries<'t>,
+    wal: &'t WalEntries<'t>,
     index_before: u64,
     entries: &'t [EntryRef<'t>],
     /// Whether the entries before it are those of the recovered data's own log.
@@ -53,7 +53,7 @@ impl ContainmentProof<'_, '_> {
     /// they grant, and lack those that they revoke.
     fn are_entries_no_ops(&self, entries: &[EntryRef<'_>]) -> bool {
         let mut should_exist_by_lease = BTreeMap::new();
-        for request in entries.iter().filter_map(request).filter(is_write) {
+        for request in entries.iter().filter_map(decode_request).filter(is_write) {
             if let Some(grant) = request.lease_grant {
                 should_exist_by_lease.insert(grant.id, true);
             } else if let Some(revoke) = request.lease_revoke {
@@ -94,14 +94,14 @@ impl ContainmentProof<'_, '_> {
     pub fn check_wal(
         &self,
         input: &DbAndWal<'_>,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         db_line: Option<&LedgerLine>,
         contained: &mut Option<ContainedWal>,
     ) -> Result<LedgerLine, Error> {
         // A db that is forked without a loss differs from the recovered data only by the
         // uncommitted entries that were replayed onto it.
         let has_diverged_revisions =
-            db_line.is_some_and(|line| line.is_forked() && !line.may_lack_writes());
+            db_line.is_some_and(|line| line.has_diverged() && !line.may_lack_writes());
         let line = self.check_wal_tail(wal, *contained, has_diverged_revisions)?;
         if !line.may_lack_writes() || input.replayed_db().is_some() {
             return Ok(line);
@@ -126,7 +126,7 @@ impl ContainmentProof<'_, '_> {
     /// recovered data has other revisions than the rest would have made.
     fn check_wal_tail(
         &self,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         contained: Option<ContainedWal>,
         has_diverged_revisions: bool,
     ) -> Result<LedgerLine, Error> {
@@ -146,7 +146,7 @@ impl ContainmentProof<'_, '_> {
             let missing_range = (self.recovered_db.applied_index + 1, tail.index_before);
             return Ok(LedgerLine {
                 entries: Some(missing_range),
-                ..LedgerLine::new(Reason::BeginsAfterRecoveredData)
+                ..LedgerLine::new(LedgerReason::BeginsAfterRecoveredData)
             });
         }
 
@@ -158,8 +158,8 @@ impl ContainmentProof<'_, '_> {
             && wal.last_known_index <= self.recovered_db.applied_index;
         if changes_nothing && (tail.is_readable || is_recovered_db_past_tail) {
             let reason = match contained {
-                Some(contained) => Reason::EntriesContained(contained.evidence),
-                None => Reason::HasNoWrites,
+                Some(contained) => LedgerReason::EntriesContained(contained.evidence),
+                None => LedgerReason::HasNoWrites,
             };
             let has_diverged = false;
             let timeline = TimelineRelation::new(tail.shares_log_entries, has_diverged);
@@ -167,7 +167,7 @@ impl ContainmentProof<'_, '_> {
         }
 
         if tail.entries.is_empty() && contained.is_none() && tail.conflict.is_none() {
-            return Ok(LedgerLine::new(Reason::NoEntryReadable));
+            return Ok(LedgerLine::new(LedgerReason::NoEntryReadable));
         }
         self.describe_missing_tail(&tail, has_diverged_revisions)
     }
@@ -181,9 +181,9 @@ impl ContainmentProof<'_, '_> {
         let reason = if !is_superseded {
             self.reason_for_missing_tail(tail)
         } else if self.is_entry_final(tail.first_differing_index()) {
-            Reason::OverruledByLaterLeader
+            LedgerReason::OverruledByLaterLeader
         } else {
-            Reason::MissedByLaterLeader
+            LedgerReason::MissedByLaterLeader
         };
         let has_diverged = tail.conflict.is_some() && !is_superseded;
 
@@ -198,7 +198,7 @@ impl ContainmentProof<'_, '_> {
 
     fn unproven_tail_of<'t>(
         &'t self,
-        wal: &'t LogEntries<'t>,
+        wal: &'t WalEntries<'t>,
         contained: Option<ContainedWal>,
     ) -> WalTail<'t> {
         let index_before_wal = wal.entries.first().map_or(0, |entry| entry.index.saturating_sub(1));
@@ -255,7 +255,7 @@ impl ContainmentProof<'_, '_> {
     /// The recovered data's own raft log may have other entries at the same indexes, which is a
     /// `conflict`. Or the WAL goes on after the recovered data ends. Or only the revisions that its
     /// clients named show that it is ahead.
-    fn reason_for_missing_tail(&self, tail: &WalTail<'_>) -> Reason {
+    fn reason_for_missing_tail(&self, tail: &WalTail<'_>) -> LedgerReason {
         let recovered_db = self.recovered_db;
         if tail.conflict.is_some() {
             // A state whose raft log began above revision 1 comes from a restore. If the WAL's
@@ -264,9 +264,9 @@ impl ContainmentProof<'_, '_> {
             let is_before_restore = !tail.shares_log_entries
                 && revisions_before_restore.contains(&highest_revision_seen_by_clients(tail.wal));
             return if is_before_restore {
-                Reason::FollowedByRestore
+                LedgerReason::FollowedByRestore
             } else {
-                Reason::DivergedTimeline
+                LedgerReason::DivergedTimeline
             };
         }
 
@@ -274,11 +274,15 @@ impl ContainmentProof<'_, '_> {
         let are_indexes_comparable =
             tail.shares_log_entries || !recovered_db.is_known_to_be_restored();
         if are_indexes_comparable && tail.wal.last_known_index > recovered_db.applied_index {
-            if tail.is_readable { Reason::EntriesNotApplicable } else { Reason::EntriesDamaged }
+            if tail.is_readable {
+                LedgerReason::EntriesNotApplicable
+            } else {
+                LedgerReason::EntriesDamaged
+            }
         } else if highest_revision_seen_by_clients(tail.wal) > recovered_db.revision {
-            Reason::ClientsSawHigherRevisions
+            LedgerReason::ClientsSawHigherRevisions
         } else {
-            Reason::EntriesNotFound
+            LedgerReason::EntriesNotFound
         }
     }
 
@@ -288,7 +292,7 @@ impl ContainmentProof<'_, '_> {
     /// that start.
     pub fn check_discarded_entries(
         &self,
-        wal: &LogEntries<'_>,
+        wal: &WalEntries<'_>,
         discarded: &[EntryRef<'_>],
     ) -> Result<Option<LedgerLine>, Error> {
         let Some(first_discarded) = discarded.first() else { return Ok(None) };
@@ -298,9 +302,9 @@ impl ContainmentProof<'_, '_> {
         }
 
         let last_kept_index = first_discarded.index.saturating_sub(1);
-        let wal_before_forced_start = LogEntries {
+        let wal_before_forced_start = WalEntries {
             entries: [wal.up_to(last_kept_index), discarded].concat(),
-            ..LogEntries::default()
+            ..WalEntries::default()
         };
 
         let last_shared_index = self
@@ -315,11 +319,11 @@ impl ContainmentProof<'_, '_> {
         let entries_since_forced_start = wal.after(last_kept_index);
         let mut missing_entries = wal_before_forced_start.after(last_applied_index).to_vec();
         missing_entries.retain(|entry| {
-            let Some(request) = request(entry) else { return true };
+            let Some(request) = decode_request(entry) else { return true };
             !self.recovered_db.leases_and_auth.has_effect_of(&request, entries_since_forced_start)
         });
         if self.are_entries_no_ops(&missing_entries) {
-            return Ok(Some(LedgerLine::new(Reason::DiscardedButContained)));
+            return Ok(Some(LedgerLine::new(LedgerReason::DiscardedButContained)));
         }
 
         // That the recovered data lacks them is only proven if it would show them otherwise.
@@ -329,9 +333,9 @@ impl ContainmentProof<'_, '_> {
         let is_loss_proven =
             self.is_rebuilt_from_wal || are_later_revisions_visible || was_never_compacted;
         let reason = if is_loss_proven {
-            Reason::DiscardedByForcedStart
+            LedgerReason::DiscardedByForcedStart
         } else {
-            Reason::DiscardedAndCompacted
+            LedgerReason::DiscardedAndCompacted
         };
 
         let mut line = self.describe_missing_writes(reason, &missing_entries)?;
@@ -344,7 +348,7 @@ impl ContainmentProof<'_, '_> {
     /// recovered data.
     fn describe_missing_writes(
         &self,
-        reason: Reason,
+        reason: LedgerReason,
         entries: &[EntryRef<'_>],
     ) -> Result<LedgerLine, Error> {
         let latest_view = View::at(&self.recovered_db.key_space, None, self.progress)?;
@@ -354,7 +358,7 @@ impl ContainmentProof<'_, '_> {
         let mut changed_leases_and_auth = BTreeSet::new();
         let mut deleted_ranges = Vec::new();
 
-        for request in entries.iter().filter_map(request).filter(is_write) {
+        for request in entries.iter().filter_map(decode_request).filter(is_write) {
             self.progress.go_on()?;
             write_count += 1;
             changed_leases_and_auth.extend(lease_or_auth_record_changed_by(&request));

@@ -244,7 +244,7 @@ impl Plan {
 
     fn copy(&self, from: &Path, to: &Path) -> Result<(), Error> {
         let unread = |source| member::Error::Open { path: from.to_path_buf(), source };
-        let source = self.whole.open_beside(from, self.access).map_err(unread)?;
+        let source = self.whole.open_member_file(from, self.access).map_err(unread)?;
         let mut file = create(to)?;
         let written = file.write_all(source.bytes()).and_then(|()| file.sync_all());
         if written.is_err() {

@@ -3,7 +3,7 @@
 use std::{ops::ControlFlow, sync::Arc};
 
 use super::{
-    Archived, Goal, Moment,
+    ArchivePosition, Moment, ReplayGoal,
     position::{TimeWindow, TimedRevisions},
 };
 use crate::{
@@ -33,17 +33,17 @@ use crate::{
 /// A base snapshot, and its run's directories of WAL chunks, each as the raft index that it
 /// follows.
 #[derive(Clone, Debug)]
-pub(crate) struct Start {
+pub(crate) struct ReplayStart {
     pub run: Run,
     pub base: Base,
-    pub folders: Arc<[u64]>,
+    pub chunk_dirs: Arc<[u64]>,
     /// Corrects the times. Only a question about a time needs that.
     pub clocks: Arc<Clocks>,
 }
 
-impl Start {
+impl ReplayStart {
     pub fn new(run: &Run, base: Base, folders: Arc<[u64]>) -> Self {
-        Self { run: run.clone(), base, folders, clocks: Arc::default() }
+        Self { run: run.clone(), base, chunk_dirs: folders, clocks: Arc::default() }
     }
 
     /// The time of the base, which need not be that in its name.
@@ -52,10 +52,10 @@ impl Start {
     }
 
     /// The bases of `run`, the oldest first.
-    pub fn all(run: &Run, options: &Options) -> Result<Vec<Self>, Error> {
+    pub fn list_for_run(run: &Run, options: &Options) -> Result<Vec<Self>, Error> {
         let contents = run
             .contents(&options.unpacking)
-            .map_err(|error| Error::of_archive(&run.path, error))?;
+            .map_err(|error| Error::from_archive_error(&run.path, error))?;
 
         let chunk_dirs = Arc::<[u64]>::from(contents.folders);
         let start_at = |base| Self::new(run, base, Arc::clone(&chunk_dirs));
@@ -65,15 +65,15 @@ impl Start {
     /// Replays up to `goal`, or as far as the entries go. A damaged base is [`Error::Unusable`].
     pub fn replay(
         &self,
-        goal: Goal,
+        goal: ReplayGoal,
         options: &Options,
         progress: &dyn Progress,
-    ) -> Result<(Opened, Archived), Error> {
+    ) -> Result<(Opened, ArchivePosition), Error> {
         let (mut db_file, identity) = self.open_base(options, progress)?;
         let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
         progress.begin("keys", db.bytes_in_file());
         let mut state = State::load(&Store::new(db), Line::V3_4, progress)
-            .map_err(|error| self.failed(error))?;
+            .map_err(|error| self.replay_error(error))?;
 
         let replayer = EntryReplayer {
             start: self,
@@ -84,40 +84,40 @@ impl Start {
         };
         let position = replayer.replay_to_goal(&mut state, options, progress)?;
 
-        let patch = (position.applied > 0).then(|| replay::patch(&db, state)).transpose();
-        if let Some(patch) = patch.map_err(|error| self.failed(error))? {
+        let patch = (position.applied_entries > 0).then(|| replay::patch(&db, state)).transpose();
+        if let Some(patch) = patch.map_err(|error| self.replay_error(error))? {
             db_file = patch_in_memory(db_file, &patch)?;
         }
         let db_file = self.lower_storage_version_if_downgraded(db_file)?;
 
-        let opened = Opened::alone(Located::file(&self.base.path(&self.run)), db_file);
+        let opened = Opened::without_wal(Located::file(&self.base.path(&self.run)), db_file);
         Ok((opened, position))
     }
 
     fn position_at_base(
         &self,
-        goal: Goal,
+        goal: ReplayGoal,
         identity: Option<RaftIdentity>,
         base_compact_revision: i64,
-    ) -> Archived {
+    ) -> ArchivePosition {
         let Base { index, revision, .. } = self.base;
         let run_started = self.clocks.earliest(&self.run, index, self.run.started);
 
-        Archived {
+        ArchivePosition {
             moment: goal.moment,
             identity,
             index,
             revision,
-            highest: revision,
-            applied: 0,
+            highest_revision: revision,
+            applied_entries: 0,
             base_compact_revision,
-            joined: None,
+            joined_history: None,
             revision_times: Arc::default(),
             last_entry_time: None,
             next_entry_time: None,
             complete_until: run_started.min(self.corrected_time()),
-            lost: None,
-            backwards: None,
+            damage: None,
+            backwards_clock_warning: None,
             runs: Arc::from([self.run.clone()]),
             time_is_in_wal: false,
         }
@@ -143,7 +143,8 @@ impl Start {
             meta: vec![(meta::STORAGE_VERSION, cluster_version.into_bytes())],
             ..Content::default()
         };
-        let patch = replay::patch_with(&db, new_records).map_err(|error| self.failed(error))?;
+        let patch =
+            replay::patch_with(&db, new_records).map_err(|error| self.replay_error(error))?;
         patch_in_memory(db_file, &patch)
     }
 
@@ -187,7 +188,7 @@ impl Start {
         Ok((db_file, identity))
     }
 
-    pub fn failed(&self, error: impl Into<replay::Error>) -> Error {
+    pub fn replay_error(&self, error: impl Into<replay::Error>) -> Error {
         match error.into() {
             replay::Error::Interrupted(interrupted)
             | replay::Error::KeySpace(mvcc::Error::Interrupted(interrupted)) => interrupted.into(),
@@ -208,9 +209,9 @@ fn identity_in_metadata(snapshot: &Opened) -> Option<RaftIdentity> {
 }
 
 struct EntryReplayer<'s> {
-    start: &'s Start,
-    goal: Goal,
-    position: Archived,
+    start: &'s ReplayStart,
+    goal: ReplayGoal,
+    position: ArchivePosition,
     revision_times: Vec<TimedRevisions>,
     /// Of the archiver's clock, without corrections.
     last_clock_reading: Time,
@@ -222,19 +223,21 @@ impl EntryReplayer<'_> {
         state: &mut State<'_>,
         options: &Options,
         progress: &dyn Progress,
-    ) -> Result<Archived, Error> {
+    ) -> Result<ArchivePosition, Error> {
         let start = self.start;
         let mut archived_wal =
-            Log::after(self.position.index, &start.run, &start.folders, &options.unpacking);
+            Log::after(self.position.index, &start.run, &start.chunk_dirs, &options.unpacking);
 
         while !self.goal.is_reached(&self.position) {
             progress.go_on()?;
             let block = match archived_wal.next_block() {
                 Ok(Some(block)) => block,
                 Ok(None) => break,
-                Err(Stop::Failed(path, error)) => return Err(Error::of_archive(&path, error)),
+                Err(Stop::Failed(path, error)) => {
+                    return Err(Error::from_archive_error(&path, error));
+                }
                 Err(Stop::Lost(damage)) => {
-                    self.position.lost = Some(damage);
+                    self.position.damage = Some(damage);
                     break;
                 }
             };
@@ -242,7 +245,7 @@ impl EntryReplayer<'_> {
                 break;
             }
         }
-        Ok(Archived { revision_times: self.revision_times.into(), ..self.position })
+        Ok(ArchivePosition { revision_times: self.revision_times.into(), ..self.position })
     }
 
     fn apply_block(
@@ -250,7 +253,7 @@ impl EntryReplayer<'_> {
         state: &mut State<'_>,
         block: &Block,
     ) -> Result<ControlFlow<()>, Error> {
-        let Start { run, clocks, .. } = self.start;
+        let ReplayStart { run, clocks, .. } = self.start;
         state.restart_as(block.line);
 
         let index_before_block = self.position.index;
@@ -290,8 +293,8 @@ impl EntryReplayer<'_> {
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {
         let previous_reading = self.last_clock_reading;
-        if self.position.backwards.is_none() {
-            self.position.backwards = Some(format!(
+        if self.position.backwards_clock_warning.is_none() {
+            self.position.backwards_clock_warning = Some(format!(
                 "the archiver's clock ran backwards from {previous_reading} to {reading} before entry {entry_index}, so later timestamps may be wrong"
             ));
         }
@@ -304,7 +307,9 @@ impl EntryReplayer<'_> {
         written: TimeWindow,
     ) -> Result<(), Error> {
         let decoded = Decoded::new(entry.kind, entry.data);
-        state.apply(entry.index, entry.term, &decoded).map_err(|error| self.start.failed(error))?;
+        state
+            .apply(entry.index, entry.term, &decoded)
+            .map_err(|error| self.start.replay_error(error))?;
 
         let revision = state.keys().revision();
         if revision != self.position.revision {
@@ -313,7 +318,7 @@ impl EntryReplayer<'_> {
 
         self.position.index = entry.index;
         self.position.revision = revision;
-        self.position.applied += 1;
+        self.position.applied_entries += 1;
         self.position.last_entry_time = Some(written);
         self.position.next_entry_time = None;
         Ok(())

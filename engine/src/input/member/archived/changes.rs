@@ -2,7 +2,7 @@
 
 use std::{fmt, sync::Arc, time::Duration};
 
-use super::{Archived, Start, position::TimedRevisions};
+use super::{ArchivePosition, ReplayStart, position::TimedRevisions};
 use crate::{
     base::{progress::Progress, time::Time},
     input::{continuous::STEP, member::Opened},
@@ -18,37 +18,37 @@ type KeyFilterFactory = dyn Fn(&Arc<Opened>, &dyn Progress) -> Option<KeyFilter>
 
 /// The changes that a job needs. It may get more.
 #[derive(Clone, Default)]
-pub(crate) struct Changes {
+pub(crate) struct WantedChanges {
     /// The first revision.
-    pub from: i64,
+    pub first_revision: i64,
     pub since: Option<Time>,
     /// Chooses the keys by the newest state. Without a filter, all are kept.
-    pub keys: Option<Arc<KeyFilterFactory>>,
+    pub key_filter: Option<Arc<KeyFilterFactory>>,
     /// Whether to keep the recent records of all keys in the oldest base. Its revisions have no
     /// measured times, and other keys may show them.
-    pub with_evidence: bool,
+    pub keeps_time_evidence: bool,
 }
 
-impl fmt::Debug for Changes {
+impl fmt::Debug for WantedChanges {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Changes")
-            .field("from", &self.from)
+            .field("from", &self.first_revision)
             .field("since", &self.since)
             .finish_non_exhaustive()
     }
 }
 
-impl Changes {
+impl WantedChanges {
     /// The changes of the keys that `is_wanted` accepts, whatever the state is.
-    pub fn of(is_wanted: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static) -> Self {
+    pub fn of_keys(is_wanted: impl Fn(&[u8]) -> bool + Clone + Send + Sync + 'static) -> Self {
         let make_filter = move |_: &Arc<Opened>, _: &dyn Progress| -> Option<KeyFilter> {
             Some(Box::new(is_wanted.clone()))
         };
-        Self { keys: Some(Arc::new(make_filter)), ..Self::default() }
+        Self { key_filter: Some(Arc::new(make_filter)), ..Self::default() }
     }
 
-    pub(super) fn begin_after_base(&self, start: &Start) -> bool {
-        start.base.revision < self.from
+    pub(super) fn begin_after_base(&self, start: &ReplayStart) -> bool {
+        start.base.revision < self.first_revision
             || self.since.is_some_and(|since| start.corrected_time() < since)
     }
 }
@@ -64,18 +64,18 @@ pub(crate) struct JoinedHistory {
         not(feature = "kube"),
         expect(dead_code, reason = "only objects depend on other keys")
     )]
-    pub newest: Option<Arc<Opened>>,
+    pub unfiltered_state: Option<Arc<Opened>>,
 }
 
 // `Clock` contains this, and is released with both traits. It never reads `newest`.
 impl std::panic::UnwindSafe for JoinedHistory {}
 impl std::panic::RefUnwindSafe for JoinedHistory {}
 
-impl Archived {
+impl ArchivePosition {
     /// The revision up to which all joined changes are earlier than `time`; `None` unless the first
     /// base is.
-    pub fn earlier_than(&self, time: Time) -> Option<i64> {
-        let history = self.joined.as_ref()?;
+    pub fn last_revision_before(&self, time: Time) -> Option<i64> {
+        let history = self.joined_history.as_ref()?;
         if history.base_time >= time {
             return None;
         }

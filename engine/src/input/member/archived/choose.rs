@@ -3,7 +3,7 @@
 use std::{path::Path, sync::Arc};
 
 use super::{
-    Archived, Goal, Moment, Start,
+    ArchivePosition, Moment, ReplayGoal, ReplayStart,
     findings::{mismatch_warning, warning},
 };
 use crate::{
@@ -15,16 +15,16 @@ use crate::{
 
 /// A base snapshot with the entries up to `position` applied.
 pub(super) struct ReplayedBase {
-    pub start: Start,
+    pub start: ReplayStart,
     pub opened: Opened,
-    pub position: Archived,
+    pub position: ArchivePosition,
 }
 
 pub(super) struct BaseChooser<'c> {
     pub path: &'c Path,
     pub runs: &'c [Run],
     pub clocks: Arc<Clocks>,
-    pub goal: Goal,
+    pub goal: ReplayGoal,
     pub options: &'c Options,
     pub progress: &'c dyn Progress,
 }
@@ -34,11 +34,11 @@ impl BaseChooser<'_> {
         &self,
         remarks: &mut Vec<Finding>,
     ) -> Result<ReplayedBase, Error> {
-        let mut first_after_goal: Option<Start> = None;
+        let mut first_after_goal: Option<ReplayStart> = None;
 
         for run in self.runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
             let mut damage = None;
-            for mut start in Start::all(run, self.options)?.into_iter().rev() {
+            for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
                 start.clocks = Arc::clone(&self.clocks);
                 if !self.goal.can_start_from(&Base { time: start.corrected_time(), ..start.base }) {
                     first_after_goal = Some(start);
@@ -82,7 +82,7 @@ impl BaseChooser<'_> {
         self.runs.last().is_some_and(|newest| newest.history == run.history)
     }
 
-    fn replay_from(&self, start: Start) -> Result<ReplayedBase, Error> {
+    fn replay_from(&self, start: ReplayStart) -> Result<ReplayedBase, Error> {
         let (opened, position) = start.replay(self.goal, self.options, self.progress)?;
         Ok(ReplayedBase { start, opened, position })
     }
@@ -90,7 +90,7 @@ impl BaseChooser<'_> {
     fn accept_or_fall_back(
         &self,
         replayed: ReplayedBase,
-        first_after_goal: Option<&Start>,
+        first_after_goal: Option<&ReplayStart>,
         remarks: &mut Vec<Finding>,
     ) -> Result<ReplayedBase, Error> {
         let position = &replayed.position;
@@ -103,7 +103,7 @@ impl BaseChooser<'_> {
 
         if let Some(next) = first_after_goal
             && next.base.made == Made::Mismatch
-            && position.applied > 0
+            && position.applied_entries > 0
         {
             remarks.push(mismatch_warning(next.base.time));
         }
@@ -113,10 +113,10 @@ impl BaseChooser<'_> {
     /// A later base still has the wanted revision, unless that was compacted.
     fn find_revision_in_later_base(
         &self,
-        first_after_goal: Option<&Start>,
+        first_after_goal: Option<&ReplayStart>,
     ) -> Result<Option<ReplayedBase>, Error> {
         let Some(start) = first_after_goal else { return Ok(None) };
-        let Goal { moment: Some(Moment::Revision(wanted_revision)), index: None } = self.goal
+        let ReplayGoal { moment: Some(Moment::Revision(wanted_revision)), index: None } = self.goal
         else {
             return Ok(None);
         };
@@ -129,8 +129,8 @@ impl BaseChooser<'_> {
         Ok(has_revision.then_some(replayed))
     }
 
-    fn goal_too_early_error(&self, oldest: Option<&Start>) -> Error {
-        let Some(Start { base, .. }) = oldest else {
+    fn goal_too_early_error(&self, oldest: Option<&ReplayStart>) -> Error {
+        let Some(ReplayStart { base, .. }) = oldest else {
             let why = "the continuous archive has no base snapshot; the archiver saves the first base snapshot shortly after startup";
             return self.unavailable_error(why.to_owned());
         };
@@ -146,17 +146,17 @@ impl BaseChooser<'_> {
 
     fn goal_not_reached_error(
         &self,
-        position: &Archived,
-        first_after_goal: Option<&Start>,
+        position: &ArchivePosition,
+        first_after_goal: Option<&ReplayStart>,
     ) -> Error {
         let reached = format!("revision {} and entry {}", position.revision, position.index);
-        if let Some(damage) = &position.lost {
+        if let Some(damage) = &position.damage {
             let why = format!("{damage}; everything up to {reached} can be read");
             return Error::Unusable { path: self.path.to_owned(), why };
         }
 
         self.unavailable_error(match first_after_goal {
-            Some(Start { base, .. }) => format!(
+            Some(ReplayStart { base, .. }) => format!(
                 "the continuous archive has a gap from {reached} to revision {} and entry {}",
                 base.revision, base.index
             ),

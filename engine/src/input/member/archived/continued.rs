@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{Goal, Moment, choose::ReplayedBase, findings::warning};
+use super::{Moment, ReplayGoal, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
@@ -24,7 +24,7 @@ impl<'o> WalDecision<'o> {
     /// Also records in `replayed` whether the wanted time lies in the WAL.
     pub fn decide(
         replayed: &mut ReplayedBase,
-        goal: Goal,
+        goal: ReplayGoal,
         runs: &[Run],
         options: &'o Options,
     ) -> Result<Self, Error> {
@@ -45,7 +45,7 @@ impl<'o> WalDecision<'o> {
         }
 
         let member_files = options.unpacking.log_files(&start.run.path, wal_dir)?;
-        let raft_files = options.raft_files(&member_files).map_err(Error::Wal)?;
+        let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let wal = raft_files.as_log();
         // A replay may go on behind damage.
         let may_have_later_entries =
@@ -89,7 +89,7 @@ fn continue_with_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let last_lost_revision = archive_state.deltas_lost_to;
+    let last_lost_revision = archive_state.last_lost_revision;
     let mut opened = archive_state.continued(wal_dir, options, progress)?;
 
     if opened.archived().is_some_and(|archived| archived.time_is_in_wal) {
@@ -101,7 +101,7 @@ fn continue_with_wal(
     if last_lost_revision.is_some() && does_wal_cover_lost_chunks(&opened, options)? {
         downgrade_loss_to_warning(&mut opened);
     } else {
-        opened.deltas_lost_to = last_lost_revision;
+        opened.last_lost_revision = last_lost_revision;
     }
     Ok(opened)
 }
@@ -111,7 +111,7 @@ fn downgrade_loss_to_warning(opened: &mut Opened) {
         |remark: &Finding| remark.code == Code::ArchiveLost && remark.severity == Severity::Damage;
     opened.remarks.retain(|remark| !reports_loss(remark));
 
-    if let Some(damage) = opened.origin.archived_mut().and_then(|position| position.lost.take()) {
+    if let Some(damage) = opened.origin.archived_mut().and_then(|position| position.damage.take()) {
         let message = format!("{damage}; the WAL has these entries");
         opened.remarks.push(warning(Code::ArchiveLost, message));
     }
@@ -122,7 +122,7 @@ fn does_wal_cover_lost_chunks(opened: &Opened, options: &Options) -> Result<bool
     let Some(wal_replay) = opened.report() else { return Ok(false) };
     let Some(newest_run) = opened.archiver_runs().last() else { return Ok(false) };
 
-    let archive_error = |error| Error::of_archive(&newest_run.path, error);
+    let archive_error = |error| Error::from_archive_error(&newest_run.path, error);
     let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
     let last_chunk = newest_run.last_piece(&contents, &options.unpacking).map_err(archive_error)?;
     let index_in_last_dir_name = contents.folders.last().copied();

@@ -3,7 +3,7 @@
 //! A cluster that has lost its data and started empty begins a new timeline too. The newest point
 //! in time is then not the one that anybody wants, and only the keys show that.
 
-use super::{Goal, Start, choose::ReplayedBase, findings::warning};
+use super::{ReplayGoal, ReplayStart, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
@@ -42,8 +42,10 @@ pub(super) fn describe_earlier_timelines(
             continue;
         }
 
-        let last_base =
-            timeline_runs.iter().rev().find_map(|run| Start::all(run, options).ok()?.pop());
+        let last_base = timeline_runs
+            .iter()
+            .rev()
+            .find_map(|run| ReplayStart::list_for_run(run, options).ok()?.pop());
         let comparison = match &last_base {
             Some(start) if findings.len() < MAX_COMPARED_TIMELINES => {
                 compare_end_of_timeline(start, &selected.opened, options, progress).unwrap_or_else(
@@ -87,17 +89,17 @@ fn how_to_select_run(run: &Run, options: &Options) -> String {
 }
 
 fn compare_end_of_timeline(
-    last_base: &Start,
+    last_base: &ReplayStart,
     selected: &Opened,
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<TimelineComparison, Error> {
-    let (final_state, position) = last_base.replay(Goal::END_OF_RUN, options, progress)?;
+    let (final_state, position) = last_base.replay(ReplayGoal::END_OF_RUN, options, progress)?;
     let keys = count_missing_keys(&final_state, selected, progress)
-        .map_err(|error| last_base.failed(error))?;
+        .map_err(|error| last_base.replay_error(error))?;
     final_state.check()?;
 
-    let is_damaged = position.lost.is_some();
+    let is_damaged = position.damage.is_some();
     let description = format!(
         "{} revision {} with {} ({}), including {} missing from this data",
         if is_damaged { "is damaged after" } else { "ends at" },

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Archived, Goal, Moment, Start, position::TimeWindow};
+use super::{ArchivePosition, Moment, ReplayGoal, ReplayStart, position::TimeWindow};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::time::Time,
@@ -13,20 +13,20 @@ use crate::{
 const TIME_TOLERANCE: Duration = Duration::from_secs(2);
 
 pub(super) fn describe_replay(
-    start: &Start,
-    position: &Archived,
-    goal: Goal,
+    start: &ReplayStart,
+    position: &ArchivePosition,
+    goal: ReplayGoal,
     runs: &[Run],
 ) -> Vec<Finding> {
     let mut findings = vec![position_note(start, position)];
 
-    if let Some(damage) = &position.lost {
+    if let Some(damage) = &position.damage {
         let message = format!(
             "{damage}; the data ends at entry {} and includes every write before {}",
             position.index, position.complete_until
         );
         findings.push(Finding::damage(Code::ArchiveLost, Place::File, message));
-    } else if let Some(message) = &position.backwards
+    } else if let Some(message) = &position.backwards_clock_warning
         && goal.time().is_some()
     {
         findings.push(warning(Code::ArchiveClock, message.clone()));
@@ -38,9 +38,9 @@ pub(super) fn describe_replay(
     findings
 }
 
-fn position_note(start: &Start, position: &Archived) -> Finding {
-    let Archived { index, revision, .. } = position;
-    let entries = counted(position.applied, "entry", "entries");
+fn position_note(start: &ReplayStart, position: &ArchivePosition) -> Finding {
+    let ArchivePosition { index, revision, .. } = position;
+    let entries = counted(position.applied_entries, "entry", "entries");
     let last_write = match position.last_entry_time {
         Some(window) => format!(", the last written {}", describe_window(window)),
         None => String::new(),
@@ -53,7 +53,11 @@ fn position_note(start: &Start, position: &Archived) -> Finding {
     Finding::note(Code::ArchiveMoment, Place::File, message)
 }
 
-fn describe_gap_to_goal(position: &Archived, goal: Goal, is_newest_run: bool) -> Option<String> {
+fn describe_gap_to_goal(
+    position: &ArchivePosition,
+    goal: ReplayGoal,
+    is_newest_run: bool,
+) -> Option<String> {
     let complete_until = position.complete_until;
     let wants_newest_data = goal.moment.is_none();
     if wants_newest_data && !is_newest_run {

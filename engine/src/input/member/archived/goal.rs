@@ -1,6 +1,6 @@
 //! The point in time or the raft index at which the replay of a continuous archive ends.
 
-use super::Archived;
+use super::ArchivePosition;
 use crate::{base::time::Time, input::continuous::Base};
 
 /// A moment of a store. The state of a continuous archive also has the leases and users of that
@@ -18,12 +18,12 @@ pub enum Moment {
 
 /// Where a replay ends: at the first of the two, or else with the log.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Goal {
+pub(crate) struct ReplayGoal {
     pub index: Option<u64>,
     pub moment: Option<Moment>,
 }
 
-impl Goal {
+impl ReplayGoal {
     pub(super) const END_OF_RUN: Self = Self { index: None, moment: None };
 
     pub(super) fn time(&self) -> Option<Time> {
@@ -54,7 +54,7 @@ impl Goal {
         }
     }
 
-    pub(super) fn is_reached(&self, position: &Archived) -> bool {
+    pub(super) fn is_reached(&self, position: &ArchivePosition) -> bool {
         if self.index.is_some_and(|last_index| position.index >= last_index) {
             return true;
         }

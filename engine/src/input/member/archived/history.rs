@@ -7,7 +7,7 @@ use std::{collections::BTreeSet, sync::Arc};
 use prost::Message as _;
 
 use super::{
-    Archived, Changes, Goal, Start,
+    ArchivePosition, ReplayGoal, ReplayStart, WantedChanges,
     changes::{JoinedHistory, KeyFilter},
     choose::ReplayedBase,
     findings::warning,
@@ -35,7 +35,7 @@ type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 pub(super) fn join_history(
     newest: ReplayedBase,
     runs: &[Run],
-    changes: &Changes,
+    changes: &WantedChanges,
     remarks: &mut Vec<Finding>,
     options: &Options,
     progress: &dyn Progress,
@@ -54,14 +54,14 @@ pub(super) fn join_history(
     }
 
     let run_dir = &last_start.run.path;
-    let archive_error = |error| Error::of_archive(run_dir, error);
+    let archive_error = |error| Error::from_archive_error(run_dir, error);
     let temp_file = options.unpacking.spool().map_err(|error| archive_error(error.into()))?;
     let mut writer = Writer::new(temp_file, Default::default())?;
 
     let key_filter =
-        changes.keys.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
+        changes.key_filter.as_ref().and_then(|make_filter| make_filter(&newest_state, progress));
     let mut joiner = RecordJoiner::new(key_filter.as_ref(), remarks, progress);
-    if changes.with_evidence && !begins_before_changes {
+    if changes.keeps_time_evidence && !begins_before_changes {
         joiner.keep_all_keys_until = first_start.base.revision;
     }
 
@@ -90,25 +90,25 @@ pub(super) fn join_history(
     let joined_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
 
     position.revision_times = joiner.revision_times.into();
-    position.joined = Some(JoinedHistory {
+    position.joined_history = Some(JoinedHistory {
         base_revision: first_start.base.revision,
         base_time: first_start.corrected_time(),
-        newest: key_filter.is_some().then(|| Arc::clone(&newest_state)),
+        unfiltered_state: key_filter.is_some().then(|| Arc::clone(&newest_state)),
     });
-    let opened = Opened::alone(newest_state.located.clone(), joined_db);
+    let opened = Opened::without_wal(newest_state.located.clone(), joined_db);
     Ok(ReplayedBase { start: last_start, opened, position })
 }
 
 struct NeededBases {
     /// The oldest first.
-    starts: Vec<Start>,
+    starts: Vec<ReplayStart>,
     begins_before_changes: bool,
 }
 
 fn find_needed_bases(
-    last_start: &Start,
+    last_start: &ReplayStart,
     runs: &[Run],
-    changes: &Changes,
+    changes: &WantedChanges,
     options: &Options,
 ) -> Result<NeededBases, Error> {
     let last_run = &last_start.run;
@@ -117,9 +117,9 @@ fn find_needed_bases(
 
     let mut starts = Vec::new();
     for run in earlier_runs.chain([last_run]) {
-        for start in Start::all(run, options)? {
+        for start in ReplayStart::list_for_run(run, options)? {
             if start.base.index < last_start.base.index {
-                starts.push(Start { clocks: Arc::clone(&last_start.clocks), ..start });
+                starts.push(ReplayStart { clocks: Arc::clone(&last_start.clocks), ..start });
             }
         }
     }
@@ -187,16 +187,16 @@ impl<'j> RecordJoiner<'j> {
 
     fn append_from_base_to_base(
         &mut self,
-        starts: &[Start],
+        starts: &[ReplayStart],
         options: &Options,
         put: &mut PutRecord<'_>,
     ) -> Result<(), Error> {
         for (start, next) in starts.iter().zip(starts.iter().skip(1)) {
-            let up_to_next_base = Goal { index: Some(next.base.index), moment: None };
+            let up_to_next_base = ReplayGoal { index: Some(next.base.index), moment: None };
             let damage = match start.replay(up_to_next_base, options, self.progress) {
                 Ok((state, position)) => {
                     self.append_new_records(start, &state, &position, put)?;
-                    position.lost
+                    position.damage
                 }
                 Err(error @ Error::Unusable { .. }) => Some(error.to_string()),
                 Err(error) => return Err(error),
@@ -209,12 +209,12 @@ impl<'j> RecordJoiner<'j> {
     /// A replay removes no records, so only a gap can have cost any.
     fn append_new_records(
         &mut self,
-        start: &Start,
+        start: &ReplayStart,
         state: &Opened,
-        position: &Archived,
+        position: &ArchivePosition,
         put: &mut PutRecord<'_>,
     ) -> Result<(), Error> {
-        let replay_error = |error| start.failed(error);
+        let replay_error = |error| start.replay_error(error);
         let compact_revision = position.base_compact_revision;
         let keyspace = KeySpace::open(&Store::new(state.database()?))
             .map_err(replay_error)?

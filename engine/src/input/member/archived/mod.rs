@@ -20,12 +20,12 @@ mod position;
 mod run_log;
 mod runs;
 
-pub(crate) use apply::Start;
-pub(crate) use changes::Changes;
+pub(crate) use apply::ReplayStart;
 #[cfg(feature = "kube")]
 pub(crate) use changes::KeyFilter;
-pub(crate) use goal::Goal;
+pub(crate) use changes::WantedChanges;
 pub use goal::Moment;
+pub(crate) use goal::ReplayGoal;
 pub(super) use open::open_point_in_time;
-pub(crate) use position::Archived;
-pub(crate) use run_log::RunLog;
+pub(crate) use position::ArchivePosition;
+pub(crate) use run_log::ArchivedWal;

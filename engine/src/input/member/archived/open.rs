@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    Goal,
+    ReplayGoal,
     choose::{BaseChooser, ReplayedBase},
     continued::WalDecision,
     earlier::describe_earlier_timelines,
@@ -24,8 +24,8 @@ pub(in crate::input::member) fn open_point_in_time(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let archive_error = |error| Error::of_archive(path, error);
-    let goal = Goal { index: options.to, moment: options.moment };
+    let archive_error = |error| Error::from_archive_error(path, error);
+    let goal = ReplayGoal { index: options.to, moment: options.moment };
     let mut remarks = Vec::new();
 
     let runs = runs(path, &options.unpacking).map_err(archive_error)?;
@@ -44,7 +44,7 @@ pub(in crate::input::member) fn open_point_in_time(
     if let Some(mut changes) = options.changes.clone() {
         if matches!(wal_decision, WalDecision::Apply(_)) {
             // The conditions in the WAL's transactions may read any key.
-            changes.keys = None;
+            changes.key_filter = None;
         }
         replayed = join_history(replayed, &runs, &changes, &mut remarks, options, progress)?;
     } else {
@@ -54,10 +54,10 @@ pub(in crate::input::member) fn open_point_in_time(
     let highest_revision =
         highest_revision_of_all_timelines(&replayed, &runs, options).map_err(archive_error)?;
     let ReplayedBase { mut opened, mut position, .. } = replayed;
-    position.highest = highest_revision;
+    position.highest_revision = highest_revision;
     position.runs = runs.into();
-    if position.lost.is_some() {
-        opened.deltas_lost_to = Some(highest_revision.max(position.revision.saturating_add(1)));
+    if position.damage.is_some() {
+        opened.last_lost_revision = Some(highest_revision.max(position.revision.saturating_add(1)));
     }
     path.clone_into(&mut opened.located.path);
 
@@ -68,7 +68,7 @@ pub(in crate::input::member) fn open_point_in_time(
 /// Only a question about a time needs the steps of the archiver's clock.
 fn read_clock_corrections(
     runs: &[Run],
-    goal: Goal,
+    goal: ReplayGoal,
     options: &Options,
     remarks: &mut Vec<Finding>,
 ) -> Result<Clocks, archive::Error> {
@@ -96,9 +96,9 @@ fn highest_revision_of_all_timelines(
     options: &Options,
 ) -> Result<i64, archive::Error> {
     let is_replayed_to_end =
-        options.moment.is_none() && options.to.is_none() && replayed.position.lost.is_none();
+        options.moment.is_none() && options.to.is_none() && replayed.position.damage.is_none();
 
-    let mut highest_revision = replayed.position.highest;
+    let mut highest_revision = replayed.position.highest_revision;
     for timeline_runs in runs.chunk_by(|run, next| run.history == next.history) {
         let Some(last_run) = timeline_runs.last() else { continue };
         if is_replayed_to_end && *last_run == replayed.start.run {

@@ -23,20 +23,20 @@ pub(super) struct TimedRevisions {
 
 /// The point in time of a continuous archive that a state shows.
 #[derive(Clone, Debug)]
-pub(crate) struct Archived {
+pub(crate) struct ArchivePosition {
     pub moment: Option<Moment>,
     pub identity: Option<RaftIdentity>,
     /// Raft index of its last entry.
     pub index: u64,
     pub revision: i64,
     /// No timeline of the archive has a higher revision.
-    pub highest: i64,
+    pub highest_revision: i64,
     /// Number of entries after the base.
-    pub applied: u64,
+    pub applied_entries: u64,
     /// The compaction mark of the base. The state still has all later records.
     pub base_compact_revision: i64,
     /// Set if the state has the changes of several bases.
-    pub joined: Option<JoinedHistory>,
+    pub joined_history: Option<JoinedHistory>,
     pub(super) revision_times: Arc<Vec<TimedRevisions>>,
     /// When its last entry was written, unless that is in the base.
     pub(super) last_entry_time: Option<TimeWindow>,
@@ -45,9 +45,9 @@ pub(crate) struct Archived {
     /// No later entry was committed before this time.
     pub(super) complete_until: Time,
     /// The damage that ended the replay before its goal.
-    pub lost: Option<String>,
+    pub damage: Option<String>,
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
-    pub backwards: Option<String>,
+    pub backwards_clock_warning: Option<String>,
     /// All runs of the archive, the oldest first.
     pub runs: Arc<[Run]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
@@ -55,15 +55,15 @@ pub(crate) struct Archived {
     pub time_is_in_wal: bool,
 }
 
-impl Archived {
+impl ArchivePosition {
     /// The newest revision that was certainly written by `time`, which is not before the base.
-    pub fn known_by(&self, time: Time) -> i64 {
+    pub fn last_revision_written_by(&self, time: Time) -> i64 {
         let first_uncertain = self.revision_times.iter().find(|timed| timed.written.latest > time);
         first_uncertain.map_or(self.revision, |timed| timed.revisions.start() - 1)
     }
 
     /// The earliest and the latest time of `revision`, unless it is in the base.
-    pub fn written(&self, revision: i64) -> Option<(Time, Time)> {
+    pub fn write_time_bounds(&self, revision: i64) -> Option<(Time, Time)> {
         let position =
             self.revision_times.partition_point(|timed| *timed.revisions.end() < revision);
         let TimedRevisions { revisions, written } = self.revision_times.get(position)?;

@@ -1,6 +1,6 @@
 //! Reads the entries of an archiver run, including those after a lost WAL chunk.
 
-use super::{Goal, Start};
+use super::{ReplayGoal, ReplayStart};
 use crate::{
     base::collections::SharedSort,
     base::{finding::Code, progress::Progress},
@@ -15,10 +15,10 @@ use crate::{
 
 /// The readable entries of a run since one of its bases. There may be gaps between them.
 #[derive(Default)]
-pub(crate) struct RunLog {
+pub(crate) struct ArchivedWal {
     blocks: Vec<Block>,
     /// The last entry that the name of a file shows.
-    pub promised: u64,
+    pub expected_last_index: u64,
     pub has_base: bool,
 }
 
@@ -28,10 +28,10 @@ struct ArchivedEntry<'b> {
     release_line: Line,
 }
 
-impl RunLog {
+impl ArchivedWal {
     fn read_from(run: &Run, first_index: u64, options: &Options) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
-        let archive_error = |error| Error::of_archive(&run.path, error);
+        let archive_error = |error| Error::from_archive_error(&run.path, error);
         let contents = run.contents(unpacking).map_err(archive_error)?;
         let dir_start_indexes = &contents.folders;
 
@@ -52,17 +52,21 @@ impl RunLog {
                 }
             }
         }
-        Ok(Self { blocks, promised: last_index_by_name, has_base: last_base_index.is_some() })
+        Ok(Self {
+            blocks,
+            expected_last_index: last_index_by_name,
+            has_base: last_base_index.is_some(),
+        })
     }
 
     /// The last state of `run`, unless all its bases are damaged, and the entries since its base.
-    pub fn with_end(
+    pub fn read_with_final_state(
         run: &Run,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Option<Opened>, Self), Error> {
-        for start in Start::all(run, options)?.iter().rev() {
-            let (opened, position) = match start.replay(Goal::END_OF_RUN, options, progress) {
+        for start in ReplayStart::list_for_run(run, options)?.iter().rev() {
+            let (opened, position) = match start.replay(ReplayGoal::END_OF_RUN, options, progress) {
                 Err(Error::Unusable { .. }) => continue,
                 replayed => replayed?,
             };
@@ -79,7 +83,7 @@ impl RunLog {
     fn sorted_unique_entries(&self) -> Vec<ArchivedEntry<'_>> {
         let mut entries = Vec::new();
         for block in &self.blocks {
-            for stored in block.entries().filter(|entry| entry.index <= self.promised) {
+            for stored in block.entries().filter(|entry| entry.index <= self.expected_last_index) {
                 let entry = EntryRef {
                     r#type: Some(stored.kind),
                     term: stored.term,
@@ -120,7 +124,7 @@ impl RunLog {
     /// A copy of `state`, which ends at `applied_index`, with the entries that follow it without a
     /// gap. Returns `None` if there are none, or they cannot be applied. The caller must check that
     /// both have one timeline.
-    pub fn applied_to(
+    pub fn apply_to_copy_of(
         &self,
         state: &Opened,
         applied_index: u64,
@@ -135,8 +139,11 @@ impl RunLog {
         let Ok(patch) = replayed else { return Ok(None) };
 
         let located = Located { member: None, ..state.located.clone() };
-        let patched_db = state.changed(&patch)?;
-        Ok(Some(Opened { outline: state.outline.clone(), ..Opened::alone(located, patched_db) }))
+        let patched_db = state.patched_copy(&patch)?;
+        Ok(Some(Opened {
+            outline: state.outline.clone(),
+            ..Opened::without_wal(located, patched_db)
+        }))
     }
 }
 
@@ -159,29 +166,33 @@ fn replay_into_patch(
 impl Opened {
     /// For a continuous archive, the entries since the opened base. Those that were applied are
     /// only read again with `include_applied`.
-    pub(crate) fn run_log(
+    pub(crate) fn read_archived_wal(
         &self,
         include_applied: bool,
         options: &Options,
-    ) -> Result<Option<RunLog>, Error> {
+    ) -> Result<Option<ArchivedWal>, Error> {
         let Some(position) = self.archived() else { return Ok(None) };
-        let Some(run) = self.own_run() else { return Ok(None) };
+        let Some(run) = self.opened_run() else { return Ok(None) };
 
         let wants_newest_data = position.moment.is_none();
         let has_loss_remark = self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);
-        let is_archive_damaged = position.lost.is_some() || (wants_newest_data && has_loss_remark);
+        let is_archive_damaged =
+            position.damage.is_some() || (wants_newest_data && has_loss_remark);
         if !is_archive_damaged && !include_applied {
-            let no_entries =
-                RunLog { blocks: Vec::new(), promised: position.index, has_base: true };
+            let no_entries = ArchivedWal {
+                blocks: Vec::new(),
+                expected_last_index: position.index,
+                has_base: true,
+            };
             return Ok(Some(no_entries));
         }
 
-        let base_index = position.index.saturating_sub(position.applied);
+        let base_index = position.index.saturating_sub(position.applied_entries);
         let first_index = if include_applied { base_index } else { position.index };
-        let mut entries = RunLog::read_from(run, first_index, options)?;
+        let mut entries = ArchivedWal::read_from(run, first_index, options)?;
         if !is_archive_damaged {
             // Later entries are not wanted, or an archiver has added them meanwhile.
-            entries.promised = position.index;
+            entries.expected_last_index = position.index;
         }
         Ok(Some(entries))
     }

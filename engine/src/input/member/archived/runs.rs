@@ -11,7 +11,7 @@ impl Opened {
         self.archived().map_or(&[], |position| &position.runs)
     }
 
-    pub(crate) fn own_run(&self) -> Option<&Run> {
+    pub(crate) fn opened_run(&self) -> Option<&Run> {
         self.archiver_runs().iter().find(|run| self.comes_from_run(run))
     }
 
@@ -26,7 +26,7 @@ impl Opened {
     /// Whether a restore began the timeline that follows that of `earlier_run`, and the state has
     /// that timeline or a later one.
     pub(crate) fn is_restored_after(&self, earlier_run: &Run, options: &Options) -> bool {
-        let Some(opened_run) = self.own_run() else { return false };
+        let Some(opened_run) = self.opened_run() else { return false };
         let runs_up_to_opened =
             self.archiver_runs().iter().filter(|run| run.history <= opened_run.history);
         let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
@@ -39,7 +39,11 @@ impl Opened {
     }
 
     /// The revision of the first base in the timeline that follows that of `earlier_run`.
-    pub(crate) fn revision_after(&self, earlier_run: &Run, options: &Options) -> Option<i64> {
+    pub(crate) fn first_revision_of_next_timeline(
+        &self,
+        earlier_run: &Run,
+        options: &Options,
+    ) -> Option<i64> {
         let mut later_runs =
             self.archiver_runs().iter().filter(|run| run.history > earlier_run.history);
         later_runs.find_map(|run| describe_first_base(run, options)?.revision)

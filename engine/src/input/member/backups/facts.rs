@@ -18,7 +18,7 @@ use crate::{
     input::in_place::Wanted,
     input::inventory::Entry,
     input::member::{Error, Options, open},
-    input::shelf::{Name, named_day, shape},
+    input::shelf::{GeneratedName, day_in_file_name, mask_varying_parts},
     keyspace::mvcc::{self, KeySpace, Record},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, members::members},
 };
@@ -32,7 +32,7 @@ const MAX_BYTES_TO_UNPACK: u64 = 1 << 20;
 pub(crate) struct BackupFacts {
     pub path: PathBuf,
     /// What its path has in common with the other files that the same job wrote.
-    pub job: String,
+    pub path_pattern: String,
     pub bytes: u64,
     /// When it was taken.
     pub time: Option<Time>,
@@ -57,13 +57,13 @@ pub(crate) struct BackupFacts {
 impl BackupFacts {
     /// Describes the backup at `path` without opening it. A name that etcdsnap generated has the
     /// time, the revision and the cluster id.
-    pub fn of_name(path: &Path) -> Self {
-        let name = Name::of(path);
+    pub fn from_name(path: &Path) -> Self {
+        let name = GeneratedName::of(path);
         Self {
             path: path.to_owned(),
             // The path without dates and numbers is the same for all files that one backup job
             // writes.
-            job: shape(path),
+            path_pattern: mask_varying_parts(path),
             time: name.map(|name| name.time),
             has_exact_time: name.is_some(),
             revision: name.map(|name| name.revision),
@@ -74,8 +74,8 @@ impl BackupFacts {
 
     /// Describes the file `entry` as far as that costs little: by its manifest, by its name, or
     /// else by its db if that is small or mapped.
-    pub fn of_file(entry: &Entry, options: &Options) -> Self {
-        let mut facts = Self::of_name(&entry.path);
+    pub fn from_file(entry: &Entry, options: &Options) -> Self {
+        let mut facts = Self::from_name(&entry.path);
         facts.bytes = entry.bytes.unwrap_or_default();
         if let Some(modified) = entry.modified {
             facts.time = Some(Self::likely_time(&entry.path, modified));
@@ -107,10 +107,10 @@ impl BackupFacts {
         const MAX_ZONE_AHEAD_OF_UTC: Duration = Duration::from_secs(14 * 3600);
         const MAX_ZONE_BEHIND_UTC: Duration = Duration::from_secs(12 * 3600);
 
-        if let Some(generated_name) = Name::of(path) {
+        if let Some(generated_name) = GeneratedName::of(path) {
             return generated_name.time;
         }
-        let Some(day_start) = named_day(path) else { return modified };
+        let Some(day_start) = day_in_file_name(path) else { return modified };
 
         let earliest = day_start.minus(MAX_ZONE_AHEAD_OF_UTC);
         let latest = day_start.plus(DAY + MAX_ZONE_BEHIND_UTC);
@@ -144,7 +144,7 @@ impl BackupFacts {
     /// Opens the backup, which may mean unpacking it, and adds what its db says. If that fails, the
     /// facts only record the attempt.
     pub fn read_db(&mut self, options: &Options, progress: &dyn Progress) {
-        let opened = open(&self.path, &options.outlined(Wanted::default()), progress);
+        let opened = open(&self.path, &options.needing_outline(Wanted::default()), progress);
         self.is_db_read = true;
         self.is_of_other_program = matches!(opened, Err(Error::NotEtcd { .. }));
 
@@ -167,7 +167,7 @@ impl BackupFacts {
     /// A backup whose db was read before is opened again, and only its last records are searched
     /// for later writes. Of the other backups, only those in our own compressed format can answer,
     /// from their index of live keys and without being unpacked.
-    pub fn has_writes(
+    pub fn has_as_last_writes(
         &self,
         writes: &BTreeMap<&[u8], Revision>,
         options: &Options,
@@ -180,7 +180,8 @@ impl BackupFacts {
             return self.open_compressed_snapshot(options)?.has_live(writes);
         }
 
-        let opened = open(&self.path, &options.outlined(Wanted::default()), progress).ok()?;
+        let opened =
+            open(&self.path, &options.needing_outline(Wanted::default()), progress).ok()?;
         let keyspace = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
 
         let mut are_all_current = true;

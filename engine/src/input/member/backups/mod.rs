@@ -12,4 +12,4 @@ pub(crate) use facts::BackupFacts;
 pub(crate) use order::{BackupOrder, is_clearly_later};
 #[cfg(feature = "search")]
 pub(crate) use series::may_share_members;
-pub(crate) use series::{Grouping, group_into_series, set_times_from_paths};
+pub(crate) use series::{SeriesGrouping, group_into_series, set_times_from_paths};

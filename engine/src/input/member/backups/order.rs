@@ -68,7 +68,7 @@ impl BackupFacts {
 
     /// Whether both backups have one cluster id, or else a member in common. Returns `None` if
     /// their facts do not say.
-    pub fn has_cluster_of(&self, other: &Self) -> Option<bool> {
+    pub fn is_same_cluster_as(&self, other: &Self) -> Option<bool> {
         if let (Some(cluster), Some(other_cluster)) = (self.cluster, other.cluster) {
             return Some(cluster == other_cluster);
         }
@@ -102,7 +102,7 @@ impl BackupFacts {
         // A log that began above the revision of this backup cannot be the log of this backup.
         let may_share_raft_log = |backup: &&Self| {
             backup.revision.is_some()
-                && backup.has_cluster_of(self) != Some(false)
+                && backup.is_same_cluster_as(self) != Some(false)
                 && backup.lowest_start_revision() <= self.revision
         };
         let candidates = earlier_backups.iter().copied().filter(may_share_raft_log);

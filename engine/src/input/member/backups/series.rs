@@ -11,7 +11,7 @@ use crate::{
 
 /// What it takes for a backup to join a series. The jobs differ on purpose.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Grouping {
+pub(crate) enum SeriesGrouping {
     /// For a recovery, which must not miss a backup of its cluster: a common cluster id or member.
     /// If the ids are unknown, the same job.
     IdsOrElseJob,
@@ -34,11 +34,14 @@ struct GrowingSeries {
 /// Groups `backups` into series, which are the backups that seem to come from one cluster by the
 /// rule `grouping`. Returns the positions of those in each series, in their given order.
 ///
-/// With [`Grouping::IdsOrElseJob`], the series are sorted by their last backups, and otherwise by
+/// With [`SeriesGrouping::IdsOrElseJob`], the series are sorted by their last backups, and otherwise by
 /// their first ones.
-pub(crate) fn group_into_series(backups: &[&BackupFacts], grouping: Grouping) -> Vec<Vec<usize>> {
+pub(crate) fn group_into_series(
+    backups: &[&BackupFacts],
+    grouping: SeriesGrouping,
+) -> Vec<Vec<usize>> {
     // After a recovery, a backup without ids most likely continues the latest series.
-    let prefers_latest_series = grouping == Grouping::IdsOrElseJob;
+    let prefers_latest_series = grouping == SeriesGrouping::IdsOrElseJob;
 
     let mut all_series: Vec<GrowingSeries> = Vec::new();
     for (position, backup) in backups.iter().enumerate() {
@@ -68,28 +71,31 @@ impl GrowingSeries {
         &self,
         candidate: &BackupFacts,
         all_backups: &[&BackupFacts],
-        grouping: Grouping,
+        grouping: SeriesGrouping,
     ) -> bool {
         let mut series_backups = self.positions.iter().map(|position| all_backups[*position]);
 
         match grouping {
-            Grouping::IdsOrElseJob => {
+            SeriesGrouping::IdsOrElseJob => {
                 for backup in series_backups.clone().rev() {
-                    if let Some(is_same_cluster) = backup.has_cluster_of(candidate) {
+                    if let Some(is_same_cluster) = backup.is_same_cluster_as(candidate) {
                         return is_same_cluster;
                     }
                 }
-                series_backups.next_back().is_some_and(|last| last.job == candidate.job)
+                series_backups
+                    .next_back()
+                    .is_some_and(|last| last.path_pattern == candidate.path_pattern)
             }
-            Grouping::ClusterIdOrElseJobAndMembers => {
+            SeriesGrouping::ClusterIdOrElseJobAndMembers => {
                 let Some(first) = series_backups.next() else { return false };
                 if first.cluster.is_some() && candidate.cluster.is_some() {
                     return first.cluster == candidate.cluster;
                 }
-                first.job == candidate.job && self.combined_facts.may_replace(candidate)
+                first.path_pattern == candidate.path_pattern
+                    && self.combined_facts.may_replace(candidate)
             }
             #[cfg(any(feature = "search", test))]
-            Grouping::Members => {
+            SeriesGrouping::Members => {
                 may_share_members(&self.combined_facts.members, &candidate.members)
             }
         }
@@ -128,7 +134,7 @@ pub(crate) fn may_share_members(members: &BTreeSet<MemberId>, other: &BTreeSet<M
 pub(crate) fn set_times_from_paths(backups: &mut [BackupFacts]) {
     let mut by_path_pattern: BTreeMap<String, Vec<&mut BackupFacts>> = BTreeMap::new();
     for backup in backups.iter_mut().filter(|backup| !backup.has_exact_time) {
-        by_path_pattern.entry(backup.job.clone()).or_default().push(backup);
+        by_path_pattern.entry(backup.path_pattern.clone()).or_default().push(backup);
     }
 
     for mut files in by_path_pattern.into_values() {
@@ -177,7 +183,7 @@ mod tests {
         BackupFacts {
             time: Some(Time::from_seconds(0)),
             members: members.iter().copied().map(MemberId).collect(),
-            ..BackupFacts::of_name(Path::new(path))
+            ..BackupFacts::from_name(Path::new(path))
         }
     }
 
@@ -191,9 +197,12 @@ mod tests {
         ];
         let groups = |grouping| group_into_series(&Vec::from_iter(&backups), grouping);
 
-        assert_eq!(groups(Grouping::IdsOrElseJob), [vec![0, 2], vec![1, 3]]);
-        assert_eq!(groups(Grouping::ClusterIdOrElseJobAndMembers), [vec![0, 3], vec![1], vec![2]]);
-        assert_eq!(groups(Grouping::Members), [vec![0, 2, 3], vec![1]]);
+        assert_eq!(groups(SeriesGrouping::IdsOrElseJob), [vec![0, 2], vec![1, 3]]);
+        assert_eq!(
+            groups(SeriesGrouping::ClusterIdOrElseJobAndMembers),
+            [vec![0, 3], vec![1], vec![2]]
+        );
+        assert_eq!(groups(SeriesGrouping::Members), [vec![0, 2, 3], vec![1]]);
     }
 
     #[test]

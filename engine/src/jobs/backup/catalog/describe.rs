@@ -10,7 +10,7 @@ use crate::{
     input::archive::is_local,
     input::in_place::Wanted,
     input::member::{self, BackupFacts},
-    jobs::{Input, ask_container},
+    jobs::{Input, ask_without_decompressing},
 };
 
 /// A larger file is not unpacked only to learn its cluster.
@@ -43,8 +43,9 @@ pub(in crate::jobs) fn oldest_first(backups: &[BackupFacts]) -> Vec<usize> {
 fn describe_item(item: &Item, reading: &member::Options, bombs: &mut Bombs) -> BackupFacts {
     let path = &item.file.path;
     let mut facts = facts_of_name(item);
-    let manifest =
-        ask_container(path, reading, &Silent, |_, manifest, _| Ok(Some(manifest.clone())));
+    let manifest = ask_without_decompressing(path, reading, &Silent, |_, manifest, _| {
+        Ok(Some(manifest.clone()))
+    });
     if let Ok(Some(manifest)) = manifest {
         facts.add_manifest(&manifest.answer);
         return facts;
@@ -68,7 +69,7 @@ pub(in crate::jobs) fn read_item(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<BackupFacts, Error> {
-    let reading = item.reading(reading).outlined(Wanted::default());
+    let reading = item.reading(reading).needing_outline(Wanted::default());
     let input = Input::open(&item.file.path, &reading, progress)?;
     let mut facts = facts_of_name(item);
     facts.add_db(input.file_db()?)?;
@@ -81,9 +82,9 @@ pub(in crate::jobs) fn read_item(
 /// numbers. All files that one backup job (a cron script, say) writes have the same shape, so it identifies that `job`.
 fn facts_of_name(item: &Item) -> BackupFacts {
     BackupFacts {
-        job: item.shape.clone(),
+        path_pattern: item.shape.clone(),
         bytes: item.file.bytes,
         time: Some(item.time()),
-        ..BackupFacts::of_name(&item.file.path)
+        ..BackupFacts::from_name(&item.file.path)
     }
 }

@@ -12,7 +12,9 @@ use crate::{
     base::progress::Progress,
     base::staging::{final_name, in_use},
     input::archive::{Folder, Stored},
-    input::shelf::{Chain, Link, backup_of, chains, is_node_files, is_unfinished},
+    input::shelf::{
+        ChainFileName, DeltaChain, backup_of, group_into_chains, is_node_files, is_unfinished,
+    },
 };
 
 /// How many levels of subfolders are searched. kOps stores its backups five levels below its bucket.
@@ -38,7 +40,7 @@ struct Skip {
 pub(super) struct Sifted {
     pub companions: Vec<Companion>,
     /// By the paths of their full snapshots, which stay in their folders.
-    pub chains: BTreeMap<PathBuf, Arc<Chain>>,
+    pub chains: BTreeMap<PathBuf, Arc<DeltaChain>>,
     /// The deltas in folders without a full snapshot.
     pub orphans: Vec<Stored>,
     pub unwanted: Vec<PathBuf>,
@@ -55,7 +57,7 @@ impl Sieve<'_> {
         let mut skip = |path: &Path, Skip { reason, may_hold_data }| {
             taken.companions.push(Companion::new(path, reason, may_hold_data));
         };
-        let (chains, orphans) = chains(&folder.files);
+        let (chains, orphans) = group_into_chains(&folder.files);
         for delta in orphans {
             if chains.is_empty() {
                 taken.orphans.push(delta);
@@ -65,7 +67,7 @@ impl Sieve<'_> {
             }
         }
         folder.files.retain(|file| {
-            let is_in_chain = Link::of(&file.path).is_some();
+            let is_in_chain = ChainFileName::parse(&file.path).is_some();
             if is_in_chain {
                 return false;
             }
@@ -74,8 +76,8 @@ impl Sieve<'_> {
             false
         });
         for chain in chains {
-            folder.files.push(chain.full.clone());
-            taken.chains.insert(chain.full.path.clone(), Arc::new(chain));
+            folder.files.push(chain.full_snapshot.clone());
+            taken.chains.insert(chain.full_snapshot.path.clone(), Arc::new(chain));
         }
         folder.folders.retain(|path| {
             let Some(why) = self.reason_to_skip_folder(path) else { return true };
@@ -135,7 +137,7 @@ impl Sieve<'_> {
         // A member at the last level has its own folders below it.
         let max_level = LEVELS
             + usize::from(self.depth == Depth::Everything && (name == "snap" || name == "wal"));
-        if Link::of_chunks(path).is_some() {
+        if ChainFileName::parse_chunk_dir(path).is_some() {
             return Some(Skip { reason: "the chunks of an upload", may_hold_data: false });
         }
         let reason = if self.depth == Depth::Top {

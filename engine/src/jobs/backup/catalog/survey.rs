@@ -22,8 +22,8 @@ use crate::{
     input::datadir::{Located, locate, size_bytes},
     input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member,
-    input::shelf::{self, Chain, Link, Name},
-    jobs::reading::{input::of_archive, json, sibling_backups},
+    input::shelf::{self, ChainFileName, DeltaChain, GeneratedName},
+    jobs::reading::{input::archive_error_at, json, sibling_backups},
 };
 
 /// Whether to look into subfolders.
@@ -78,7 +78,7 @@ pub(in crate::jobs) struct Item {
     pub role: Role,
     /// What its path below the shelf has in common with the others of its series.
     pub shape: String,
-    pub chain: Option<Arc<Chain>>,
+    pub chain: Option<Arc<DeltaChain>>,
 }
 
 impl Item {
@@ -99,9 +99,10 @@ impl Item {
         let of_chain = self.chain.as_ref().map(|chain| chain.time);
         of_chain
             .or_else(|| {
-                Link::of(path).map(|gardener_name| Time::from_seconds(gardener_name.created))
+                ChainFileName::parse(path)
+                    .map(|gardener_name| Time::from_seconds(gardener_name.created))
             })
-            .or_else(|| Name::of(path).map(|own_name| own_name.time))
+            .or_else(|| GeneratedName::of(path).map(|own_name| own_name.time))
             .unwrap_or(self.file.modified)
     }
 }
@@ -191,14 +192,14 @@ fn list_entries(
     progress.go_on()?;
     entries.map_err(|error| match error {
         archive::Error::Io(error) if is_local(top) => IoError::at("list", top)(error).into(),
-        error => of_archive(top)(error),
+        error => archive_error_at(top)(error),
     })
 }
 
 struct Survey<'s> {
     sieve: Sieve<'s>,
     reading: &'s member::Options,
-    chains: BTreeMap<PathBuf, Arc<Chain>>,
+    chains: BTreeMap<PathBuf, Arc<DeltaChain>>,
     shelf: Shelf,
 }
 
@@ -260,7 +261,8 @@ impl Survey<'_> {
     /// dirs, and they must not count as backups. `instead_of` returns the backups to use in place of such a dir, and none for any
     /// other.
     fn is_empty_beside_backup(&self, member: &Path) -> bool {
-        !sibling_backups::instead_of(member, self.reading, self.sieve.progress).is_empty()
+        !sibling_backups::backups_beside_empty_member(member, self.reading, self.sieve.progress)
+            .is_empty()
     }
 
     /// Adds the directory at `path` to the listing (`shelf`) as one backup, with its size and the time of its db. `role` says
@@ -284,8 +286,9 @@ impl Survey<'_> {
     fn add_item(&mut self, file: Stored, role: Role) {
         let below = file.path.strip_prefix(self.sieve.top).unwrap_or(&file.path);
         // The snapshots of etcd-backup-restore all get one placeholder name, because their suffixes change with its settings.
-        let shape = shelf::shape(
-            &Link::of(below).map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
+        let shape = shelf::mask_varying_parts(
+            &ChainFileName::parse(below)
+                .map_or(below.to_path_buf(), |_| below.with_file_name("Full-0")),
         );
         let chain = self.chains.get(&file.path).cloned();
         self.shelf.items.push(Item { file, role, shape, chain });

@@ -24,10 +24,10 @@ use crate::{
     jobs::{
         Input, Output,
         backup::{
-            save::{Options, Order},
-            verify::NODE_FILES,
+            save::{Options, SaveJob},
+            verify::NODE_FILES_CHECK,
         },
-        reading::{input::of_archive, json},
+        reading::{input::archive_error_at, json},
         writing::{file_target, new_object, write_small},
     },
     keyspace::snapshot::{Digest, Verification},
@@ -69,7 +69,7 @@ pub(in crate::jobs) fn require_output(output: &Output, options: &Options) -> Res
 /// Saves the files of the node at `root` beside the snapshot of `input`, if they fit. Adds warnings to `findings`.
 pub(in crate::jobs) fn keep(
     root: &Path,
-    order: &Order<'_>,
+    order: &SaveJob<'_>,
     input: &Input,
     findings: &mut Vec<Finding>,
 ) -> Kept {
@@ -106,7 +106,7 @@ pub(in crate::jobs) fn is_beside(backup: &Path, unpacking: &Unpacking) -> Result
     match unpacking.stored(&path) {
         // A store gives this answer about a missing object to those who may not list.
         Err(error) if error.is_denied() => Ok(false),
-        found => Ok(found.map_err(of_archive(&path))?.is_some()),
+        found => Ok(found.map_err(archive_error_at(&path))?.is_some()),
     }
 }
 
@@ -119,7 +119,7 @@ pub(in crate::jobs) fn check(
 ) -> Result<Verification, Error> {
     let mut checks = Verification::default();
     if !packed::IS_BUILT {
-        checks.skip(NODE_FILES, "not read: this build cannot open tar files");
+        checks.skip(NODE_FILES_CHECK, "not read: this build cannot open tar files");
         return Ok(checks);
     }
     let stored = fetch(path, unpacking, progress)?;
@@ -137,20 +137,20 @@ pub(in crate::jobs) fn check(
                 Place::File,
                 "the certificate and configuration bundle was not checked because no identity was specified for decryption",
             );
-            checks.skip(NODE_FILES, "not read");
+            checks.skip(NODE_FILES_CHECK, "not read");
             checks.add_findings([finding]);
             return Ok(checks);
         }
         Err(error) => {
             let finding = Finding::damage(Code::NodeFiles, Place::File, format!("{error:?}"));
-            checks.add(NODE_FILES, "cannot be used".to_owned(), vec![finding]);
+            checks.add(NODE_FILES_CHECK, "cannot be used".to_owned(), vec![finding]);
             return Ok(checks);
         }
     };
     let count = counted(files.paths().count() as u64, "file", "files");
     let compared = if input.is_some() { "compared" } else { "not compared" };
     let detail = format!("{count}, {compared} with the data; sha256 {digest}");
-    checks.add(NODE_FILES, detail, files.findings(input, progress)?);
+    checks.add(NODE_FILES_CHECK, detail, files.findings(input, progress)?);
     Ok(checks)
 }
 
@@ -186,20 +186,20 @@ impl NodeFiles {
         Ok((open(path, stored, unpacking)?, digest))
     }
 
-    fn write(&self, path: &Path, order: &Order<'_>) -> Result<Digest, Error> {
+    fn write(&self, path: &Path, order: &SaveJob<'_>) -> Result<Digest, Error> {
         let Options { packing, reading, .. } = order.options;
         let recipients = packing.recipients.as_ref().ok_or_else(|| refused(path, UNENCRYPTED))?;
         let mut stored = Vec::new();
         recipients
             .encrypt(&mut stored, |out| out.write_all(&packed::pack(self, packing.time())?))
-            .map_err(of_archive(path))?;
+            .map_err(archive_error_at(path))?;
         match new_object(path, &reading.unpacking)? {
             Some(stores) => {
-                let mut upload = stores.create(path).map_err(of_archive(path))?;
+                let mut upload = stores.create(path).map_err(archive_error_at(path))?;
                 upload
                     .write_all(&stored)
                     .and_then(|()| upload.finish())
-                    .map_err(of_archive(path))?;
+                    .map_err(archive_error_at(path))?;
             }
             None => write_small(&file_target(&[], path, order.progress)?, &stored, 0o600)?,
         }
@@ -232,8 +232,8 @@ impl NodeFiles {
 }
 
 fn fetch(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> Result<Vec<u8>, Error> {
-    let file = unpacking.bytes(path, progress).map_err(of_archive(path))?;
-    file.read(0..2 * MOST_BYTES).map_err(of_archive(path))
+    let file = unpacking.bytes(path, progress).map_err(archive_error_at(path))?;
+    file.read(0..2 * MOST_BYTES).map_err(archive_error_at(path))
 }
 
 fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles, Error> {
@@ -247,10 +247,11 @@ fn open(path: &Path, stored: Vec<u8>, unpacking: &Unpacking) -> Result<NodeFiles
         )
     };
     let decrypted = unpacking.decrypt(&stored).and_then(|plain| Ok(plain.read(0..plain.size())?));
-    let compressed = decrypted.map_err(of_archive(path)).map_err(|error| match error.kind() {
-        ErrorKind::Cannot | ErrorKind::Interrupted => error,
-        _ => unusable("the encrypted file is truncated or damaged".to_owned()),
-    })?;
-    let files = packed::unpack(&compressed).map_err(of_archive(path))?;
+    let compressed =
+        decrypted.map_err(archive_error_at(path)).map_err(|error| match error.kind() {
+            ErrorKind::Cannot | ErrorKind::Interrupted => error,
+            _ => unusable("the encrypted file is truncated or damaged".to_owned()),
+        })?;
+    let files = packed::unpack(&compressed).map_err(archive_error_at(path))?;
     files.and_then(|files| files.validate().map(|()| files)).map_err(unusable)
 }

@@ -10,7 +10,7 @@ use crate::{
     error::{Cause, Error},
     input::{
         archive::is_local,
-        shelf::{Name, Suspect},
+        shelf::{GeneratedName, Suspect},
     },
     jobs::{
         Input, StateRead,
@@ -24,14 +24,14 @@ use crate::{
 };
 
 /// The checked output and options of a snapshot.
-pub(crate) struct Order<'o> {
+pub(crate) struct SaveJob<'o> {
     pub outlet: Outlet<'o>,
     /// `None` for a plain snapshot.
-    pub level: Option<i32>,
+    pub zstd_level: Option<i32>,
     /// Has the free space from before the job.
     pub output_filesystem: Option<Filesystem>,
     /// Whether the output is a directory, in which the snapshot must still get a name.
-    pub is_shelf: bool,
+    pub is_output_a_directory: bool,
     /// The mark in the generated name.
     pub suspect: Option<Suspect>,
     pub options: &'o Options,
@@ -42,7 +42,7 @@ pub(crate) struct Order<'o> {
 /// were verified.
 pub(crate) type FindOrigin<'f> = &'f dyn Fn() -> Result<Origin, Error>;
 
-impl<'o> Order<'o> {
+impl<'o> SaveJob<'o> {
     pub fn new(
         input_paths: &[&Path],
         out: &Path,
@@ -78,8 +78,8 @@ impl<'o> Order<'o> {
         Ok(Self {
             output_filesystem: outlet.filesystem(),
             outlet,
-            level: zstd_level,
-            is_shelf: false,
+            zstd_level,
+            is_output_a_directory: false,
             suspect: None,
             options,
             progress,
@@ -104,7 +104,7 @@ impl<'o> Order<'o> {
             return Err(Error::new(Cause::Option(message.into())).at(out));
         }
 
-        let placeholder_name = Name {
+        let placeholder_name = GeneratedName {
             time: options.packing.time(),
             cluster: ClusterId(0),
             revision: 0,
@@ -114,22 +114,26 @@ impl<'o> Order<'o> {
         let placeholder_path = out.join(placeholder_name.to_string());
 
         let mut job = Self::new(input_paths, &placeholder_path, options, progress)?;
-        job.is_shelf = true;
+        job.is_output_a_directory = true;
         job.outlet.output.path = out.to_owned();
         Ok(job)
     }
 
-    pub fn save(&self, input: &Input, find_origin: FindOrigin<'_>) -> Result<Saved, Error> {
+    pub fn verify_and_write(
+        &self,
+        input: &Input,
+        find_origin: FindOrigin<'_>,
+    ) -> Result<Saved, Error> {
         let Self { outlet, options, progress, .. } = self;
         let writer =
             SnapshotWriter { input, db: input.db()?, outlet, options, progress: *progress };
 
         // Read the WAL before the output is published, because that checks that it did not change.
-        input.v2();
+        input.read_v2_summary();
 
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
-        } else if let Some(zstd_level) = self.level {
+        } else if let Some(zstd_level) = self.zstd_level {
             match compress_unhashed(self, input, find_origin)? {
                 Some(compressed) => compressed,
                 None => writer.write_compressed(zstd_level, find_origin)?,
@@ -155,7 +159,7 @@ impl<'o> Order<'o> {
 
         if self.options.dry_run {
             // The size after compression is not known.
-            if self.level.is_none() {
+            if self.zstd_level.is_none() {
                 required_space.check()?;
             }
             input.settle()?;
@@ -166,7 +170,7 @@ impl<'o> Order<'o> {
         let mut saved = Saved {
             output: self.outlet.output.clone(),
             bytes: written.bytes,
-            packed: self.level.map(|level| packing.packed(level, written.snapshot_bytes)),
+            packed: self.zstd_level.map(|level| packing.packed(level, written.snapshot_bytes)),
             digest: written.digest,
             file_digest: written.file_digest,
             revision,
@@ -176,7 +180,7 @@ impl<'o> Order<'o> {
             wal_applied: state.report.is_some(),
             entries_replayed: state.entries_applied().unwrap_or_default(),
             committed: input.committed(),
-            v2: input.v2(),
+            v2: input.read_v2_summary(),
             planned: required_space,
             findings: findings(input, verification),
             state,

@@ -10,7 +10,7 @@ use crate::{
     input::container::{Contents, Known},
     jobs::{
         Input,
-        reading::input::of_archive,
+        reading::input::archive_error_at,
         writing::{Outlet, scratch, verified, write_while_verifying},
     },
     keyspace::rewrite::Rewrite,
@@ -128,13 +128,13 @@ impl SnapshotWriter<'_> {
         let path = &self.input.located().path;
         let reading = &self.options.reading;
 
-        let mut temporary_file = reading.unpacking.spool().map_err(of_archive(path))?;
+        let mut temporary_file = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let compacted =
             snapshot::compact_stream(&Rewrite::new(self.db), &mut temporary_file, self.progress)?;
         self.input.settle()?;
 
-        let source = temporary_file.source(path, reading.access).map_err(of_archive(path))?;
-        Ok(CompactedCopy { input: Input::of_source(path, source), digest: compacted.digest })
+        let source = temporary_file.source(path, reading.access).map_err(archive_error_at(path))?;
+        Ok(CompactedCopy { input: Input::from_source(path, source), digest: compacted.digest })
     }
 
     /// Verifies the input while writing, because the file gets its name only after both have

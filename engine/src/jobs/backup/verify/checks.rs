@@ -22,7 +22,8 @@ use crate::{
     keyspace::mvcc::rules::ScanStorage,
     keyspace::snapshot::{self, CheckStatus, Verification},
     recovery::diagnose::{
-        AGAINST_WAL, check_files, stray_warnings, unopenable_db_beside_wal, unopened,
+        AGAINST_WAL, check_files, checks_of_unopenable_db, unopenable_db_beside_wal,
+        unused_data_warnings,
     },
 };
 #[cfg(feature = "kube")]
@@ -119,7 +120,7 @@ impl InputVerifier<'_> {
         let Self { input, progress, .. } = *self;
 
         if let Some(reason) = unopenable_db_beside_wal(input) {
-            return Ok(unopened(Some(reason)));
+            return Ok(checks_of_unopenable_db(Some(reason)));
         }
         input.file_db()?;
 
@@ -160,7 +161,8 @@ impl InputVerifier<'_> {
         &self,
         verification: &mut Verification,
     ) -> Result<Option<IoError>, Error> {
-        let warnings = stray_warnings(self.input, self.options.reading.access, self.progress)?;
+        let warnings =
+            unused_data_warnings(self.input, self.options.reading.access, self.progress)?;
         if warnings.is_empty() {
             return Ok(None);
         }

@@ -13,7 +13,7 @@ use crate::{
     input::continuous::Run,
     input::datadir::{self, locate},
     input::member,
-    input::shelf::{Chain, job},
+    input::shelf::{DeltaChain, series_pattern},
     jobs::backup::catalog::{Companion, Depth, Role, Shelf},
 };
 
@@ -22,7 +22,7 @@ pub(super) struct InputToVerify {
     /// Identifies the backup job that made the input.
     pub series: PathBuf,
     /// The error says why the path cannot be listed.
-    pub delta_chain: Result<Option<Arc<Chain>>, Error>,
+    pub delta_chain: Result<Option<Arc<DeltaChain>>, Error>,
 }
 
 pub(super) struct InputFinder<'f> {
@@ -137,7 +137,7 @@ impl InputFinder<'_> {
     }
 
     fn is_in_shard(&self, series: &Path) -> bool {
-        self.options.shard.is_none_or(|shard| shard.has(series))
+        self.options.shard.is_none_or(|shard| shard.contains(series))
     }
 
     /// Shards may mount one backup directory at different places. Among several, its path tells the
@@ -157,5 +157,9 @@ impl InputFinder<'_> {
 
 /// Directories such as `cluster-1` and `cluster-2` are not two backups of one series.
 fn series_of(path_on_disk: &Path, name: &Path) -> PathBuf {
-    if path_on_disk.is_dir() { job(&name.join("member")).with_file_name("") } else { job(name) }
+    if path_on_disk.is_dir() {
+        series_pattern(&name.join("member")).with_file_name("")
+    } else {
+        series_pattern(name)
+    }
 }

@@ -14,7 +14,7 @@ use crate::{
     input::container::Container,
     input::shelf::Note,
     jobs::{
-        Answered, ask_container,
+        Answered, ask_without_decompressing,
         backup::{
             empty::empty_store_warning,
             verify::{Verified, check_node_files, verify},
@@ -109,15 +109,16 @@ fn verify_partly(
 ) -> Result<Option<Answered<Verified>>, Error> {
     let reading = &options.each.reading;
 
-    let answered = ask_container(path, reading, progress, |container, metadata, file_kind| {
-        let Some(mut verification) =
-            check_chunks_within_budget(container, budget, cursor, progress)?
-        else {
-            return Ok(None);
-        };
-        verification.add_findings(empty_store_warning(metadata.revision));
-        Ok(Some((verification, file_kind)))
-    })?;
+    let answered =
+        ask_without_decompressing(path, reading, progress, |container, metadata, file_kind| {
+            let Some(mut verification) =
+                check_chunks_within_budget(container, budget, cursor, progress)?
+            else {
+                return Ok(None);
+            };
+            verification.add_findings(empty_store_warning(metadata.revision));
+            Ok(Some((verification, file_kind)))
+        })?;
     let Some(Answered { answer: (mut verification, file_kind), committed, state }) = answered
     else {
         return Ok(None);

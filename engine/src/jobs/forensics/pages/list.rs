@@ -14,7 +14,7 @@ use crate::{
         page::PageFlags,
     },
     input::member::Options,
-    jobs::{Answered, Long, Sink, reading::sink::full},
+    jobs::{Answered, Long, Sink, reading::sink::sink_error},
 };
 
 /// A page that is not an overflow page.
@@ -55,7 +55,7 @@ pub fn pages<T, S: Sink<T>>(
         let head = FilePages::new(db, map);
         let mut sink = begin(&head);
         for page in listed(db, map) {
-            sink.push(render(page)).map_err(full)?;
+            sink.push(render(page)).map_err(sink_error)?;
         }
         Ok(Long { head, sink })
     })

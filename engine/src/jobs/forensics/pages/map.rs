@@ -155,7 +155,7 @@ pub(super) fn mapped<T>(
     progress: &dyn Progress,
     look: impl Fn(&Db<'_>, &PageMap) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
-    let alone = Options { no_wal: true, any_program: true, ..reading.unsalvaged() };
+    let alone = Options { no_wal: true, any_program: true, ..reading.without_salvage() };
     ask(path, &alone, progress, |input: &Input| match input.database() {
         Ok(db) => look(&db, &PageMap::read(&db, progress)?),
         Err(why) => {

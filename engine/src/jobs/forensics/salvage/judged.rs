@@ -7,11 +7,11 @@ use crate::{
     error::Error,
     forensics::salvage::{DamagedRecord, Doubt, Doubtful, Report, damaged_records, doubtful},
     formats::bolt::Db,
-    jobs::reading::salvage::Filled,
+    jobs::reading::salvage::DbFilledFromWal,
     keyspace::mvcc::{KeyIndex, KeySpace},
     keyspace::schema::Store,
     keyspace::snapshot::{Image, verify},
-    recovery::join::Mending,
+    recovery::join::JoinReport,
 };
 
 /// A saved db after its verification.
@@ -61,11 +61,17 @@ impl Judged {
     /// Adds the holes that the WAL has left in the `filled` db, and the keys that they leave in doubt.
     pub(super) fn add_doubts(
         &mut self,
-        filled: &Filled,
+        filled: &DbFilledFromWal,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        let Mending { holes, unsettled, doubtful_keys, replayed_after, .. } = &filled.mending;
+        let JoinReport {
+            missing_data: holes,
+            unverified_data: unsettled,
+            unverified_keys: doubtful_keys,
+            replay_start_revision: replayed_after,
+            ..
+        } = &filled.mending;
         let told = holes.iter().chain(unsettled);
         self.findings.extend(told.map(|it| Finding { severity: Severity::Warning, ..it.clone() }));
         if holes.is_empty() {

@@ -11,7 +11,7 @@ use crate::{
     input::replay::{self, Base, RaftFiles},
     jobs::{
         Input,
-        reading::salvage::{Apart, Connected, Filled},
+        reading::salvage::{ApplicableWal, DbFilledFromWal, WalMismatch},
     },
 };
 
@@ -30,7 +30,7 @@ pub(super) fn open_wal(
     }
     let files = options.unpacking.member_files(member, options.wal_dir.as_deref())?;
     let raft = RaftFiles::open_with(&files, options.access, &|path, access| {
-        input.open_beside(path, access)
+        input.open_member_file(path, access)
     })?;
     Ok(Some((files, raft)))
 }
@@ -51,7 +51,7 @@ impl Saved {
     /// Applies `log` to the saved db `source`. If that is not possible, records why.
     pub(super) fn with_log(
         source: Source,
-        log: Option<Result<Connected<'_>, Apart>>,
+        log: Option<Result<ApplicableWal<'_>, WalMismatch>>,
         report: &Report,
         options: &Options,
         progress: &dyn Progress,
@@ -78,7 +78,8 @@ impl Saved {
             None => source,
         };
         let is_incomplete = replayed.report.applied > 0 && !report.keys_are_whole();
-        let named = is_incomplete.then(|| Named::by(log.entries_to(replayed.report.target.index)));
+        let named = is_incomplete
+            .then(|| Named::by(log.entries_after_db_up_to(replayed.report.target.index)));
         Ok(Self { patched: replayed.patched, named, ..Self::replayed(source, &replayed.report) })
     }
 
@@ -98,11 +99,11 @@ impl Saved {
     }
 
     /// Describes `source`, a copy of the `filled` db.
-    pub(super) fn filled(source: Source, filled: &Filled) -> Self {
+    pub(super) fn filled(source: Source, filled: &DbFilledFromWal) -> Self {
         let log = LogUse {
-            entries_replayed: filled.replayed,
-            after_index: Some(filled.start),
-            records_supplied: filled.mending.from_logs,
+            entries_replayed: filled.replayed_entry_count,
+            after_index: Some(filled.replay_start_index),
+            records_supplied: filled.mending.records_only_in_wal,
             ..LogUse::default()
         };
         let committed = Some(filled.committed).filter(|it| it.entries_uncommitted > 0);

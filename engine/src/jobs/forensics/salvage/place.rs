@@ -14,7 +14,7 @@ use crate::{
     formats::bolt::patch::Patched,
     jobs::{
         Output, Planned,
-        reading::input::of_archive,
+        reading::input::archive_error_at,
         writing::{file_target, restore_plan, unnamed},
     },
     recovery::restore,
@@ -113,8 +113,8 @@ impl DbFile {
                 unnamed(path).map_err(IoError::at("make a temporary file", path))?
             }
             _ => {
-                let mut spool = options.unpacking.spool().map_err(of_archive(path))?;
-                spool.reserve(size_bytes).map_err(of_archive(path))?;
+                let mut spool = options.unpacking.spool().map_err(archive_error_at(path))?;
+                spool.reserve(size_bytes).map_err(archive_error_at(path))?;
                 spool.into_file()
             }
         };

@@ -20,11 +20,11 @@ use crate::{
     forensics::salvage::{self, Plan, Report, Survey, Zeros},
     formats::bolt::Db,
     input::{archive::Unpacking, member, replay::Commit},
-    jobs::reading::memory::fail_after_shortage,
+    jobs::reading::memory::fail_if_memory_ran_out,
     jobs::{
         Input, Planned,
-        reading::salvage::{FromWal, MemberLog, Salvage, Surveyed},
-        recovery::restore::{Handover, Known, old_wal_dir},
+        reading::salvage::{MemberWal, SalvageContext, SurveyResult, WalRepair},
+        recovery::restore::{ClusterHandover, KnownInputFacts, separate_wal_dir_warning},
         writing::{file_or_object, restore_error},
     },
     keyspace::schema::Store,
@@ -92,7 +92,7 @@ fn salvage_here(
         unpacking: options.unpacking.salvaging(),
         ..member::Options::new(options.access)
     };
-    Input::work_on(path, &alone, progress, |input| {
+    Input::open_and_run_once(path, &alone, progress, |input| {
         Salvaging { input, destination, options, progress }.run(&place)
     })
 }
@@ -109,11 +109,11 @@ impl Salvaging<'_> {
     fn run(&self, place: &Place) -> Result<Salvaged, Error> {
         let Self { input, destination, options, progress } = *self;
         let files = open_wal(input, options)?;
-        let wal = files.as_ref().map(|(files, raft)| MemberLog {
+        let wal = files.as_ref().map(|(files, raft)| MemberWal {
             files,
-            raft,
+            raft_files: raft,
             commit: options.commit,
-            to: None,
+            last_index: None,
         });
         let reading = member::Options {
             wal_dir: options.wal_dir.clone(),
@@ -122,28 +122,29 @@ impl Salvaging<'_> {
             ..member::Options::new(options.access)
         };
         let (image, limits) = (input.image(), options.limits);
-        let steps = Salvage { input, image, wal, reading: &reading, limits, progress };
-        let Surveyed { plan, wanted, log } = steps.survey(options.include_freed)?;
+        let steps = SalvageContext { input, image, wal, reading: &reading, limits, progress };
+        let SurveyResult { plan, plan_options: wanted, wal_alignment: log } =
+            steps.survey(options.include_freed)?;
         let (file, saved, report) = self.save(&steps, plan, place)?;
         let from_wal = match options.include_freed {
             true => None,
-            false => steps.lost_records(saved.bytes(), &report, log.as_ref())?,
+            false => steps.recover_lost_records_from_wal(saved.bytes(), &report, log.as_ref())?,
         };
         let instead = |bytes: &[u8]| {
             let wanted = salvage::Options { zeros: Zeros::Data, ..wanted };
             let plan = Survey::read(bytes, progress)
                 .and_then(|survey| Plan::new(survey, wanted, progress));
-            self.save(&steps, plan.map_err(|error| steps.name(error))?, place)
+            self.save(&steps, plan.map_err(|error| steps.explain_error(error))?, place)
         };
         let (file, saved, report) = match &from_wal {
             None => (file, Saved::with_log(saved, log, &report, options, progress)?, report),
-            Some(FromWal::Rebuilt { db, replay }) => {
+            Some(WalRepair::Rebuilt { db, replay }) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(db.bytes())?;
                 db.check()?;
                 (file, Saved::replayed(saved, replay), report.replaced_by(&whole))
             }
-            Some(FromWal::Filled(filled)) => {
+            Some(WalRepair::Filled(filled)) => {
                 drop((saved, file));
                 let (file, saved, whole) = instead(filled.db.bytes())?;
                 filled.db.check()?;
@@ -155,7 +156,7 @@ impl Salvaging<'_> {
             raft.check()?;
         }
         let mut judged = Judged::new(&saved, report, options, progress)?;
-        if let Some(FromWal::Filled(filled)) = &from_wal {
+        if let Some(WalRepair::Filled(filled)) = &from_wal {
             judged.add_doubts(filled, options, progress)?;
         }
         if let Some(checked) = input.unpacked().map(|unpacked| &unpacked.checked) {
@@ -164,7 +165,7 @@ impl Salvaging<'_> {
                 .findings
                 .extend(checked.findings.iter().map(|one| Finding { severity, ..one.clone() }));
         }
-        fail_after_shortage()?;
+        fail_if_memory_ran_out()?;
         let output = place.output(destination, options.dry_run);
         let planned = place.planned(destination, judged.bytes);
         let (log, committed) = (saved.log.clone(), saved.committed);
@@ -178,7 +179,7 @@ impl Salvaging<'_> {
     /// Writes what `plan` saves to a new file, and opens that for reading.
     fn save(
         &self,
-        steps: &Salvage<'_>,
+        steps: &SalvageContext<'_>,
         plan: Plan<'_>,
         place: &Place,
     ) -> Result<(DbFile, Source, Report), Error> {
@@ -192,7 +193,12 @@ impl Salvaging<'_> {
         Ok((file, saved, report))
     }
 
-    fn write(&self, steps: &Salvage<'_>, plan: Plan<'_>, file: &DbFile) -> Result<Report, Error> {
+    fn write(
+        &self,
+        steps: &SalvageContext<'_>,
+        plan: Plan<'_>,
+        file: &DbFile,
+    ) -> Result<Report, Error> {
         let (txid, bytes) = (plan.txid(), plan.size_bytes());
         let bulk = Bulk::new(file.handle(), bytes);
         let bulk = bulk.map_err(IoError::at("write", self.destination.path()))?;
@@ -200,7 +206,7 @@ impl Salvaging<'_> {
             unsealed.seal(txid)?;
             Ok(report)
         });
-        let report = written.map_err(|error| steps.name(error))?;
+        let report = written.map_err(|error| steps.explain_error(error))?;
         self.input.settle()?;
         Ok(report)
     }
@@ -234,8 +240,12 @@ impl Salvaging<'_> {
             wal_dir: self.options.wal_dir.clone(),
             ..member::Options::new(self.options.access)
         };
-        let handover =
-            Handover::new((self.input, &reading), &store, (plan, options), &Known::default())?;
+        let handover = ClusterHandover::new(
+            (self.input, &reading),
+            &store,
+            (plan, options),
+            &KnownInputFacts::default(),
+        )?;
         let prepared = Prepared::new(plan, store.db(), self.progress).map_err(restore_error)?;
         let outcome = if self.options.dry_run {
             prepared.outcome(self.progress)?
@@ -245,12 +255,12 @@ impl Salvaging<'_> {
             written.publish(self.progress)?
         };
         let (mut findings, restored) = (handover.warnings(&outcome)?, handover.data_dirs(&outcome));
-        findings.extend(old_wal_dir(reading.wal_dir.as_deref(), &restored));
+        findings.extend(separate_wal_dir_warning(reading.wal_dir.as_deref(), &restored));
         Ok(Made {
             kind: "data-dir",
             cluster_id: Some(plan.cluster.id),
             restored,
-            is_unraised_kubernetes: handover.is_unraised_kubernetes()?,
+            is_unraised_kubernetes: handover.is_kubernetes_without_revision_bump()?,
             old_cluster: handover.old_cluster,
             revisions: Some((outcome.revision, outcome.compact_revision)),
             planned: Planned::new(outcome.files, planned.space),

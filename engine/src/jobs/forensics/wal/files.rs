@@ -9,7 +9,7 @@ use crate::{
     formats::wal::{Segment, SegmentName},
     input::archive::Unpacking,
     input::datadir::{self, MemberFiles},
-    jobs::reading::input::{moved, of_archive},
+    jobs::reading::input::{archive_error_at, file_changed_error},
     keyspace::snapshot::Image,
 };
 
@@ -30,7 +30,7 @@ impl Files {
         wal_dir: Option<&Path>,
         (unpacking, access): (&Unpacking, Access),
     ) -> Result<Self, Error> {
-        let packed = unpacking.unpack_member(path, access).map_err(of_archive(path))?;
+        let packed = unpacking.unpack_member(path, access).map_err(archive_error_at(path))?;
         let is_file = !path.is_dir() && packed.is_none();
         let (found, is_alone) = match packed.as_ref().and_then(|packed| packed.located().member) {
             Some((_, member)) => {
@@ -88,7 +88,7 @@ impl Files {
     pub(super) fn check(&self) -> Result<(), Error> {
         let mut segments = self.segments.iter();
         let checked = segments.try_for_each(|(_, source)| source.check());
-        checked.map_err(|error| moved(&self.path, error))
+        checked.map_err(|error| file_changed_error(&self.path, error))
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{
     input::archive::Unpacking,
     input::wal_changes::WalChanges,
     jobs::require_enough_memory,
-    jobs::{Input, Long, Sink, reading::sink::full},
+    jobs::{Input, Long, Sink, reading::sink::sink_error},
 };
 
 /// Limits of a batch that is rendered in parallel: number of records and their size in bytes. Its lines stay in memory
@@ -128,7 +128,7 @@ fn list_records<T: Send, S: Sink<T>>(
         Some(count) => lister.list(&mut lister.tail(items.collect(), count), &render, &mut sink),
         None => lister.list(&mut items, &render, &mut sink),
     };
-    listed.map_err(full)?;
+    listed.map_err(sink_error)?;
     let head = Head {
         alone: files.is_alone.then(|| log.summary().to_string()),
         damage: match &log.end {

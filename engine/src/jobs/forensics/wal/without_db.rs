@@ -47,5 +47,5 @@ pub(in crate::jobs) fn unusable_db(
 /// An input without keys, which takes the place of the db of `input`.
 pub(in crate::jobs) fn empty_input(input: &Input) -> Result<Input, Error> {
     let bytes = empty_db().map_err(member::Error::from)?;
-    Ok(Input::of_source(&input.located().path, Source::from_bytes(bytes)))
+    Ok(Input::from_source(&input.located().path, Source::from_bytes(bytes)))
 }

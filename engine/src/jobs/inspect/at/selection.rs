@@ -6,8 +6,8 @@ use super::{At, Wanted, choose};
 use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error, Hint},
-    input::member::{InputKind, Moment, Options, Unpack},
-    jobs::{Input, ask, not_negative, reading::past::Past},
+    input::member::{InputKind, Moment, NeededContent, Options},
+    jobs::{Input, ask, reading::past::WalHistory, require_non_negative_revision},
 };
 
 /// How a job reads one moment of an input.
@@ -54,7 +54,8 @@ pub fn select_past(
     }
     let is_before = matches!(moment, Moment::Before(_));
     let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
-    let Some(at) = ask(path, &reading.needing(Unpack::Records), progress, in_wal)?.answer else {
+    let Some(at) = ask(path, &reading.needing(NeededContent::Records), progress, in_wal)?.answer
+    else {
         return select(path, reading, moment, progress).map_err(|error| match error.next() {
             // The caller has already followed this hint.
             Some(Hint::Past) => error.hint(Hint::PastVersions),
@@ -62,7 +63,7 @@ pub fn select_past(
         });
     };
     let moment = Some(Moment::Revision(at.revision));
-    let reading = Options { moment, doubts: at.findings(time), ..reading.clone() };
+    let reading = Options { moment, time_warnings: at.findings(time), ..reading.clone() };
     Ok(Selected { reading, revision: at.revision, at: Some(at) })
 }
 
@@ -95,11 +96,14 @@ fn by_wal(
     progress: &dyn Progress,
 ) -> Result<Option<At>, Error> {
     let space = input.key_space(progress)?;
-    let past = Past::read(input, &space, &|_| false, progress)?;
-    let Some(possible) = past.newest_by(time).filter(|revision| *revision > 0) else {
+    let past = WalHistory::read(input, &space, &|_| false, progress)?;
+    let Some(possible) =
+        past.newest_revision_possibly_written_by(time).filter(|revision| *revision > 0)
+    else {
         return Ok(None);
     };
-    let certain = past.known_by(time).map(|certain| certain.min(possible));
+    let certain =
+        past.newest_revision_certainly_written_by(time).map(|certain| certain.min(possible));
     let Some(revision) = (if is_before { certain } else { Some(possible) }) else {
         return Ok(None);
     };
@@ -107,8 +111,8 @@ fn by_wal(
         return Ok(None);
     }
     let next = revision.saturating_add(1);
-    let next = Some((next, past.written(next)));
-    Ok(Some(At { revision, written: past.written(revision), certain, possible, next }))
+    let next = Some((next, past.write_time_bounds(next)));
+    Ok(Some(At { revision, written: past.write_time_bounds(revision), certain, possible, next }))
 }
 
 /// Like [`select`]. `before` is the meaning of [`Moment::Before`].
@@ -131,11 +135,14 @@ pub(crate) fn select_as(
         return Ok(measured);
     }
     // This state has every revision that is in question.
-    let widest = with(Moment::At(time)).needing(Unpack::Records);
+    let widest = with(Moment::At(time)).needing(NeededContent::Records);
     let at =
         ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
     Ok(at.map_or(measured, |at| Selected {
-        reading: Options { doubts: at.findings(time), ..with(Moment::Revision(at.revision)) },
+        reading: Options {
+            time_warnings: at.findings(time),
+            ..with(Moment::Revision(at.revision))
+        },
         revision: at.revision,
         at: Some(at),
     }))
@@ -168,8 +175,8 @@ fn by_revision(
     revision: i64,
     progress: &dyn Progress,
 ) -> Result<Selected, Error> {
-    let mut reading =
-        Options { moment: None, ..reading.clone() }.at_revision(not_negative(revision)?);
+    let mut reading = Options { moment: None, ..reading.clone() }
+        .at_revision(require_non_negative_revision(revision)?);
     // The newest full snapshot may have compacted what an earlier chain still has.
     if revision > 0
         && reading.to.is_none()
@@ -177,7 +184,7 @@ fn by_revision(
         && let Some((newest, earlier)) = links.chains.split_last()
         && earlier
             .iter()
-            .any(|it| it.history == newest.history && it.revisions().contains(&revision))
+            .any(|it| it.timeline == newest.timeline && it.revisions().contains(&revision))
         && ask(path, &reading, progress, Input::revisions)?.answer.1 > revision
     {
         reading.to = Some(revision.unsigned_abs());

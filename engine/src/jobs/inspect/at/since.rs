@@ -8,7 +8,7 @@ use crate::{
     input::clock::Clock,
     jobs::{
         Answered, Input,
-        reading::past::{Listed, Past, Until},
+        reading::past::{ChangeFilter, TimeCutoff, WalHistory},
     },
     keyspace::mvcc::KeySpace,
 };
@@ -69,14 +69,15 @@ impl Since {
         input: &Input,
         space: &KeySpace<'_>,
         clock: &Clock,
-        past: &Past<'_>,
+        past: &WalHistory<'_>,
     ) -> Self {
         let by_db = Self::of(time, input, space, clock);
         let Some((time, period)) = time.zip(past.period) else { return by_db };
         if by_db.first > space.compact_revision() && !input.is_wal_only() {
             return by_db;
         }
-        let earlier = past.known_by(time.minus(Duration::from_nanos(1)));
+        let earlier =
+            past.newest_revision_certainly_written_by(time.minus(Duration::from_nanos(1)));
         let first = by_db.first.max(earlier.unwrap_or_default().saturating_add(1));
         let begins_earlier = period.written.not_after.is_some_and(|bound| bound.time < time);
         let mut findings = Vec::new();
@@ -87,7 +88,7 @@ impl Since {
             );
             findings.push(Finding::warning(Code::MomentNotReached, Place::File, message));
         }
-        let earliest = past.written(first).not_before;
+        let earliest = past.write_time_bounds(first).not_before;
         if !input.is_wal_only() && earliest.is_none_or(|bound| time.since(bound.time) > EXACT) {
             let message = format!(
                 "the list starts at revision {first} and may include changes made before {time}"
@@ -98,8 +99,13 @@ impl Since {
     }
 
     /// The changes to list, from `time` up to `last_revision` and `until`.
-    pub fn listed(&self, time: Option<Time>, last_revision: i64, until: Option<Until>) -> Listed {
-        Listed { first_revision: self.first, last_revision, since: time, until }
+    pub fn listed(
+        &self,
+        time: Option<Time>,
+        last_revision: i64,
+        until: Option<TimeCutoff>,
+    ) -> ChangeFilter {
+        ChangeFilter { first_revision: self.first, last_revision, since: time, until }
     }
 
     /// Adds the findings to the state of an answer.
@@ -112,12 +118,16 @@ impl Since {
 
 /// The newest revision that was certainly written before `time`.
 fn earlier_than(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
-    let stored = input.stored_by.iter().filter(|(_, by)| *by < time).map(|(revision, _)| *revision);
+    let stored = input
+        .revision_times_from_names
+        .iter()
+        .filter(|(_, by)| *by < time)
+        .map(|(revision, _)| *revision);
     let evident = clock.known_by(time.minus(Duration::from_nanos(1))).max(stored.max());
     let Some(archived) = input.archived() else { return evident };
     // Other evidence only counts where the archive has measured nothing: in its first base, and in a WAL that continues it.
-    match archived.earlier_than(time) {
-        None => evident.min(archived.joined.as_ref().map(|joined| joined.base_revision)),
+    match archived.last_revision_before(time) {
+        None => evident.min(archived.joined_history.as_ref().map(|joined| joined.base_revision)),
         Some(all) if all == archived.revision => evident.max(Some(all)),
         measured => measured,
     }

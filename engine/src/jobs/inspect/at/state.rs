@@ -11,7 +11,7 @@ use crate::{
     input::member::{Moment, Opened, Options},
     jobs::{
         Input, ask,
-        reading::input::of_archive,
+        reading::input::archive_error_at,
         writing::{scratch, verified},
     },
     keyspace::mvcc::{Cut, Part},
@@ -47,14 +47,14 @@ impl Input {
         let cut = Cut::part(&Store::new(db), &self.key_space(progress)?, &part, progress)
             .map_err(|error| self.name(error))?;
         let remark = later_leases(revision, self.revisions()?.0, cut.summary().orphans.len());
-        let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+        let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let written = snapshot::compact_stream(&Rewrite::with_cut(db, cut)?, &mut spool, progress)?;
         self.settle()?;
-        let mut source = spool.source(path, reading.access).map_err(of_archive(path))?;
+        let mut source = spool.source(path, reading.access).map_err(archive_error_at(path))?;
         if !self.is_snapshot() {
             source = source.overlaid(written.bytes - TRAILER as u64, &[])?;
         }
-        Ok(Opened::earlier(&self.0, source, remark).into())
+        Ok(Opened::from_earlier_revision(&self.0, source, remark).into())
     }
 }
 
@@ -98,7 +98,7 @@ pub(crate) fn exactly(
             )),
         }
     })?;
-    Ok(Options { to: entry.answer.or(reading.to), kept: None, ..reading.clone() })
+    Ok(Options { to: entry.answer.or(reading.to), kept_inputs: None, ..reading.clone() })
 }
 
 /// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.

@@ -7,7 +7,7 @@ use crate::{
     error::{Error, ErrorKind},
     input::clock::{Bounds, Clock, Processes},
     input::member::{DbOnDisk, DbState, Options},
-    jobs::{Input, reading::wal_findings::unapplied_wal},
+    jobs::{Input, reading::wal_findings::unapplied_wal_finding},
     keyspace::mvcc::{KeyIndex, KeySpace, Scan},
     keyspace::schema::{MetaRecords, Store, auth, members, meta::Downgrade, servers, small},
     keyspace::snapshot::{self, Trailer},
@@ -60,7 +60,7 @@ pub(super) fn gather(
     let db_checks = if let Some(why) = diagnose::unopenable_db_beside_wal(input) {
         gathered.readable.unknown.extend(DB_PARTS.iter().flat_map(|part| part.json_names));
         gathered.first_damage = input.file_db().err();
-        diagnose::unopened(Some(why))
+        diagnose::checks_of_unopenable_db(Some(why))
     } else {
         gathered.read_db(input, progress)?;
         snapshot::verify(&input.image(), Limits::default(), progress)
@@ -75,7 +75,7 @@ pub(super) fn gather(
     }
     gathered.readable.info.servers = predict_starts(input, &findings);
 
-    if gathered.first_damage.is_some() || unapplied_wal(input).is_some() {
+    if gathered.first_damage.is_some() || unapplied_wal_finding(input).is_some() {
         add_facts_of_damaged(&mut gathered.readable.info, input, &findings);
     }
     Ok(gathered)
@@ -122,7 +122,7 @@ fn without_db(input: &Input, reading: &Options) -> Info {
         written_by: input.report().map(|report| report.line.to_string()),
         file_size: if input.db_state() == Some(DbState::Missing) { 0 } else { input.file_size() },
         trailer: checksum_state(input),
-        v2_keys: input.v2().keys,
+        v2_keys: input.read_v2_summary().keys,
 
         page_size: 0,
         txid: 0,
@@ -263,7 +263,7 @@ fn add_facts_of_damaged(info: &mut Info, input: &Input, findings: &[Finding]) {
     let damage = Vec::from_iter(causes.filter(is_new).cloned());
     info.findings.extend(damage);
     if info.wal_last_index > info.consistent_index {
-        info.findings.extend(unapplied_wal(input));
+        info.findings.extend(unapplied_wal_finding(input));
     }
 
     if let Some(files) = input.raft_files() {

@@ -21,7 +21,7 @@ use crate::{
         Answered, Sink,
         kubernetes::kube_read::{Stored, configuration, pass},
         kubernetes::kube_store::ask_checked_store,
-        reading::sink::full,
+        reading::sink::sink_error,
         writing::{new_directory, sources},
     },
     kubernetes::kube::{
@@ -149,7 +149,7 @@ fn write_tree(
             Ok(tree)
         })?;
     let Answered { answer: mut tree, committed, state } = exported;
-    tree.write().map_err(full)?;
+    tree.write().map_err(sink_error)?;
     if let Some(stage) = tree.stage {
         let stage = stage?;
         progress.step(Step::Sync, stage.path());

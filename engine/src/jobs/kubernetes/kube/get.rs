@@ -18,13 +18,13 @@ use crate::{
     base::parallel,
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
-    input::member::Unpack,
+    input::member::NeededContent,
     jobs::{
         Answered, Sink,
         kubernetes::kube_history::add_deleted,
         kubernetes::kube_read::{self, configuration},
         kubernetes::kube_store::{Layout, Run, Store, ask_checked_past_store, ask_past_store},
-        reading::sink::full,
+        reading::sink::sink_error,
     },
     kubernetes::kube::{
         Fields, Object, ObjectKey,
@@ -134,7 +134,7 @@ pub fn get<S: Sink<Vec<u8>>>(
         labels: LabelSelector::parse(&options.selector).map_err(refused)?,
         fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
     };
-    let reading = options.objects.reading.needing(Unpack::Records);
+    let reading = options.objects.reading.needing(NeededContent::Records);
     let answer = |store: &Store<'_>| {
         let mut text = begin();
         let Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed } =
@@ -151,7 +151,7 @@ pub fn get<S: Sink<Vec<u8>>>(
 
 pub(in crate::jobs) fn refused(error: view::Error) -> Error {
     match error {
-        view::Error::Output(error) => full(error),
+        view::Error::Output(error) => sink_error(error),
         error => Cause::Option(error.to_string().into()).into(),
     }
 }
@@ -281,7 +281,7 @@ impl Question<'_> {
             selection.show(objects, &mut flaws, &mut print)?;
         }
         let (text, shown) = printer.finish().map_err(refused)?;
-        text.into_inner().map_err(|error| full(error.into_error()))?;
+        text.into_inner().map_err(|error| sink_error(error.into_error()))?;
         Ok(Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed })
     }
 

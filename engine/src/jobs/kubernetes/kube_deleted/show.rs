@@ -17,7 +17,7 @@ use crate::{
         kubernetes::kube::{Caveats, Claim, Places, decode, read, refused, resources},
         kubernetes::kube_read::{BATCH, Stored},
         kubernetes::kube_wanted::names,
-        reading::sink::full,
+        reading::sink::sink_error,
     },
     kubernetes::kube::{
         Fields, Object, ObjectKey,
@@ -108,7 +108,7 @@ pub(super) fn show<'i, T: Send, S: Sink<T>>(
             if let Some(reason) = reason {
                 *summary.unreadable.entry(reason).or_default() += 1;
             }
-            sink.push(piece).map_err(full)?;
+            sink.push(piece).map_err(sink_error)?;
         }
     }
     Ok(summary)

@@ -19,16 +19,16 @@ use crate::{
 impl Input {
     /// Replaces `error` if the files changed or could not be read, because it may only be a
     /// consequence of that.
-    pub(crate) fn root_cause(&self, error: Error) -> Error {
+    pub(crate) fn replace_with_root_cause(&self, error: Error) -> Error {
         let may_be_consequence = error.kind() != ErrorKind::Interrupted && !error.has_moved();
         match self.settle() {
             Err(read_error) if may_be_consequence => read_error,
-            _ => self.beside_server(error),
+            _ => self.add_stop_server_hint(error),
         }
     }
 
     /// If a server uses the files, stopping it comes before any other way to handle damage.
-    pub(crate) fn beside_server(&self, error: Error) -> Error {
+    pub(crate) fn add_stop_server_hint(&self, error: Error) -> Error {
         match error.kind() {
             ErrorKind::Damage if self.is_running() => error.hint(Hint::StopServer),
             _ => error,
@@ -117,7 +117,7 @@ impl Input {
     }
 }
 
-pub(crate) fn no_db_records() -> Error {
+pub(crate) fn no_db_records_error() -> Error {
     let message = "without a db, the member's keys and its revision are unknown";
     Error::new(Cause::Incomplete(message.into())).hint(Hint::Past)
 }
@@ -137,7 +137,7 @@ fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hi
 }
 
 /// Adds a hint to an error from opening `path`.
-pub(crate) fn refused(path: &Path, error: member::Error) -> Error {
+pub(crate) fn explain_open_error(path: &Path, error: member::Error) -> Error {
     let error = match error {
         error @ member::Error::NoMember { .. } => Error::new(error).hint(Hint::NoLogOptions),
         error @ member::Error::NotEtcd { .. } => Error::new(error).hint(Hint::PagesOnly),
@@ -146,8 +146,8 @@ pub(crate) fn refused(path: &Path, error: member::Error) -> Error {
         member::Error::Archive { path, source } => Error::new(source).at(&path),
         member::Error::Locate(error) => error.into(),
         member::Error::Bolt(error) => error.into(),
-        member::Error::Moved { path, source } => moved(&path, source),
-        error if error.has_moved() => moved(path, error),
+        member::Error::Moved { path, source } => file_changed_error(&path, source),
+        error if error.has_moved() => file_changed_error(path, error),
         error => error.into(),
     };
 
@@ -158,11 +158,11 @@ pub(crate) fn refused(path: &Path, error: member::Error) -> Error {
 }
 
 /// Adds the path to an error from reading or writing an archive.
-pub(crate) fn of_archive<E: Into<archive::Error>>(path: &Path) -> impl Fn(E) -> Error {
-    move |error| refused(path, member::Error::of_archive(path, error.into()))
+pub(crate) fn archive_error_at<E: Into<archive::Error>>(path: &Path) -> impl Fn(E) -> Error {
+    move |error| explain_open_error(path, member::Error::from_archive_error(path, error.into()))
 }
 
-pub(crate) fn moved(path: &Path, cause: impl Into<Cause>) -> Error {
+pub(crate) fn file_changed_error(path: &Path, cause: impl Into<Cause>) -> Error {
     let error = Error::new(cause).at(path).while_doing("the data that was read cannot be trusted");
 
     // An unreadable page is no sign of a running server.

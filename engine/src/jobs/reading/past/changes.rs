@@ -15,7 +15,7 @@ use crate::{
 
 /// What the WAL shows about a change, apart from its record.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Logged<'a> {
+pub(crate) struct WalChangeDetails<'a> {
     pub index: u64,
     pub written: Bounds,
     /// The number of entries before this one that have the same earliest time.
@@ -23,13 +23,13 @@ pub(crate) struct Logged<'a> {
         not(feature = "kube"),
         expect(dead_code, reason = "only audit events need one time")
     )]
-    pub same_time_before: u64,
+    pub earlier_entries_with_same_time: u64,
     /// [`Outcome::Unknown`] if the change may not have happened; otherwise the outcome of its
     /// request.
     pub outcome: Outcome,
     pub user: Option<&'a [u8]>,
     /// Whether the end of a lease deleted the key.
-    pub revokes: bool,
+    pub revokes_lease: bool,
     /// The `mod_revision` that the request required of the key.
     pub compared_revision: Option<i64>,
     /// See [`FromWal::branch`](crate::jobs::FromWal::branch).
@@ -37,23 +37,23 @@ pub(crate) struct Logged<'a> {
     /// See [`FromWal::nested_transaction`](crate::jobs::FromWal::nested_transaction).
     pub nested_transaction: Option<usize>,
     /// The revision of the change lies strictly between these two.
-    pub after: i64,
+    pub after_revision: i64,
     pub before_revision: i64,
-    /// An index into [`Past::entry_ranges`].
-    pub run: usize,
+    /// An index into [`WalHistory::entry_ranges`].
+    pub entry_range: usize,
     /// Not empty if this stands for the keys of a range deletion that cannot be named.
     pub range_end: &'a [u8],
     pub is_value_unknown: bool,
     pub is_lease_unknown: bool,
 }
 
-impl Logged<'_> {
+impl WalChangeDetails<'_> {
     pub(crate) fn took_effect(&self) -> bool {
         self.outcome != Outcome::Unknown
     }
 
     pub(super) fn lowest_possible_revision(&self) -> i64 {
-        self.after.saturating_add(1)
+        self.after_revision.saturating_add(1)
     }
 
     pub(super) fn highest_possible_revision(&self) -> i64 {
@@ -66,9 +66,9 @@ impl Logged<'_> {
 pub(super) struct PastChange<'a> {
     /// Revisions and the version are 0 if they are not proven, and the sub revision is then −1.
     pub record: Record<'a>,
-    pub wal_details: Logged<'a>,
+    pub wal_details: WalChangeDetails<'a>,
     /// It is listed before the db's records from this revision on, even if
-    /// [`Logged::before_revision`] is later.
+    /// [`WalChangeDetails::before_revision`] is later.
     pub listed_before_revision: Option<i64>,
 }
 
@@ -99,7 +99,7 @@ pub(crate) struct RevisionRequest<'a> {
 
 /// The changes of some keys in a WAL.
 #[derive(Debug, Default)]
-pub(crate) struct Past<'a> {
+pub(crate) struct WalHistory<'a> {
     pub(super) changes: Vec<PastChange<'a>>,
     pub(super) entry_ranges: Vec<ContiguousEntries>,
     /// The proven revisions of all keys in ascending order, with their times.
@@ -113,7 +113,7 @@ pub(crate) struct Past<'a> {
     pub period: Option<WalPeriod>,
 }
 
-impl<'a> Past<'a> {
+impl<'a> WalHistory<'a> {
     /// Reads the changes of the wanted keys. `key_space` must be that of `input`.
     ///
     /// # Errors
@@ -158,7 +158,7 @@ impl<'a> Past<'a> {
     /// An intact db has every change after its compaction, with a revision.
     fn drop_changes_stored_in_db(&mut self, compact_revision: i64, applied_index: u64) {
         self.changes.retain(|change| {
-            let may_be_compacted = change.wal_details.after < compact_revision;
+            let may_be_compacted = change.wal_details.after_revision < compact_revision;
             let is_unapplied = change.wal_details.index > applied_index;
             may_be_compacted || is_unapplied
         });
@@ -182,7 +182,7 @@ impl<'a> Past<'a> {
         let mut newest_seen_revision = 0;
 
         for change in &mut self.changes {
-            newest_seen_revision = newest_seen_revision.max(change.wal_details.after);
+            newest_seen_revision = newest_seen_revision.max(change.wal_details.after_revision);
             if let Some(compared_revision) = change.wal_details.compared_revision
                 && compared_revision < db_revision
             {
@@ -211,7 +211,7 @@ impl<'a> Past<'a> {
         }
     }
 
-    pub(crate) fn request_of(&self, revision: i64) -> Option<&RevisionRequest<'a>> {
+    pub(crate) fn request_of_revision(&self, revision: i64) -> Option<&RevisionRequest<'a>> {
         let position =
             self.requests.binary_search_by_key(&revision, |request| request.revision).ok()?;
         self.requests.get(position)
@@ -227,7 +227,7 @@ impl<'a> Past<'a> {
 
     /// Drops the range deletions without named keys, except those that `is_wanted` accepts by their
     /// key and range end.
-    pub(crate) fn retain_ranges(&mut self, is_wanted: impl Fn(&[u8], &[u8]) -> bool) {
+    pub(crate) fn retain_range_deletions(&mut self, is_wanted: impl Fn(&[u8], &[u8]) -> bool) {
         self.changes.retain(|change| {
             let range_end = change.wal_details.range_end;
             range_end.is_empty() || is_wanted(change.record.kv.key, range_end)
@@ -244,6 +244,6 @@ pub(crate) fn last_listed_index(opened: &Opened) -> Option<u64> {
 }
 
 /// Returns whether `key` is before the end of a range, as etcd's API writes it.
-pub(crate) fn is_before_end(key: &[u8], range_end: &[u8]) -> bool {
+pub(crate) fn is_before_range_end(key: &[u8], range_end: &[u8]) -> bool {
     range_end == [0] || key < range_end
 }

@@ -6,9 +6,9 @@ use std::{
 };
 
 use super::{
-    Logged, Past,
+    WalChangeDetails, WalHistory,
     changes::{ContiguousEntries, PastChange, RevisionRequest, RevisionTime},
-    is_before_end,
+    is_before_range_end,
 };
 use crate::{
     base::{parallel, progress::Progress, time::Time},
@@ -37,7 +37,7 @@ pub(super) fn collect_changes<'a>(
     last_index: Option<u64>,
     is_key_wanted: &(dyn Fn(&'a [u8]) -> bool + Sync),
     progress: &dyn Progress,
-) -> Result<(Past<'a>, Option<FirstEntry>), Error> {
+) -> Result<(WalHistory<'a>, Option<FirstEntry>), Error> {
     let mut collector = ChangeCollector::default();
     let mut first_entry = None;
 
@@ -76,7 +76,7 @@ fn retain_relevant_writes<'a>(request: &mut Request<'a>, is_key_wanted: &dyn Fn(
 /// Takes the requests of a WAL in order.
 #[derive(Default)]
 struct ChangeCollector<'a> {
-    history: Past<'a>,
+    history: WalHistory<'a>,
     last_index: Option<u64>,
     /// The earliest time at which the last entry can have been written.
     last_entry_time: Option<Time>,
@@ -155,7 +155,7 @@ impl<'a> ChangeCollector<'a> {
         request: &Request<'a>,
         write: &Write<'a>,
         may_write_on_failure: bool,
-    ) -> Logged<'a> {
+    ) -> WalChangeDetails<'a> {
         let outcome =
             if write.effect == Effect::Changed { request.outcome } else { Outcome::Unknown };
 
@@ -167,28 +167,28 @@ impl<'a> ChangeCollector<'a> {
             None => None,
         };
 
-        Logged {
+        WalChangeDetails {
             index: request.index,
             written: request.written,
-            same_time_before: self.earlier_entries_with_same_time,
+            earlier_entries_with_same_time: self.earlier_entries_with_same_time,
             outcome,
             user: request.user,
-            revokes: write.kind == WriteKind::RevokeLease,
+            revokes_lease: write.kind == WriteKind::RevokeLease,
             compared_revision: write.compared_revision,
             branch,
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
-            after: request
+            after_revision: request
                 .revision
                 .map_or(self.last_proven_revision, |revision| revision.saturating_sub(1)),
             before_revision: request
                 .revision
                 .map_or(i64::MAX, |revision| revision.saturating_add(1)),
-            run: self.history.entry_ranges.len().saturating_sub(1),
-            ..Logged::default()
+            entry_range: self.history.entry_ranges.len().saturating_sub(1),
+            ..WalChangeDetails::default()
         }
     }
 
-    fn add_write(&mut self, write: &Write<'a>, main_revision: i64, details: Logged<'a>) {
+    fn add_write(&mut self, write: &Write<'a>, main_revision: i64, details: WalChangeDetails<'a>) {
         let revision_with = |sub: Option<i64>| Revision {
             main: main_revision,
             sub: sub.unwrap_or(UNKNOWN_SUB_REVISION),
@@ -198,20 +198,20 @@ impl<'a> ChangeCollector<'a> {
             WriteKind::Put => self.add_put(write, revision_with(write.sub), details),
             WriteKind::Delete => self.add_deletion(write.key, revision_with(write.sub), details),
             WriteKind::DeleteRange | WriteKind::RevokeLease => {
-                let details = Logged { compared_revision: None, ..details };
+                let details = WalChangeDetails { compared_revision: None, ..details };
                 for removed in &write.removed {
                     self.add_deletion(removed.key, revision_with(removed.sub), details);
                 }
 
                 if write.may_remove_others || write.effect == Effect::Unknown {
-                    let uncertain = Logged { outcome: Outcome::Unknown, ..details };
+                    let uncertain = WalChangeDetails { outcome: Outcome::Unknown, ..details };
                     self.add_possible_deletions(write, revision_with(None), uncertain);
                 }
             }
         }
     }
 
-    fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: Logged<'a>) {
+    fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: WalChangeDetails<'a>) {
         let certain_lease = if details.took_effect() { write.lease } else { None };
         self.lease_by_live_key.insert(write.key, certain_lease);
         if write.lease != Some(NO_LEASE) {
@@ -230,7 +230,7 @@ impl<'a> ChangeCollector<'a> {
 
         self.history.changes.push(PastChange {
             record: Record { key: RecordKey { revision, tombstone: false }, kv },
-            wal_details: Logged {
+            wal_details: WalChangeDetails {
                 is_value_unknown: write.value.is_none(),
                 is_lease_unknown: write.lease.is_none(),
                 ..details
@@ -239,7 +239,7 @@ impl<'a> ChangeCollector<'a> {
         });
     }
 
-    fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: Logged<'a>) {
+    fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: WalChangeDetails<'a>) {
         if details.took_effect() {
             self.lease_by_live_key.remove(key);
         }
@@ -257,20 +257,20 @@ impl<'a> ChangeCollector<'a> {
         &mut self,
         write: &Write<'a>,
         revision: Revision,
-        details: Logged<'a>,
+        details: WalChangeDetails<'a>,
     ) {
         if let Some(current_range) = self.history.entry_ranges.last_mut() {
             current_range.removes_unnamed_keys = true;
         }
 
-        let affected_keys = if details.revokes {
+        let affected_keys = if details.revokes_lease {
             self.take_keys_possibly_attached_to(write.lease)
-        } else if is_before_end(write.key, write.range_end) {
+        } else if is_before_range_end(write.key, write.range_end) {
             let keys = self.live_keys_in_range(write.key, write.range_end);
             self.add_deletion(
                 write.key,
                 revision,
-                Logged { range_end: write.range_end, ..details },
+                WalChangeDetails { range_end: write.range_end, ..details },
             );
             keys
         } else {

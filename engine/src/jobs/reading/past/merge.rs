@@ -3,38 +3,41 @@
 
 use std::collections::HashMap;
 
-use super::{Logged, Past, changes::PastChange};
+use super::{WalChangeDetails, WalHistory, changes::PastChange};
 use crate::{input::clock::Bounds, keyspace::mvcc::Record};
 
 /// A change from the db, from the WAL, or from both.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Merged<'p, 'a> {
+pub(crate) struct MergedChange<'p, 'a> {
     /// If only the WAL has it, revisions and the version are 0 unless they are proven, and the sub
     /// revision is −1.
     pub record: Record<'a>,
-    pub logged: Option<&'p Logged<'a>>,
+    pub wal_details: Option<&'p WalChangeDetails<'a>>,
     /// Whether the db has the record.
-    pub is_stored: bool,
+    pub is_in_db: bool,
 }
 
-impl<'p, 'a> Merged<'p, 'a> {
+impl<'p, 'a> MergedChange<'p, 'a> {
     /// What the WAL shows, if the db lacks the change.
-    pub(crate) fn only_logged(&self) -> Option<&'p Logged<'a>> {
-        if self.is_stored { None } else { self.logged }
+    pub(crate) fn wal_details_if_not_in_db(&self) -> Option<&'p WalChangeDetails<'a>> {
+        if self.is_in_db { None } else { self.wal_details }
     }
 
     pub(crate) fn took_effect(&self) -> bool {
-        self.only_logged().is_none_or(Logged::took_effect)
+        self.wal_details_if_not_in_db().is_none_or(WalChangeDetails::took_effect)
     }
 
     /// When the change was written. For compacted revisions, the WAL has closer bounds than the db.
-    pub(crate) fn written(&self, db_bounds_of_revision: impl FnOnce(i64) -> Bounds) -> Bounds {
-        if let Some(wal_details) = self.only_logged() {
+    pub(crate) fn write_time_bounds(
+        &self,
+        db_bounds_of_revision: impl FnOnce(i64) -> Bounds,
+    ) -> Bounds {
+        if let Some(wal_details) = self.wal_details_if_not_in_db() {
             return wal_details.written;
         }
 
         let db_bounds = db_bounds_of_revision(self.record.key.revision.main);
-        match self.logged {
+        match self.wal_details {
             Some(wal_details) => {
                 intersect_time_bounds(db_bounds, wal_details.written).unwrap_or(db_bounds)
             }
@@ -56,7 +59,7 @@ fn intersect_time_bounds(first: Bounds, second: Bounds) -> Option<Bounds> {
 }
 
 /// Takes the records of a db in order, and returns them with the changes of the WAL between them.
-pub(crate) struct Merge<'p, 'a> {
+pub(crate) struct ChangeMerger<'p, 'a> {
     /// All positions below are indexes into this slice.
     wal_changes: &'p [PastChange<'a>],
     next_position: usize,
@@ -65,8 +68,8 @@ pub(crate) struct Merge<'p, 'a> {
     last_position_by_key: HashMap<&'a [u8], usize>,
 }
 
-impl<'p, 'a> Merge<'p, 'a> {
-    pub(crate) fn new(wal_history: &'p Past<'a>) -> Self {
+impl<'p, 'a> ChangeMerger<'p, 'a> {
+    pub(crate) fn new(wal_history: &'p WalHistory<'a>) -> Self {
         let wal_changes = &wal_history.changes;
         let mut position_by_revision_and_key = HashMap::new();
         let mut last_position_by_key = HashMap::new();
@@ -91,30 +94,30 @@ impl<'p, 'a> Merge<'p, 'a> {
     }
 
     /// Returns `db_records`, each after the changes of the WAL that precede it.
-    pub(crate) fn with(
+    pub(crate) fn interleave_with(
         &mut self,
         db_records: impl IntoIterator<Item = Record<'a>>,
-    ) -> Vec<Merged<'p, 'a>> {
+    ) -> Vec<MergedChange<'p, 'a>> {
         let mut merged = Vec::new();
         for record in db_records {
             self.emit_wal_changes_before(record.key.revision.main, &mut merged);
-            merged.push(Merged {
+            merged.push(MergedChange {
                 record,
-                logged: self.mark_matching_wal_change(&record),
-                is_stored: true,
+                wal_details: self.mark_matching_wal_change(&record),
+                is_in_db: true,
             });
         }
         merged
     }
 
     /// Returns the changes of the WAL after the last record.
-    pub(crate) fn rest(&mut self) -> Vec<Merged<'p, 'a>> {
+    pub(crate) fn remaining_wal_changes(&mut self) -> Vec<MergedChange<'p, 'a>> {
         let mut merged = Vec::new();
         self.emit_wal_changes_before(i64::MAX, &mut merged);
         merged
     }
 
-    fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<Merged<'p, 'a>>) {
+    fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<MergedChange<'p, 'a>>) {
         while let Some(change) = self.wal_changes.get(self.next_position) {
             let following_revision =
                 change.listed_before_revision.unwrap_or(change.wal_details.before_revision);
@@ -124,10 +127,10 @@ impl<'p, 'a> Merge<'p, 'a> {
 
             let is_only_in_wal = self.is_also_in_db.get(self.next_position) == Some(&false);
             if is_only_in_wal {
-                merged.push(Merged {
+                merged.push(MergedChange {
                     record: change.record,
-                    logged: Some(&change.wal_details),
-                    is_stored: false,
+                    wal_details: Some(&change.wal_details),
+                    is_in_db: false,
                 });
             }
             self.next_position += 1;
@@ -135,7 +138,10 @@ impl<'p, 'a> Merge<'p, 'a> {
     }
 
     /// Marks the change that wrote `db_record`, and returns it if that is proven.
-    fn mark_matching_wal_change(&mut self, db_record: &Record<'a>) -> Option<&'p Logged<'a>> {
+    fn mark_matching_wal_change(
+        &mut self,
+        db_record: &Record<'a>,
+    ) -> Option<&'p WalChangeDetails<'a>> {
         if self.next_position == self.wal_changes.len() {
             return None;
         }
@@ -163,6 +169,6 @@ fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
     let has_same_content =
         record.key.tombstone == db_record.key.tombstone && record.kv.value == db_record.kv.value;
     let is_revision_possible =
-        wal_details.after < revision && revision < wal_details.before_revision;
+        wal_details.after_revision < revision && revision < wal_details.before_revision;
     has_same_content && wal_details.took_effect() && is_revision_possible
 }

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use super::{Logged, Merged, Past};
+use super::{MergedChange, WalChangeDetails, WalHistory};
 use crate::{
     base::time::Time,
     error::{Error, Hint},
@@ -34,14 +34,14 @@ pub struct WalPeriod {
 
 /// The revisions at the head of a list of changes.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Searched {
+pub(crate) struct SearchedRevisions {
     /// 0 if it is unknown.
     pub revision: i64,
     /// [`i64::MIN`] if it is unknown.
     pub compact_revision: i64,
 }
 
-impl Searched {
+impl SearchedRevisions {
     /// `requested` is the revision of the question, where 0 is the latest, and `revision_in_db` the
     /// one at which the db was read.
     pub(crate) fn of(
@@ -63,7 +63,7 @@ impl Searched {
 ///
 /// # Errors
 /// If the revision is compacted or in the future.
-pub(crate) fn db_revision(
+pub(crate) fn revision_to_read_from_db(
     input: &Input,
     key_space: &KeySpace<'_>,
     revision: i64,
@@ -87,27 +87,31 @@ pub(crate) fn db_revision(
 
 /// The changes that an answer lists: all that may lie within these limits.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Listed {
+pub(crate) struct ChangeFilter {
     pub first_revision: i64,
     /// 0 for the latest.
     pub last_revision: i64,
     pub since: Option<Time>,
-    pub until: Option<Until>,
+    pub until: Option<TimeCutoff>,
 }
 
 /// The end of a period whose revision is unknown, because the input is damaged.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Until {
+pub(crate) struct TimeCutoff {
     time: Time,
     /// Whether to list only the changes that are certainly earlier.
     requires_certainty: bool,
     last_db_revision: i64,
 }
 
-impl Until {
+impl TimeCutoff {
     /// Returns `None` unless `reading` has a time that
     /// [`select_until`](crate::jobs::at::select_until) has left to the job.
-    pub(crate) fn of(input: &Input, reading: &Options, clock: &Clock) -> Option<Self> {
+    pub(crate) fn for_damaged_input(
+        input: &Input,
+        reading: &Options,
+        clock: &Clock,
+    ) -> Option<Self> {
         if !input.has_holes() {
             return None;
         }
@@ -127,8 +131,8 @@ impl Until {
         }
     }
 
-    fn includes(&self, change: &Merged<'_, '_>) -> bool {
-        let Some(wal_details) = change.only_logged() else {
+    fn includes(&self, change: &MergedChange<'_, '_>) -> bool {
+        let Some(wal_details) = change.wal_details_if_not_in_db() else {
             return change.record.key.revision.main <= self.last_db_revision;
         };
 
@@ -140,24 +144,24 @@ impl Until {
     }
 }
 
-impl Listed {
-    pub(crate) fn has(&self, change: &Merged<'_, '_>) -> bool {
+impl ChangeFilter {
+    pub(crate) fn includes(&self, change: &MergedChange<'_, '_>) -> bool {
         self.may_be_in_revision_range(change) && self.may_be_in_time_range(change)
     }
 
-    fn may_be_in_revision_range(&self, change: &Merged<'_, '_>) -> bool {
+    fn may_be_in_revision_range(&self, change: &MergedChange<'_, '_>) -> bool {
         let revision = change.record.key.revision.main;
-        let wal_details = change.only_logged();
-        let lowest = wal_details.map_or(revision, Logged::lowest_possible_revision);
-        let highest = wal_details.map_or(revision, Logged::highest_possible_revision);
+        let wal_details = change.wal_details_if_not_in_db();
+        let lowest = wal_details.map_or(revision, WalChangeDetails::lowest_possible_revision);
+        let highest = wal_details.map_or(revision, WalChangeDetails::highest_possible_revision);
 
         let is_open_ended = self.last_revision == 0;
         highest >= self.first_revision && (is_open_ended || lowest <= self.last_revision)
     }
 
-    fn may_be_in_time_range(&self, change: &Merged<'_, '_>) -> bool {
+    fn may_be_in_time_range(&self, change: &MergedChange<'_, '_>) -> bool {
         if let Some(since) = self.since
-            && let Some(latest) = change.logged.and_then(|details| details.written.not_after)
+            && let Some(latest) = change.wal_details.and_then(|details| details.written.not_after)
             && latest.time < since
         {
             return false;
@@ -167,9 +171,9 @@ impl Listed {
     }
 }
 
-impl Past<'_> {
+impl WalHistory<'_> {
     /// Returns the newest revision that was certainly written by `time`.
-    pub(crate) fn known_by(&self, time: Time) -> Option<i64> {
+    pub(crate) fn newest_revision_certainly_written_by(&self, time: Time) -> Option<i64> {
         let is_earlier =
             |written: Bounds| written.not_after.is_some_and(|latest| latest.time <= time);
         let last_earlier = self.revision_times.iter().rfind(|proven| is_earlier(proven.written))?;
@@ -178,7 +182,7 @@ impl Past<'_> {
 
     /// Returns the newest revision that may have been written by `time`, or `None` if this is true
     /// for all revisions.
-    pub(crate) fn newest_by(&self, time: Time) -> Option<i64> {
+    pub(crate) fn newest_revision_possibly_written_by(&self, time: Time) -> Option<i64> {
         let is_later =
             |written: Bounds| written.not_before.is_some_and(|earliest| earliest.time > time);
         let first_later = self.revision_times.iter().find(|proven| is_later(proven.written))?;
@@ -186,7 +190,7 @@ impl Past<'_> {
     }
 
     /// Returns when `revision` was written, by the nearest proven revisions.
-    pub(crate) fn written(&self, revision: i64) -> Bounds {
+    pub(crate) fn write_time_bounds(&self, revision: i64) -> Bounds {
         let earlier = self.revision_times.iter().rfind(|proven| proven.revision <= revision);
         let later = self.revision_times.iter().find(|proven| proven.revision >= revision);
         Bounds {

@@ -1,13 +1,13 @@
 //! Finds the value of a key at a revision that the db no longer has.
 
-use super::{Past, changes::PastChange, is_before_end};
+use super::{WalHistory, changes::PastChange, is_before_range_end};
 use crate::{
     base::text::visible,
     error::{Cause, Error, Hint},
     keyspace::mvcc::Record,
 };
 
-impl<'a> Past<'a> {
+impl<'a> WalHistory<'a> {
     /// Returns the record of `key` at `revision`, or `None` if the key did not exist. `db_record`
     /// is the key's record at the compaction, if that is later than `revision`. Numbers in the
     /// record are 0 if they are not proven.
@@ -60,7 +60,7 @@ impl<'a> Past<'a> {
         let PastChange { record, wal_details, .. } = last_change;
         let index = wal_details.index;
 
-        if !self.entry_range_reaches(wal_details.run, revision) {
+        if !self.entry_range_reaches(wal_details.entry_range, revision) {
             return Err(format!("the WAL may be missing changes after entry {index}"));
         }
         if wal_details.is_value_unknown || wal_details.is_lease_unknown {
@@ -81,7 +81,7 @@ impl<'a> Past<'a> {
     }
 
     /// Returns whether the WAL has every change from the empty store up to `revision`.
-    pub(crate) fn has_all_up_to(&self, revision: i64) -> bool {
+    pub(crate) fn has_all_changes_up_to(&self, revision: i64) -> bool {
         self.starts_from_empty_store && self.entry_range_reaches(0, revision)
     }
 
@@ -97,13 +97,13 @@ impl<'a> Past<'a> {
         revision: i64,
         first_later_change: Option<&PastChange<'_>>,
     ) -> bool {
-        if self.has_all_up_to(revision) {
+        if self.has_all_changes_up_to(revision) {
             return true;
         }
 
         // A later creation proves it, if nothing can have deleted the key in between.
         let Some(change) = first_later_change else { return false };
-        let Some(entries) = self.entry_ranges.get(change.wal_details.run) else {
+        let Some(entries) = self.entry_ranges.get(change.wal_details.entry_range) else {
             return false;
         };
 
@@ -117,7 +117,7 @@ impl<'a> Past<'a> {
 fn require_all_after_revision(changes: &[&PastChange<'_>], revision: i64) -> Result<(), String> {
     let Some(first_change) = changes.first() else { return Ok(()) };
     let Some(last_ambiguous_change) =
-        changes.iter().rfind(|change| change.wal_details.after < revision)
+        changes.iter().rfind(|change| change.wal_details.after_revision < revision)
     else {
         return Ok(());
     };
@@ -137,6 +137,6 @@ fn require_all_after_revision(changes: &[&PastChange<'_>], revision: i64) -> Res
 fn affects_key(change: &PastChange<'_>, key: &[u8]) -> bool {
     match change.wal_details.range_end {
         [] => change.record.kv.key == key,
-        range_end => change.record.kv.key <= key && is_before_end(key, range_end),
+        range_end => change.record.kv.key <= key && is_before_range_end(key, range_end),
     }
 }

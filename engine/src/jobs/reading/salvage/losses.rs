@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive, path::Path};
 
-use super::{Filled, damage::InputDamage, tail::ReplayPosition};
+use super::{DbFilledFromWal, damage::InputDamage, tail::ReplayPosition};
 use crate::{
     base::collections::set_of,
     base::finding::{Code, Finding, Place, Severity, counted, listed},
@@ -139,23 +139,28 @@ impl LossTracker {
     }
 
     /// Notes what the WAL has supplied, and what it could not.
-    pub fn note_filled_from_wal(&mut self, filled: &Filled, omitted_revisions: &BTreeSet<i64>) {
+    pub fn note_filled_from_wal(
+        &mut self,
+        filled: &DbFilledFromWal,
+        omitted_revisions: &BTreeSet<i64>,
+    ) {
         let repair = &filled.mending;
-        self.note_records_from_wal(repair.from_logs);
+        self.note_records_from_wal(repair.records_only_in_wal);
         self.losses.complete = true;
 
         let guessed_versions = &mut self.losses.guessed_versions;
         guessed_versions.records.clone_from(&repair.guessed_records);
-        guessed_versions.keys = set_of(repair.doubtful_keys.iter().map(|KeyName(key)| key.clone()));
-        guessed_versions.replayed_after = repair.replayed_after;
+        guessed_versions.keys =
+            set_of(repair.unverified_keys.iter().map(|KeyName(key)| key.clone()));
+        guessed_versions.replayed_after = repair.replay_start_revision;
 
-        for unresolved in repair.holes.iter().chain(&repair.unsettled) {
+        for unresolved in repair.missing_data.iter().chain(&repair.unverified_data) {
             self.warnings.push(Finding { severity: Severity::Warning, ..unresolved.clone() });
         }
         self.warn_of_omitted_revisions(omitted_revisions);
 
-        if filled.replayed > 0 && !repair.holes.is_empty() {
-            self.note_replay_start(repair.replayed_after, filled.start);
+        if filled.replayed_entry_count > 0 && !repair.missing_data.is_empty() {
+            self.note_replay_start(repair.replay_start_revision, filled.replay_start_index);
         }
 
         let uncommitted_count = filled.committed.entries_uncommitted;

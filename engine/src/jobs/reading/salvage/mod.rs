@@ -19,7 +19,7 @@ mod steps;
 mod tail;
 mod wal;
 
-pub(crate) use filled::Filled;
+pub(crate) use filled::DbFilledFromWal;
 pub(super) use open::open_or_salvage;
-pub(crate) use steps::{FromWal, Salvage, Surveyed};
-pub(crate) use wal::{Apart, Connected, MemberLog};
+pub(crate) use steps::{SalvageContext, SurveyResult, WalRepair};
+pub(crate) use wal::{ApplicableWal, MemberWal, WalMismatch};

@@ -9,8 +9,9 @@ use std::{
 };
 
 use super::{
-    Apart, Connected, Filled, FromWal, MemberLog, Salvage, Surveyed, damage::InputDamage,
-    history::MergedHistory, losses::LossTracker, tail::position_before_first_unreliable_entry,
+    ApplicableWal, DbFilledFromWal, MemberWal, SalvageContext, SurveyResult, WalMismatch,
+    WalRepair, damage::InputDamage, history::MergedHistory, losses::LossTracker,
+    tail::position_before_first_unreliable_entry,
 };
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
@@ -18,11 +19,11 @@ use crate::{
     forensics::salvage::{self, Plan, Report, Survey},
     formats::bolt::Db,
     input::archive::Spool,
-    input::member::{self, Opened, Options, SalvagedDb, Unpack},
+    input::member::{self, NeededContent, Opened, Options, SalvagedDb},
     input::replay::{self, Base, empty_db},
     jobs::{
         Input,
-        reading::input::{of_archive, refused},
+        reading::input::{archive_error_at, explain_open_error},
     },
     keyspace::snapshot::{Depth, Image},
 };
@@ -40,7 +41,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
 ) -> Result<Opened, Error> {
     let reading = Options {
         unpacking: options.unpacking.salvaging(),
-        unpack: Unpack::Pages(None),
+        needed_content: NeededContent::Pages(None),
         depth: Depth::All,
         ..options.clone()
     };
@@ -52,16 +53,16 @@ pub(in crate::jobs::reading) fn open_or_salvage(
         }
         result => result,
     };
-    let input = Input::from(opened.map_err(|error| refused(path, error))?);
+    let input = Input::from(opened.map_err(|error| explain_open_error(path, error))?);
 
-    let replacement =
-        salvage_if_damaged(&input, &reading, progress).map_err(|error| input.root_cause(error))?;
+    let replacement = salvage_if_damaged(&input, &reading, progress)
+        .map_err(|error| input.replace_with_root_cause(error))?;
     input.settle()?;
 
     let opened = input.into_opened();
     Ok(match replacement {
         Some(DbReplacement { damaged_file, salvaged_db }) => {
-            opened.salvaged(damaged_file, salvaged_db)
+            opened.with_salvaged_db(damaged_file, salvaged_db)
         }
         None => opened,
     })
@@ -93,14 +94,15 @@ fn salvage_if_damaged(
     }
 
     let is_data_dir = input.located().member.is_some();
-    let damaged_file = input.db_file(reading.access)?;
+    let damaged_file = input.reopen_db_file(reading.access)?;
     let image = if is_data_dir {
         Image::of_member(damaged_file.bytes())
     } else {
         Image::split(damaged_file.bytes())
     };
     let wal = if is_data_dir { member_wal(input, reading) } else { None };
-    let salvage = Salvage { input, image, wal, reading, limits: Limits::default(), progress };
+    let salvage =
+        SalvageContext { input, image, wal, reading, limits: Limits::default(), progress };
 
     let mut losses = LossTracker::new(path, damage);
     let Some(recovered) = recover_data(&salvage, &mut losses)? else { return Ok(None) };
@@ -109,21 +111,21 @@ fn salvage_if_damaged(
     Ok(Some(DbReplacement { damaged_file, salvaged_db }))
 }
 
-fn member_wal<'i>(input: &'i Input, reading: &Options) -> Option<MemberLog<'i>> {
-    Some(MemberLog {
+fn member_wal<'i>(input: &'i Input, reading: &Options) -> Option<MemberWal<'i>> {
+    Some(MemberWal {
         files: input.files()?,
-        raft: input.raft_files()?,
+        raft_files: input.raft_files()?,
         commit: reading.commit,
-        to: None,
+        last_index: None,
     })
 }
 
 fn recover_data(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     losses: &mut LossTracker,
 ) -> Result<Option<RecoveredData>, Error> {
     let include_freed_pages = false;
-    let Surveyed { plan, log: wal, .. } = salvage.survey(include_freed_pages)?;
+    let SurveyResult { plan, wal_alignment: wal, .. } = salvage.survey(include_freed_pages)?;
 
     let (saved_db, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,
@@ -174,7 +176,10 @@ fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
 }
 
 /// Sets no new compaction mark, because that would hide the records from a reader.
-fn save_readable_records(salvage: &Salvage<'_>, plan: Plan<'_>) -> Result<(Source, Report), Error> {
+fn save_readable_records(
+    salvage: &SalvageContext<'_>,
+    plan: Plan<'_>,
+) -> Result<(Source, Report), Error> {
     write_temporary_file(salvage, |file| {
         let txid = plan.txid();
         let (unsealed_db, report) = plan.keeping_history().write(file, salvage.progress)?;
@@ -184,37 +189,40 @@ fn save_readable_records(salvage: &Salvage<'_>, plan: Plan<'_>) -> Result<(Sourc
 }
 
 fn write_temporary_file<T>(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     write: impl FnOnce(&mut BufWriter<Spool>) -> Result<T, salvage::Error>,
 ) -> Result<(Source, T), Error> {
-    let Salvage { input, reading, .. } = *salvage;
+    let SalvageContext { input, reading, .. } = *salvage;
     let path = &input.located().path;
 
-    let temporary_file = reading.unpacking.spool().map_err(of_archive(path))?;
+    let temporary_file = reading.unpacking.spool().map_err(archive_error_at(path))?;
     let mut writer = BufWriter::with_capacity(1 << 20, temporary_file);
-    let result = write(&mut writer).map_err(|error| salvage.name(error))?;
-    writer.flush().map_err(of_archive(path))?;
+    let result = write(&mut writer).map_err(|error| salvage.explain_error(error))?;
+    writer.flush().map_err(archive_error_at(path))?;
 
-    let readable_file = writer.get_ref().source(path, reading.access).map_err(of_archive(path))?;
+    let readable_file =
+        writer.get_ref().source(path, reading.access).map_err(archive_error_at(path))?;
     Ok((readable_file, result))
 }
 
 /// Adds what the WAL has: the lost records of the db, and the entries after it.
 fn add_data_from_wal(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     saved_db: Source,
     report: &Report,
-    wal: Option<Result<Connected<'_>, Apart>>,
+    wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     losses.note_lost_pages(report);
 
-    match salvage.lost_records(saved_db.bytes(), report, wal.as_ref())? {
-        Some(FromWal::Rebuilt { db, replay }) => {
+    match salvage.recover_lost_records_from_wal(saved_db.bytes(), report, wal.as_ref())? {
+        Some(WalRepair::Rebuilt { db, replay }) => {
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
-        Some(FromWal::Filled(filled)) => restore_old_versions(salvage, &filled, &saved_db, losses),
+        Some(WalRepair::Filled(filled)) => {
+            restore_old_versions(salvage, &filled, &saved_db, losses)
+        }
         None => {
             losses.note_lost_records(report);
             apply_newer_wal_entries(salvage, saved_db, report.revision, wal, losses)
@@ -223,10 +231,10 @@ fn add_data_from_wal(
 }
 
 fn apply_newer_wal_entries(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     saved_db: Source,
     db_revision: i64,
-    wal: Option<Result<Connected<'_>, Apart>>,
+    wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let Some(wal) = wal else {
@@ -252,12 +260,12 @@ fn apply_newer_wal_entries(
 }
 
 fn restore_old_versions(
-    salvage: &Salvage<'_>,
-    filled: &Filled,
+    salvage: &SalvageContext<'_>,
+    filled: &DbFilledFromWal,
     saved_db: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
-    let Salvage { limits, progress, .. } = *salvage;
+    let SalvageContext { limits, progress, .. } = *salvage;
 
     let db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
     let db_with_old_versions = Db::from_bytes(saved_db.bytes(), limits)?;
@@ -274,16 +282,16 @@ fn restore_old_versions(
 /// Ends the data before the first replayed entry after which its revisions may differ from the
 /// member's.
 fn drop_unreliable_revisions(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     recovered: RecoveredData,
     saved_db: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
-    let Salvage { limits, progress, .. } = *salvage;
+    let SalvageContext { limits, progress, .. } = *salvage;
     let Some(replay_start) = losses.start_of_unreliable_replay() else { return Ok(recovered) };
     let Some(wal) = salvage.wal else { return Ok(recovered) };
 
-    let mut applied_entries = wal.raft.as_log().effective();
+    let mut applied_entries = wal.raft_files.as_log().effective();
     if let Some(replay) = &recovered.replay {
         applied_entries.retain(|logged| logged.entry.index <= replay.applied_to());
     }
@@ -309,18 +317,18 @@ fn drop_unreliable_revisions(
 
 /// `history` has all entries of the WAL, or those up to `last_index`.
 fn write_history_as_db(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     history: &MergedHistory<'_>,
     last_index: Option<u64>,
 ) -> Result<RecoveredData, Error> {
     let (db_file, ()) = write_temporary_file(salvage, |file| history.write_db(file))?;
 
     // No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
-    let survey =
-        Survey::read(db_file.bytes(), salvage.progress).map_err(|error| salvage.name(error))?;
+    let survey = Survey::read(db_file.bytes(), salvage.progress)
+        .map_err(|error| salvage.explain_error(error))?;
     let wal = match salvage.wal {
-        Some(wal) => MemberLog { to: last_index, ..wal }.align_with_db(&survey, salvage.limits)?,
-        None => Err(Apart::NoWal),
+        Some(wal) => MemberWal { last_index, ..wal }.align_with_db(&survey, salvage.limits)?,
+        None => Err(WalMismatch::NoWal),
     };
     drop(survey);
 
@@ -336,13 +344,13 @@ fn write_history_as_db(
 struct ReplayAttempt {
     /// Unchanged if the WAL could not be applied.
     db_file: Source,
-    result: Result<replay::Report, Apart>,
+    result: Result<replay::Report, WalMismatch>,
 }
 
 fn try_to_apply_wal(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     db_file: Source,
-    wal: Result<Connected<'_>, Apart>,
+    wal: Result<ApplicableWal<'_>, WalMismatch>,
 ) -> Result<ReplayAttempt, Error> {
     let wal = match wal {
         Ok(wal) => wal,
@@ -353,7 +361,7 @@ fn try_to_apply_wal(
     let replayed = match wal.apply(&db, salvage.progress)? {
         Ok(replayed) => replayed,
         Err(error) => {
-            let reason = Apart::Refused(error.to_string());
+            let reason = WalMismatch::Refused(error.to_string());
             return Ok(ReplayAttempt { db_file, result: Err(reason) });
         }
     };

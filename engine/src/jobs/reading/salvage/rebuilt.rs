@@ -1,6 +1,6 @@
 //! Replaces a damaged db by the state of its WAL, if the WAL has every entry since the first.
 
-use super::Salvage;
+use super::SalvageContext;
 use crate::{
     error::Error,
     forensics::salvage::{Report, is_continued_by},
@@ -11,11 +11,11 @@ use crate::{
 /// Returns the state that the WAL creates alone, if it has everything that the db had. `saved_db`
 /// is what remains of the db, as `report` describes it.
 pub(super) fn rebuild_from_complete_wal(
-    salvage: &Salvage<'_>,
+    salvage: &SalvageContext<'_>,
     saved_db: &[u8],
     report: &Report,
 ) -> Result<Option<Opened>, Error> {
-    let Salvage { input, reading, limits, progress, .. } = *salvage;
+    let SalvageContext { input, reading, limits, progress, .. } = *salvage;
     let wal_only_options = member::Options {
         from_wal: true,
         wal_dir: reading.wal_dir.clone(),

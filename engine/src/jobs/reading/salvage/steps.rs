@@ -1,6 +1,8 @@
 //! The steps of every salvage, wherever its result goes.
 
-use super::{Apart, Connected, Filled, MemberLog, rebuilt::rebuild_from_complete_wal};
+use super::{
+    ApplicableWal, DbFilledFromWal, MemberWal, WalMismatch, rebuilt::rebuild_from_complete_wal,
+};
 use crate::{
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
@@ -12,38 +14,38 @@ use crate::{
 
 /// A damaged input, and how it is read.
 #[derive(Clone, Copy)]
-pub(crate) struct Salvage<'s> {
+pub(crate) struct SalvageContext<'s> {
     pub input: &'s Input,
     /// Its db or snapshot file, without the entries of the WAL.
     pub image: Image<'s>,
     /// `None` if it is no member, or the caller does not want the WAL.
-    pub wal: Option<MemberLog<'s>>,
+    pub wal: Option<MemberWal<'s>>,
     pub reading: &'s member::Options,
     pub limits: Limits,
     pub progress: &'s dyn Progress,
 }
 
 /// What to save of the db, and whether the WAL continues from it.
-pub(crate) struct Surveyed<'s> {
+pub(crate) struct SurveyResult<'s> {
     pub plan: Plan<'s>,
     /// The options of that plan.
-    pub wanted: salvage::Options,
-    pub log: Option<Result<Connected<'s>, Apart>>,
+    pub plan_options: salvage::Options,
+    pub wal_alignment: Option<Result<ApplicableWal<'s>, WalMismatch>>,
 }
 
 /// A db that has records which only the WAL still had.
-pub(crate) enum FromWal {
+pub(crate) enum WalRepair {
     /// The WAL has every entry since the first, and replaces the db.
     Rebuilt { db: Source, replay: Box<replay::Report> },
     /// The WAL fills holes of the db.
-    Filled(Box<Filled>),
+    Filled(Box<DbFilledFromWal>),
 }
 
-impl<'s> Salvage<'s> {
+impl<'s> SalvageContext<'s> {
     /// Surveys the db and decides what to save of it.
-    pub fn survey(&self, include_freed: bool) -> Result<Surveyed<'s>, Error> {
-        let survey =
-            Survey::read(self.image.database(), self.progress).map_err(|error| self.name(error))?;
+    pub fn survey(&self, include_freed: bool) -> Result<SurveyResult<'s>, Error> {
+        let survey = Survey::read(self.image.database(), self.progress)
+            .map_err(|error| self.explain_error(error))?;
 
         let wal_alignment =
             self.wal.map(|wal| wal.align_with_db(&survey, self.limits)).transpose()?;
@@ -52,13 +54,14 @@ impl<'s> Salvage<'s> {
         let options = salvage::Options {
             include_freed,
             log_follows: applicable_wal.is_some(),
-            entries_after: applicable_wal.map_or(0, Connected::count_entries_after_db),
+            entries_after: applicable_wal.map_or(0, ApplicableWal::count_entries_after_db),
             zeros: self.meaning_of_zeroed_bytes(),
             limits: self.limits,
         };
-        let plan = Plan::new(survey, options, self.progress).map_err(|error| self.name(error))?;
+        let plan =
+            Plan::new(survey, options, self.progress).map_err(|error| self.explain_error(error))?;
 
-        Ok(Surveyed { plan, wanted: options, log: wal_alignment })
+        Ok(SurveyResult { plan, plan_options: options, wal_alignment })
     }
 
     fn meaning_of_zeroed_bytes(&self) -> Zeros {
@@ -75,12 +78,12 @@ impl<'s> Salvage<'s> {
 
     /// Looks in the WAL for the records that `saved_db` lacks, according to its `report`.
     /// `wal_alignment` comes from the survey.
-    pub fn lost_records(
+    pub fn recover_lost_records_from_wal(
         &self,
         saved_db: &[u8],
         report: &Report,
-        wal_alignment: Option<&Result<Connected<'_>, Apart>>,
-    ) -> Result<Option<FromWal>, Error> {
+        wal_alignment: Option<&Result<ApplicableWal<'_>, WalMismatch>>,
+    ) -> Result<Option<WalRepair>, Error> {
         let Some(wal) = self.wal else { return Ok(None) };
         if report.keys_are_whole() {
             return Ok(None);
@@ -89,21 +92,21 @@ impl<'s> Salvage<'s> {
         if let Some(rebuilt) = rebuild_from_complete_wal(self, saved_db, report)?
             && let Some(replay) = rebuilt.report().cloned()
         {
-            return Ok(Some(FromWal::Rebuilt {
+            return Ok(Some(WalRepair::Rebuilt {
                 db: rebuilt.into_source(),
                 replay: Box::new(replay),
             }));
         }
 
         let is_consistent_index_lost =
-            matches!(wal_alignment, Some(Err(Apart::ConsistentIndexLost)));
-        let filled = Filled::fill_from_wal(self, wal, is_consistent_index_lost)?;
-        Ok(filled.map(|filled| FromWal::Filled(Box::new(filled))))
+            matches!(wal_alignment, Some(Err(WalMismatch::ConsistentIndexLost)));
+        let filled = DbFilledFromWal::fill_from_wal(self, wal, is_consistent_index_lost)?;
+        Ok(filled.map(|filled| WalRepair::Filled(Box::new(filled))))
     }
 
     /// Adds the input's path to an error of the salvage. If the input is another kind of file, says
     /// which.
-    pub fn name(&self, error: salvage::Error) -> Error {
+    pub fn explain_error(&self, error: salvage::Error) -> Error {
         match error {
             salvage::Error::Interrupted(interrupted) => interrupted.into(),
             salvage::Error::Bolt(error) => self.input.explain(error),

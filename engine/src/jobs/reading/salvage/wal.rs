@@ -13,55 +13,56 @@ use crate::{
 
 /// The WAL of a damaged member.
 #[derive(Clone, Copy)]
-pub(crate) struct MemberLog<'r> {
+pub(crate) struct MemberWal<'r> {
     pub files: &'r MemberFiles,
-    pub raft: &'r RaftFiles,
+    pub raft_files: &'r RaftFiles,
     /// Which of its entries to apply.
     pub commit: Commit,
     /// Raft index of the last entry to apply.
-    pub to: Option<u64>,
+    pub last_index: Option<u64>,
 }
 
-impl<'r> MemberLog<'r> {
+impl<'r> MemberWal<'r> {
     /// Finds the entry from which the WAL continues the db, or explains why it does not. Runs
     /// before anything is saved.
     pub(super) fn align_with_db(
         self,
         survey: &Survey<'_>,
         limits: Limits,
-    ) -> Result<Result<Connected<'r>, Apart>, Error> {
+    ) -> Result<Result<ApplicableWal<'r>, WalMismatch>, Error> {
         if self.files.segments.is_empty() {
-            return Ok(Err(Apart::NoWal));
+            return Ok(Err(WalMismatch::NoWal));
         }
 
         let Some(db_without_keys) = survey.without_keys()? else {
-            return Ok(Err(Apart::ConsistentIndexLost));
+            return Ok(Err(WalMismatch::ConsistentIndexLost));
         };
         let store = Store::new(Db::from_bytes(&db_without_keys.db, limits)?);
         let (meta, _) = MetaRecords::read(&store)?;
         let consistent_index = meta.consistent_index.unwrap_or_default();
 
-        let wal = self.raft.log();
-        let replay_start = match Boot::new(self.files, &wal, Some(&meta), &self.raft.snapfiles()) {
-            Ok(replay_start) if replay_start.base == Base::Db => replay_start,
-            Ok(_) => return Ok(Err(Apart::EntriesMissingAfter(consistent_index))),
-            Err(error) => return Ok(Err(Apart::Refused(error.to_string()))),
-        };
+        let wal = self.raft_files.log();
+        let replay_start =
+            match Boot::new(self.files, &wal, Some(&meta), &self.raft_files.snapfiles()) {
+                Ok(replay_start) if replay_start.base == Base::Db => replay_start,
+                Ok(_) => return Ok(Err(WalMismatch::EntriesMissingAfter(consistent_index))),
+                Err(error) => return Ok(Err(WalMismatch::Refused(error.to_string()))),
+            };
 
-        let until = Until { commit: self.commit, to: self.to };
+        let until = Until { commit: self.commit, to: self.last_index };
         if let Err(error) =
             replay::target(&store, db_without_keys.revision, &wal, &replay_start, until)
         {
-            return Ok(Err(Apart::Refused(error.to_string())));
+            return Ok(Err(WalMismatch::Refused(error.to_string())));
         }
 
-        Ok(Ok(Connected { raft: self.raft, wal, replay_start, until, consistent_index }))
+        Ok(Ok(ApplicableWal { raft: self.raft_files, wal, replay_start, until, consistent_index }))
     }
 }
 
 /// Why a WAL does not continue the db.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum Apart {
+pub(crate) enum WalMismatch {
     #[error("there is no WAL")]
     NoWal,
     #[error("the db's consistent index is lost, so the next WAL entry cannot be determined")]
@@ -73,7 +74,7 @@ pub(crate) enum Apart {
 }
 
 /// A WAL that continues from a db.
-pub(crate) struct Connected<'r> {
+pub(crate) struct ApplicableWal<'r> {
     raft: &'r RaftFiles,
     wal: Log<'r>,
     replay_start: Boot<'r>,
@@ -81,13 +82,16 @@ pub(crate) struct Connected<'r> {
     consistent_index: u64,
 }
 
-impl<'r> Connected<'r> {
+impl<'r> ApplicableWal<'r> {
     pub(super) fn count_entries_after_db(&self) -> u64 {
         self.wal.last_index().unwrap_or_default().saturating_sub(self.consistent_index)
     }
 
     /// The entries after the last one in the db, up to `last_index`.
-    pub fn entries_to(&self, last_index: u64) -> impl Iterator<Item = &LoggedEntry<'r>> {
+    pub fn entries_after_db_up_to(
+        &self,
+        last_index: u64,
+    ) -> impl Iterator<Item = &LoggedEntry<'r>> {
         let applied = self.consistent_index.saturating_add(1)..=last_index;
         self.replay_start.entries.iter().filter(move |logged| applied.contains(&logged.entry.index))
     }

@@ -6,7 +6,7 @@ use crate::{
     base::collections::{CollectTree, SharedSort},
     base::{ids::MemberId, progress::Progress},
     input::in_place::Wanted,
-    input::member::{self, BackupFacts, Grouping, Opened, Options, group_into_series},
+    input::member::{self, BackupFacts, Opened, Options, SeriesGrouping, group_into_series},
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{Store, members::members},
     recovery::diagnose::cluster::Examined,
@@ -26,7 +26,7 @@ pub(super) fn series_of(backups: &[BackupFacts]) -> Vec<Series> {
     let backups_at = |positions: Vec<usize>| {
         positions.into_iter().map(|position| sorted[position].clone()).collect()
     };
-    group_into_series(&sorted, Grouping::IdsOrElseJob).into_iter().map(backups_at).collect()
+    group_into_series(&sorted, SeriesGrouping::IdsOrElseJob).into_iter().map(backups_at).collect()
 }
 
 /// Whether `backup` has the cluster id or a member of one of the `inputs`.
@@ -36,7 +36,7 @@ pub(super) fn has_ids_of_input(backup: &BackupFacts, inputs: &[&Examined]) -> bo
         let in_log = facts.log.iter().flat_map(|log| &log.conf.voters).map(|id| MemberId(*id));
         let members = in_db.chain(in_log).chain(facts.member).collect_set();
         let input = BackupFacts { cluster: facts.cluster, members, ..BackupFacts::default() };
-        backup.has_cluster_of(&input) == Some(true)
+        backup.is_same_cluster_as(&input) == Some(true)
     })
 }
 
@@ -97,7 +97,7 @@ fn ends_before(earlier: &Series, later: &Series) -> bool {
 /// the values, which are enough to compare it with another db.
 fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> Option<Opened> {
     let latest = series.iter().rfind(|backup| backup.revision.is_some())?;
-    let options = options.outlined(Wanted { sums: true, ..Wanted::default() });
+    let options = options.needing_outline(Wanted { sums: true, ..Wanted::default() });
     member::open(&latest.path, &options, progress).ok()
 }
 

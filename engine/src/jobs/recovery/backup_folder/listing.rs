@@ -81,7 +81,8 @@ impl BackupFolder {
         // snapshots, and such a member dir is dropped.
         entries.retain(|entry| {
             entry.kind != EntryKind::Member
-                || sibling_backups::instead_of(&entry.path, &options, progress).is_empty()
+                || sibling_backups::backups_beside_empty_member(&entry.path, &options, progress)
+                    .is_empty()
         });
         // A packed continuous archive or chain of deltas opens only by its own path.
         if tree.is_some() && entries.iter().any(Entry::is_part_of_archive) {
@@ -113,7 +114,7 @@ impl BackupFolder {
         let folder =
             Self::of_entries(&member.located().path, entries, reading.for_file(), progress)?;
         // If the member was unpacked from an archive, keep its files for as long as the folder lives.
-        Some(Self { _tree: reading.unpacking.tree(member.top()), ..folder })
+        Some(Self { _tree: reading.unpacking.tree(member.root_dir()), ..folder })
     }
 
     /// Builds the folder at `path` from the `entries` of its inventory. It describes each backup as far as that is cheap, and unpacks
@@ -139,7 +140,7 @@ impl BackupFolder {
             if is_broken_link_to_listed_file(entry, &entries) {
                 skipped_files.insert(entry.path.clone(), SkipCause::LinkToListedFile);
             } else if entry.is_backup_of_folder() {
-                let facts = BackupFacts::of_file(entry, &options);
+                let facts = BackupFacts::from_file(entry, &options);
                 if facts.is_of_other_program || entry.kind == EntryKind::Foreign {
                     skipped_files.insert(facts.path, SkipCause::OtherProgram);
                 } else if facts.revision.is_some() || entry.kind != EntryKind::Unfinished {
@@ -224,7 +225,7 @@ fn is_broken_link_to_listed_file(entry: &Entry, all: &[Entry]) -> bool {
 fn candidates_for_newest(backups: &[BackupFacts]) -> BTreeSet<PathBuf> {
     let mut jobs: BTreeMap<&str, Vec<&BackupFacts>> = BTreeMap::new();
     for backup in backups {
-        jobs.entry(&backup.job).or_default().push(backup);
+        jobs.entry(&backup.path_pattern).or_default().push(backup);
     }
     let mut candidates = BTreeSet::new();
     for files in jobs.values() {

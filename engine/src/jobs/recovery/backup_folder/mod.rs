@@ -25,7 +25,7 @@ use crate::{
     input::inventory::{Entry, EntryKind},
     input::member::{BackupFacts, Options},
     recovery::diagnose::cluster::Examined,
-    recovery::ledger::{FallCause, Sibling, SiblingRole, SkipCause},
+    recovery::ledger::{RevisionDropCause, SiblingFile, SiblingRole, SkipCause},
 };
 
 /// Which backup to take. The first three differ only if the revision has fallen, or the cluster has new ids.
@@ -56,7 +56,7 @@ pub(super) struct BackupFolder {
 /// An input, with the other files of the folder that it was taken from.
 pub(super) struct WithSiblings {
     pub examined: Examined,
-    pub siblings: Vec<Sibling>,
+    pub siblings: Vec<SiblingFile>,
 }
 
 /// The result of a choice among the backups.
@@ -117,7 +117,11 @@ impl BackupFolder {
     /// This folder is the data dir of `member`, with backups in it. Returns the files that need no full comparison with the recovered
     /// state, each with the reason: for example, backups that a later one supersedes. All other files are compared in full, like any extra
     /// file in a data dir.
-    pub fn files_passed_over(&self, member: &Examined, progress: &dyn Progress) -> Vec<Sibling> {
+    pub fn files_passed_over(
+        &self,
+        member: &Examined,
+        progress: &dyn Progress,
+    ) -> Vec<SiblingFile> {
         let is_unreadable = |path: &Path| {
             self.backups().any(|it| it.path == path && it.is_db_read && it.revision.is_none())
         };
@@ -131,13 +135,16 @@ impl BackupFolder {
         );
         let Ok(chosen) = chosen else { return Vec::new() };
         let mut siblings = self.siblings_of(&chosen.timeline, chosen.position);
-        siblings.retain(|Sibling { entry, role }| match role {
+        siblings.retain(|SiblingFile { entry, role }| match role {
             SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } | SiblingRole::Unordered(_) => {
                 true
             }
             // These have another history than the next backup for certain, which their role explains better than their records.
             // In a `Fall`, the revision goes down from one backup to the next.
-            SiblingRole::Fall { cause: FallCause::Restore | FallCause::Unknown, .. } => true,
+            SiblingRole::RevisionDrop {
+                cause: RevisionDropCause::Restore | RevisionDropCause::Unknown,
+                ..
+            } => true,
             // Broken links and encrypted files that may only hold certificates cannot be compared. The rules for a folder excuse them
             // if the WALs are complete.
             _ => {
@@ -196,7 +203,7 @@ impl BackupFolder {
 
     /// Every entry of this folder with the reason why it was not taken, except the backup at the position `taken` of `timeline`. An
     /// entry that is no known backup, such as a copy of a member, cannot be ordered, so it counts as possibly later.
-    fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<Sibling> {
+    fn siblings_of(&self, timeline: &Timeline<'_>, taken: usize) -> Vec<SiblingFile> {
         let positions = map_of(timeline.backups.iter().map(|it| &it.path).zip(0..));
         let all_backups = set_of(self.backups().map(|backup| &backup.path));
         let mut siblings = Vec::new();
@@ -213,7 +220,7 @@ impl BackupFolder {
                 (None, Some(cause)) => SiblingRole::Skipped(*cause),
                 (None, None) => SiblingRole::Later,
             };
-            siblings.push(Sibling { entry: entry.clone(), role });
+            siblings.push(SiblingFile { entry: entry.clone(), role });
         }
         siblings
     }

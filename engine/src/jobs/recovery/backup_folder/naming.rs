@@ -14,7 +14,7 @@ use crate::{
     input::member::Options,
     input::shelf::Suspect,
     jobs::verify::{self, verify},
-    recovery::ledger::{Sibling, SiblingRole},
+    recovery::ledger::{SiblingFile, SiblingRole},
 };
 
 /// What an error says about the backups of a folder.
@@ -120,7 +120,7 @@ impl BackupFolder {
             self.entries.iter().any(|entry| entry.path == path && entry.is_inaccessible_backup());
         let shown = path.display();
         match verify(path, &options, progress) {
-            Ok(verified) if verified.answer.has_sound_data() => {
+            Ok(verified) if verified.answer.has_intact_data() => {
                 Some(format!("the newest intact one is {shown}"))
             }
             Err(error) if error.kind() == ErrorKind::Cannot && is_inaccessible => Some(format!(
@@ -138,16 +138,16 @@ impl BackupFolder {
     /// fails.
     fn paths_with_other_writes(
         &self,
-        siblings: &[Sibling],
+        siblings: &[SiblingFile],
         unaccounted_paths: impl FnOnce(&Path) -> Option<Vec<PathBuf>>,
     ) -> Vec<PathBuf> {
         // Only their records show whether backups without an order have one history, and comparing them takes long.
         let unaccounted = LazyCell::new(|| unaccounted_paths(&self.path));
         let mut paths = Vec::from_iter(self.archives());
-        for Sibling { entry, role } in siblings.iter().rev() {
+        for SiblingFile { entry, role } in siblings.iter().rev() {
             let may_have_other_writes = match role {
                 // It borders on a fall of the revision, or may be later. It is named unless a folder above it is named already.
-                SiblingRole::Fall { .. } | SiblingRole::Later => {
+                SiblingRole::RevisionDrop { .. } | SiblingRole::Later => {
                     !paths.iter().any(|known| entry.path.starts_with(known))
                 }
                 SiblingRole::Unordered(_) => {

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::{
     input::member::BackupFacts,
-    input::shelf::{Suspect, named_day},
-    recovery::ledger::{FallCause, SiblingRole, SkipCause},
+    input::shelf::{Suspect, day_in_file_name},
+    recovery::ledger::{RevisionDropCause, SiblingRole, SkipCause},
 };
 
 /// Backups in the order in which they were taken. The methods name a backup by its position.
@@ -91,11 +91,11 @@ impl Timeline<'_> {
                 // Another member may lag, so only the same member shows a step back.
                 let has_same_sender = backup.sender.is_some() && backup.sender == chosen.sender;
                 let cause = if has_same_sender && backup.time > chosen.time {
-                    FallCause::StepBack
+                    RevisionDropCause::MemberRollback
                 } else {
                     unexplained_fall(chosen, backup)
                 };
-                SiblingRole::Fall { from, to, cause }
+                SiblingRole::RevisionDrop { from, to, cause }
             }
             (_, None) if backup.is_db_read => SiblingRole::Unusable(backup.clone()),
             _ => SiblingRole::Later,
@@ -123,30 +123,34 @@ impl Timeline<'_> {
         let (backup, next) = (self.backups[position], self.backups[next_position]);
         let (from, to) = (backup.revision.unwrap_or_default(), next.revision.unwrap_or_default());
         let is_known_to_be_earlier = backup.has_exact_time
-            || (backup.path < next.path && named_day(&backup.path).is_some())
+            || (backup.path < next.path && day_in_file_name(&backup.path).is_some())
             || next.order_to(backup).is_later()
             || self.backups[taken].order_to(backup).is_later();
         if to < from {
             let cause = if next_position <= taken && self.has_fallen_by_restore(next_position) {
-                FallCause::Restore
+                RevisionDropCause::Restore
             } else {
                 unexplained_fall(backup, next)
             };
-            SiblingRole::Fall { from, to, cause }
+            SiblingRole::RevisionDrop { from, to, cause }
         } else if from < to && !is_known_to_be_earlier {
             SiblingRole::Unordered(backup.clone())
         } else if next.follows_restore(&self.backups[..next_position]) {
             SiblingRole::Skipped(SkipCause::BeforeRestore)
         } else {
-            SiblingRole::Earlier { own: backup.clone(), next: Box::new(next.clone()) }
+            SiblingRole::Earlier { facts: backup.clone(), next: Box::new(next.clone()) }
         }
     }
 }
 
 /// Says why the revision goes backwards from the backup `higher` to the next one, `lower`, if no restore explains it. If `lower` is clearly
 /// later, the cluster really went back, for an `Unknown` reason. Otherwise copying may have changed the files' times, and so their `Order`.
-fn unexplained_fall(higher: &BackupFacts, lower: &BackupFacts) -> FallCause {
-    if lower.order_to(higher).is_later() { FallCause::Unknown } else { FallCause::Order }
+fn unexplained_fall(higher: &BackupFacts, lower: &BackupFacts) -> RevisionDropCause {
+    if lower.order_to(higher).is_later() {
+        RevisionDropCause::Unknown
+    } else {
+        RevisionDropCause::UnreliableFileTimes
+    }
 }
 
 #[cfg(test)]
@@ -224,7 +228,7 @@ mod tests {
                 _ if at == taken => 'T',
                 SiblingRole::Skipped(_) | SiblingRole::Earlier { .. } => 's',
                 SiblingRole::Unusable(_) => 'u',
-                SiblingRole::Fall { .. } => 'f',
+                SiblingRole::RevisionDrop { .. } => 'f',
                 SiblingRole::Later | SiblingRole::Unordered(_) => 'l',
             });
             assert_eq!(String::from_iter(roles), expected, "{revisions:?}");

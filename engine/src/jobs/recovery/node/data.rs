@@ -163,15 +163,15 @@ impl Node {
         let user = ServerUser { uid: owner.uid, gid: None, name };
 
         let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).ok()?;
-        MissingPermission::of_user(&user, &self.data_dir, &files)
+        MissingPermission::find_for_user(&user, &self.data_dir, &files)
     }
 
     /// The voters that the `files` of a member list.
     pub(super) fn voters(&self, files: &MemberFiles, reading: &Options) -> Option<Vec<Voter>> {
         let voters = glance(&files.db, reading, |store| Ok(known_voters::in_db(store)?));
-        let voters = voters
-            .filter(|all| !all.is_empty())
-            .or_else(|| Some(known_voters::in_log(&self.reading(reading).raft_files(files).ok()?)));
+        let voters = voters.filter(|all| !all.is_empty()).or_else(|| {
+            Some(known_voters::in_log(&self.reading(reading).open_raft_files(files).ok()?))
+        });
         voters.filter(|all| !all.is_empty()).map(Voter::all)
     }
 
@@ -213,29 +213,32 @@ impl Node {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<(ClusterId, i64), Error> {
-        let checked = Input::work_on(&data_dir.join("member"), reading, progress, |input| {
-            input.require_whole()?;
-            let store = Store::new(input.sound_db(progress)?);
-            let Some(identity) = input.raft_identity(reading).filter(|_| !input.is_running())
-            else {
-                return Err(refused("the data dir has no WAL or is in use by a running server")
+        let checked =
+            Input::open_and_run_once(&data_dir.join("member"), reading, progress, |input| {
+                input.require_whole()?;
+                let store = Store::new(input.sound_db(progress)?);
+                let Some(identity) = input.raft_identity(reading).filter(|_| !input.is_running())
+                else {
+                    return Err(refused(
+                        "the data dir has no WAL or is in use by a running server",
+                    )
                     .at(data_dir));
-            };
-            let mut own = Voter::all(known_voters::in_db(&store)?);
-            own.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);
-            if let Some(other) = self.others(own, None).first() {
-                let why = format!(
-                    "this data belongs to {:?}, but this node is {:?}",
-                    other.name, self.name
-                );
-                return Err(refused(why).at(data_dir));
-            }
-            // A leader may overrule the end of the log.
-            Ok((
-                identity.cluster,
-                input.committed().revision_committed.unwrap_or(input.revisions()?.1),
-            ))
-        });
+                };
+                let mut own = Voter::all(known_voters::in_db(&store)?);
+                own.retain(|voter| voter.id == Some(identity.member) && voter.name != self.name);
+                if let Some(other) = self.others(own, None).first() {
+                    let why = format!(
+                        "this data belongs to {:?}, but this node is {:?}",
+                        other.name, self.name
+                    );
+                    return Err(refused(why).at(data_dir));
+                }
+                // A leader may overrule the end of the log.
+                Ok((
+                    identity.cluster,
+                    input.committed().revision_committed.unwrap_or(input.revisions()?.1),
+                ))
+            });
         checked.map_err(|error| match error.kind() {
             ErrorKind::Interrupted => error,
             _ => error.while_doing("etcd must not be started with this data"),

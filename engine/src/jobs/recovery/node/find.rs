@@ -14,7 +14,7 @@ use crate::{
     },
     error::{Error, Hint},
     jobs::{
-        reading::text::small_text,
+        reading::text::read_config_file,
         recovery::restore_nodes::{launcher::Launcher, refused, systemd},
     },
     kubernetes::manifest::Kind,
@@ -32,7 +32,7 @@ pub fn find(manifest: Option<&Path>, unit: Option<&str>) -> Result<Node, Error> 
         (None, Some(unit)) => unit_file(unit)?,
         (None, None) => only(&kubelet)?,
     };
-    let text = small_text(&path, Wanted::Manifest)?;
+    let text = read_config_file(&path, Wanted::Manifest)?;
     if let Some(refusal) = managed::by_settings(&text) {
         return Err(refusal.at(&path));
     }
@@ -87,7 +87,7 @@ impl Candidate {
         let all = systemd::units(Path::new("/")).into_iter().filter_map(|(name, file)| {
             let is_masked = systemd::target(&Path::new("/etc/systemd/system").join(&name))
                 .ends_with("dev/null");
-            let text = small_text(&file, Wanted::Named).unwrap_or_default();
+            let text = read_config_file(&file, Wanted::Named).unwrap_or_default();
             let names_etcd = text.contains("etcd");
             let is_running = names_etcd && running.iter().any(|unit| name == **unit);
             let is_etcd = is_running

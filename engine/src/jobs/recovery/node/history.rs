@@ -20,7 +20,7 @@ use crate::{
     input::{datadir::MemberFiles, member::Options},
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{MetaRecords, Store},
-    recovery::ledger::log_entries::{LogEntries, request},
+    recovery::ledger::log_entries::{WalEntries, decode_request},
 };
 
 /// How many records and entries are read, and how many of their keys are kept.
@@ -103,8 +103,8 @@ impl Node {
         };
         let of_db = files.db.metadata().and_then(|it| it.modified()).ok().map(Time::from);
         history.modified = modified(&files).into_iter().chain(of_db).max_by_key(|it| it.seconds());
-        let Ok(raft) = reading.raft_files(&files) else { return history };
-        let log = LogEntries::of(raft.as_log(), false);
+        let Ok(raft) = reading.open_raft_files(&files) else { return history };
+        let log = WalEntries::from_wal(raft.as_log(), false);
         history.last_index = log.entries.last().map_or(log.commit_index, |last| last.index);
         if history.last_index >= history.applied {
             history.modified = modified(&files);
@@ -115,7 +115,7 @@ impl Node {
         history
     }
 
-    pub(super) fn logged(&self, log: &LogEntries<'_>) -> Vec<Write> {
+    pub(super) fn logged(&self, log: &WalEntries<'_>) -> Vec<Write> {
         self.last_of_each(
             log.entries
                 .iter()
@@ -163,7 +163,7 @@ impl Node {
 
 /// The writes that `entry` asks for.
 pub(super) fn requested(entry: &EntryRef<'_>, is_committed: bool) -> Vec<Write> {
-    let Some(asked) = request(entry) else { return Vec::new() };
+    let Some(asked) = decode_request(entry) else { return Vec::new() };
     let write = |request: &Request, is_conditional| {
         let (key, value) = match request {
             Request::Put(put) => (&put.key, Some(Write::sum(&put.value))),

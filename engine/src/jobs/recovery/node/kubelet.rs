@@ -13,7 +13,7 @@ use crate::{
         staging::IoError,
     },
     error::Error,
-    jobs::{reading::text::small_text, recovery::restore_nodes::with_suffix},
+    jobs::{reading::text::read_config_file, recovery::restore_nodes::with_suffix},
     kubernetes::{manifest::Manifest, yaml},
 };
 
@@ -124,7 +124,7 @@ impl Kubelet {
             return Ok(());
         }
         fs::File::open(file).map_err(IoError::at("open", file))?;
-        self.add_text(file, &small_text(file, Wanted::Manifest).unwrap_or_default());
+        self.add_text(file, &read_config_file(file, Wanted::Manifest).unwrap_or_default());
         Ok(())
     }
 

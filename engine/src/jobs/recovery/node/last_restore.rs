@@ -42,7 +42,7 @@ impl Node {
         let Some(restored) = created(&files).into_iter().chain(written).min() else {
             return Ok(None);
         };
-        if restored <= time || reading.raft_files(&files)?.as_log().restored().is_none() {
+        if restored <= time || reading.open_raft_files(&files)?.as_log().restored().is_none() {
             return Ok(None);
         }
         Ok(Some(LastRestore { time: restored, is_bumped: glance(&files.db, reading, is_bumped) }))

@@ -9,7 +9,7 @@ use crate::{
     error::{Error, Hint},
     jobs::recovery::restore_nodes::refused,
     kubernetes::yaml,
-    recovery::diagnose::cluster::{Distribution, Step},
+    recovery::diagnose::cluster::{KubernetesDistribution, Step},
 };
 
 const OPENSHIFT: &str =
@@ -42,8 +42,9 @@ impl Managed {
             let data_dir = format!("{home}/server/db/etcd");
             Path::new(home).join("server").exists().then_some(Self {
                 program,
-                unit: Distribution::at(&format!("{usual}/server/db"))?.unit,
-                rejoin: Distribution::at(&data_dir)?.rejoin("on this server"),
+                unit: KubernetesDistribution::from_db_path(&format!("{usual}/server/db"))?.unit,
+                rejoin: KubernetesDistribution::from_db_path(&data_dir)?
+                    .rejoin_step("on this server"),
                 data_dir: data_dir.into(),
             })
         })

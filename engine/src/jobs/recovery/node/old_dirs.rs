@@ -34,7 +34,7 @@ use crate::{
     input::datadir::{self, MemberFiles},
     input::member::Options,
     keyspace::mvcc::{KeySpace, View},
-    recovery::ledger::log_entries::LogEntries,
+    recovery::ledger::log_entries::WalEntries,
 };
 
 /// A member dir of this node's member, outside its place.
@@ -109,7 +109,7 @@ impl Node {
             return Vec::new();
         }
         let voters = self.voters(&files, reading).unwrap_or_default();
-        let raft = reading.raft_files(&files).ok();
+        let raft = reading.open_raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
         let present = MemberLog::new(&files, wal, ids(&voters), reading);
         let mut all = Vec::from_iter(
@@ -248,7 +248,7 @@ impl Node {
             return None;
         }
         let identity = datadir::raft_identity(&files.wal_dir);
-        let raft = reading.raft_files(&files).ok();
+        let raft = reading.open_raft_files(&files).ok();
         let wal = raft.as_ref().map(|raft| raft.as_log());
         let log = MemberLog::new(&files, wal, ids(&voters), reading);
         let is_unused = self.is_unused(&log);
@@ -313,8 +313,8 @@ impl Node {
         const YOUNG_SECONDS: i64 = 24 * 3600;
         let files = MemberFiles::list(&self.member_dir(), self.wal_dir.as_deref()).ok()?;
         let [(_, segment)] = files.segments.as_slice() else { return None };
-        let raft = reading.raft_files(&files).ok()?;
-        let log = LogEntries::of(raft.as_log(), true);
+        let raft = reading.open_raft_files(&files).ok()?;
+        let log = WalEntries::from_wal(raft.as_log(), true);
         if log.restore_index.is_some()
             || !log.has_entry(1)
             || matches!(raft.as_log().end, LogEnd::Damaged(..))
@@ -332,10 +332,11 @@ impl Node {
         let is_earlier = |dir: &OldDir| {
             let other = MemberFiles::list(&dir.path, dir.wal_dir.as_deref())
                 .ok()
-                .and_then(|files| reading.raft_files(&files).ok());
+                .and_then(|files| reading.open_raft_files(&files).ok());
             dir.modified <= born
                 && other.is_none_or(|it| {
-                    log.shared(&LogEntries::of(it.as_log(), true).entries).is_none()
+                    log.last_shared_index(&WalEntries::from_wal(it.as_log(), true).entries)
+                        .is_none()
                 })
         };
         let follows_old_dir =

@@ -21,7 +21,7 @@ use crate::{
         member::{Options, began_beside_db},
     },
     keyspace::schema::MetaRecords,
-    recovery::ledger::log_entries::{LogEntries, split},
+    recovery::ledger::log_entries::{WalEntries, split_after_index},
 };
 
 /// How an old data dir relates to the node's present data.
@@ -45,7 +45,7 @@ pub enum Relation {
 /// What the files of one member dir show of its raft log.
 pub(super) struct MemberLog<'a> {
     wal: Option<&'a Log<'a>>,
-    entries: LogEntries<'a>,
+    entries: WalEntries<'a>,
     /// The consistent index of its db, or 0 if that cannot be read.
     applied: u64,
     cluster: Option<ClusterId>,
@@ -72,7 +72,9 @@ impl<'a> MemberLog<'a> {
             glance(&files.db, reading, |store| Ok(MetaRecords::read(store)?.0.consistent_index));
         Self {
             wal,
-            entries: wal.map(|wal| LogEntries::of(wal, voters.len() == 1)).unwrap_or_default(),
+            entries: wal
+                .map(|wal| WalEntries::from_wal(wal, voters.len() == 1))
+                .unwrap_or_default(),
             applied: applied.flatten().unwrap_or_default(),
             cluster: identity.map(|identity| identity.cluster),
             member: identity.map(|identity| identity.member),
@@ -149,7 +151,7 @@ pub(super) fn created(files: &MemberFiles) -> Option<Time> {
 
 impl Node {
     pub(super) fn relation(&self, old: &MemberLog<'_>, present: &MemberLog<'_>) -> Relation {
-        if let Some(shared) = present.entries.shared(&old.entries.entries) {
+        if let Some(shared) = present.entries.last_shared_index(&old.entries.entries) {
             return self.relation_after(shared, old, present);
         }
         if let Some(relation) = self.relation_after_purge(old, present) {
@@ -163,8 +165,8 @@ impl Node {
             let is_later = present.first_start() >= Some(old.modified);
             return if is_later { Relation::Replaced } else { Relation::Unknown };
         }
-        let is_same_log =
-            old.has_cluster_of(present) && present.entries.rival(&old.entries.entries, 0).is_none();
+        let is_same_log = old.has_cluster_of(present)
+            && present.entries.first_conflict_with(&old.entries.entries, 0).is_none();
         let is_behind = old.last_index() <= present.last_index();
         // A WAL with every entry would have the requests of an earlier state too.
         let may_be_earlier_state = is_same_log && is_behind && !present.entries.has_entry(1);
@@ -258,14 +260,14 @@ impl Node {
         old: &MemberLog<'_>,
         present: &MemberLog<'_>,
     ) -> Relation {
-        let has_rival = present.entries.rival(&old.entries.entries, shared).is_some();
+        let has_rival = present.entries.first_conflict_with(&old.entries.entries, shared).is_some();
         let (first, last) = if has_rival {
             // A later leader may have overruled the entries that were not committed.
             (shared, old.entries.commit_index.max(old.applied))
         } else {
             (shared.max(present.applied), u64::MAX)
         };
-        let (_, later) = split(old.entries.up_to(last), first);
+        let (_, later) = split_after_index(old.entries.up_to(last), first);
         let is_db_further = old.applied > old.last_logged().max(present.last_index());
         if !is_db_further && !self.has_write(later, is_routine) {
             Relation::Behind

@@ -18,7 +18,7 @@ use crate::{
     formats::wal::SEGMENT_BYTES,
     input::archive::{HEAD, is_database, real_path},
     input::datadir::raft_identity,
-    input::member::{self, LogClaim},
+    input::member::{self, WalOptionsPriority},
     jobs::{
         Input, Words,
         recovery::{
@@ -29,7 +29,7 @@ use crate::{
         },
     },
     keyspace::schema::{MetaRecords, Store, servers::Server},
-    recovery::diagnose::cluster::BUMP,
+    recovery::diagnose::cluster::REVISION_BUMP_UNIT,
     recovery::restore::Target,
     recovery::start_command::fits_quota,
 };
@@ -103,7 +103,7 @@ impl Node {
             order,
             most_bytes.unwrap_or(self.quota_bytes.saturating_mul(2)),
             |options| {
-                restore::restore_adjusted(path, options, progress, |input, plan| {
+                restore::restore_with_adjusted_plan(path, options, progress, |input, plan| {
                     voters = known_voters::in_input(input);
                     survey = self.survey(input, plan.contents.revision, order, progress);
                     if order.goes_back {
@@ -119,7 +119,8 @@ impl Node {
                     }
                     // The verification describes a db that has no revision.
                     let newest = input.revisions().unwrap_or_default().0;
-                    let highest = input.archived().map_or(newest, |it| it.highest.max(newest));
+                    let highest =
+                        input.archived().map_or(newest, |it| it.highest_revision.max(newest));
                     bump = order.bump(newest, highest, now());
                     plan.bump_revision = bump;
                 })
@@ -148,7 +149,8 @@ impl Node {
             options.wal_dirs.push(self.log_dir());
         }
         for path in paths {
-            let has_log = LogClaim::of(path, &options.reading) == LogClaim::Member;
+            let has_log =
+                WalOptionsPriority::of(path, &options.reading) == WalOptionsPriority::Member;
             let usual = || path.join(if path.join("snap").is_dir() { "wal" } else { "member/wal" });
             let named = has_log.then(|| given.next()).flatten();
             if !self.is_own(path) {
@@ -297,7 +299,8 @@ impl Node {
             data_dir: if options.dry_run { self.aside_dir() } else { self.staging_dir() },
             wal_dir: None,
         };
-        (plan.bump_revision, plan.mark_compacted) = (plan.bump_revision.max(BUMP), true);
+        (plan.bump_revision, plan.mark_compacted) =
+            (plan.bump_revision.max(REVISION_BUMP_UNIT), true);
         (plan.contents.clear_alarms, plan.contents.server, plan.owner) =
             (true, self.release, self.owner);
         if options.dry_run || self.require_space(Some(most_bytes)).is_err() {
@@ -374,11 +377,14 @@ impl Order {
         /// 2026-01-01.
         const EPOCH: i64 = 1_767_225_600;
         // A node that lost its data, or founded a cluster since, does not show its last bump. One step an hour outruns any.
-        let by_clock = ((now.seconds() - EPOCH) / 3600).max(1000) * BUMP as i64;
+        let by_clock = ((now.seconds() - EPOCH) / 3600).max(1000) * REVISION_BUMP_UNIT as i64;
         let own = self.revision.filter(|own| *own >= newest).unwrap_or(by_clock);
         let chosen = self.restore.plan.contents.revision.filter(|it| *it > 0).unwrap_or(newest);
         let gap = own.max(highest).max(self.earlier_revision).abs_diff(chosen);
-        let bump = gap.saturating_add(BUMP / 2).div_ceil(BUMP).saturating_mul(BUMP);
+        let bump = gap
+            .saturating_add(REVISION_BUMP_UNIT / 2)
+            .div_ceil(REVISION_BUMP_UNIT)
+            .saturating_mul(REVISION_BUMP_UNIT);
         bump.max(self.restore.plan.bump_revision)
     }
 }
@@ -414,7 +420,11 @@ mod tests {
             (None, 0, Time::from_seconds(0), 1001),
         ] {
             let order = Order { revision, earlier_revision, ..Order::default() };
-            assert_eq!(order.bump(500, 500, now), steps * BUMP, "{revision:?} {earlier_revision}");
+            assert_eq!(
+                order.bump(500, 500, now),
+                steps * REVISION_BUMP_UNIT,
+                "{revision:?} {earlier_revision}"
+            );
         }
     }
 }

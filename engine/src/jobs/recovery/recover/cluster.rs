@@ -159,7 +159,7 @@ impl Found {
         let (state, recovery) = self.state()?;
         let bump = cluster.bump_revision.unwrap_or(recovery.bump_revision);
         let hashed = state.db().and_then(|db| Ok(fingerprint(&Store::new(db), progress)?));
-        let state = hashed.map_err(|error| state.root_cause(error))?;
+        let state = hashed.map_err(|error| state.replace_with_root_cause(error))?;
         Ok(founding::token((self.cluster, &self.stored), members, (state, bump), &cluster.contents))
     }
 

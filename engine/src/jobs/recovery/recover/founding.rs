@@ -14,7 +14,7 @@ use crate::{
         schema::{MetaRecords, Store},
     },
     recovery::diagnose::{
-        cluster::{BUMP, Examined, Recovered},
+        cluster::{Examined, REVISION_BUMP_UNIT, RecoveryOutcome},
         fingerprint,
     },
     recovery::restore::{Contents, InitialCluster},
@@ -83,7 +83,7 @@ pub(in crate::jobs::recovery) struct Proof {
 /// Whether a recovery of all of `state` has founded the cluster of `member`.
 pub(in crate::jobs::recovery) fn proof(
     member: &Examined,
-    (state, recovered): (&Opened, &Recovered),
+    (state, recovered): (&Opened, &RecoveryOutcome),
     progress: &dyn Progress,
 ) -> Result<Option<Proof>, Error> {
     let (Some(id), Some(recovery)) = (member.facts.cluster, &recovered.answer.recovery) else {
@@ -94,13 +94,13 @@ pub(in crate::jobs::recovery) fn proof(
         return Ok(Some(Proof { bump: None }));
     }
     let state = fingerprint(&store, progress)?;
-    let logged = member.logged_members();
+    let logged = member.members_in_wal();
     let pairs =
         logged.iter().flat_map(|one| one.peer_urls.iter().map(|url| format!("{}={url}", one.name)));
     let logged = Vec::from_iter(set_of(pairs)).join(",");
     let gives_id = |members: &str, bump: u64| {
         let token = token(
-            (recovered.cluster, &recovered.stored),
+            (recovered.cluster, &recovered.voter_evidence),
             members,
             (state, bump),
             &Contents::default(),
@@ -108,7 +108,7 @@ pub(in crate::jobs::recovery) fn proof(
         InitialCluster::parse(members).and_then(|it| it.cluster(&token)).is_ok_and(|it| it.id == id)
     };
     // A backup that was damaged since raises today's bump.
-    let bump = [recovery.bump_revision, BUMP, 0]
+    let bump = [recovery.bump_revision, REVISION_BUMP_UNIT, 0]
         .into_iter()
         .find(|bump| gives_id(&recovery.initial_cluster, *bump) || gives_id(&logged, *bump));
     Ok(bump.map(|bump| Proof { bump: Some(bump) }))

@@ -45,12 +45,12 @@ use crate::{
     jobs::require_enough_memory,
     jobs::{
         Input, Words,
-        backup::save::{self, Order, Saved},
+        backup::save::{self, SaveJob, Saved},
         inspect::at::{self, At},
         writing::{manifest_facts::Origin, restore_plan},
     },
     keyspace::{schema::members::Member, snapshot::Verification},
-    recovery::diagnose::cluster::Distribution,
+    recovery::diagnose::cluster::KubernetesDistribution,
     recovery::voters::Stored,
 };
 
@@ -91,7 +91,7 @@ pub struct Found {
     wal_dir: Option<PathBuf>,
     /// The name of the member whose log is the newest.
     name: Option<String>,
-    distribution: Option<Distribution>,
+    distribution: Option<KubernetesDistribution>,
 }
 
 /// Builds the best state of `paths`, and checks it against each of them.
@@ -150,15 +150,15 @@ fn build_state(
     }
     #[cfg(feature = "kube")]
     let voters = {
-        let all = examined.iter().map(|one| &one.opened).chain([&recovered.built]);
+        let all = examined.iter().map(|one| &one.opened).chain([&recovered.built_state]);
         all.flatten().flat_map(super::known_voters::in_input).collect()
     };
     let checks = sources::checks(&examined, &recovered);
     let rebuilt = sources::rebuilt(&examined, &recovered);
-    let base = examined.get_mut(recovered.base).filter(|_| recovered.built.is_none());
+    let base = examined.get_mut(recovered.db_input).filter(|_| recovered.built_state.is_none());
     let (mut opened, verification) = match base {
         Some(base) => (base.opened.take(), base.verification.take()),
-        None => (recovered.built, None),
+        None => (recovered.built_state, None),
     };
     if let Some(opened) = opened.as_mut().filter(|_| !options.only_data_dirs) {
         require_pages(opened, progress)?;
@@ -174,13 +174,13 @@ fn build_state(
         rebuilt,
         #[cfg(feature = "kube")]
         voters,
-        reading: readings.get(recovered.base).unwrap_or(&options.reading).clone(),
+        reading: readings.get(recovered.db_input).unwrap_or(&options.reading).clone(),
         sources: paths.into_iter().map(protected).chain(others.cloned()).collect(),
         cluster: recovered.cluster,
         members: recovered.members,
-        stored: recovered.stored,
+        stored: recovered.voter_evidence,
         wal_dir: readings.iter().find_map(|reading| reading.wal_dir.clone()),
-        name: recovered.name,
+        name: recovered.newest_member_name,
         distribution: recovered.distribution,
     })
 }
@@ -335,11 +335,13 @@ impl Found {
             )
             .into());
         }
-        let order = Order::new(&self.sources(), out, options, progress)?;
+        let order = SaveJob::new(&self.sources(), out, options, progress)?;
         let state = &state.at_moment(&options.reading, progress)?;
         let origin = || Origin::of(state, &self.reading, options.packing.created, progress);
         if bump == 0 {
-            let mut saved = order.save(state, &origin).map_err(|error| state.root_cause(error))?;
+            let mut saved = order
+                .verify_and_write(state, &origin)
+                .map_err(|error| state.replace_with_root_cause(error))?;
             saved.state.rebuilt.clone_from(&self.rebuilt);
             return Ok(saved);
         }
@@ -347,24 +349,24 @@ impl Found {
         let revision = crate::recovery::restore::raised(recovery.revision, bump)?;
         let mut saved = raised(state, revision)
             .and_then(|raised| {
-                order.save(&raised, &|| {
+                order.verify_and_write(&raised, &|| {
                     Origin::of(&raised, &options.reading, options.packing.created, progress)
                 })
             })
-            .map_err(|error| state.root_cause(error))?;
+            .map_err(|error| state.replace_with_root_cause(error))?;
         saved.state.rebuilt.clone_from(&self.rebuilt);
         let entries_replayed = recovery.entries_applied;
         Ok(Saved {
             wal_applied: state.report().is_some(),
             entries_replayed,
-            v2: state.v2(),
+            v2: state.read_v2_summary(),
             ..saved
         })
     }
 
     /// If k3s or RKE2 manages the cluster, the steps that restore `snapshot` with it. It cannot use data dirs.
     pub fn distribution_steps(&self, snapshot: &Path) -> Vec<Step> {
-        self.distribution.as_ref().map(|one| one.restore(snapshot)).unwrap_or_default()
+        self.distribution.as_ref().map(|one| one.restore_steps(snapshot)).unwrap_or_default()
     }
 
     pub(super) fn state(&self) -> Result<(&Input, &Recovery), Error> {
@@ -390,22 +392,22 @@ impl Found {
         let (state, recovery) = self.state()?;
         let mut plan = restore_plan(&self.sources(), &options.plan, progress)?;
         plan.cluster.id = id.unwrap_or(plan.cluster.id);
-        let known = restore::Known {
+        let known = restore::KnownInputFacts {
             verification: self.verification.as_ref(),
             checks: Some(&self.checks),
             members: Some(&self.members),
-            stored: Some(&self.stored),
+            old_membership: Some(&self.stored),
             quota_bytes: (!recovery.quota_assumed).then_some(recovery.quota_bytes),
             highest_revision: recovery.highest_revision,
         };
-        let mut restored = restore::restore_input(state, &plan, options, &known, progress)
-            .map_err(|error| state.root_cause(error))?;
+        let mut restored = restore::restore_opened_input(state, &plan, options, &known, progress)
+            .map_err(|error| state.replace_with_root_cause(error))?;
         restored.entries_replayed = recovery.entries_applied;
         if recovery.is_joined() && self.answer.members.iter().any(|one| one.last_index.is_some()) {
-            restored.state.applied = Some(recovery.entries_applied);
+            restored.state.applied_entry_count = Some(recovery.entries_applied);
         }
         restored.state.rebuilt.clone_from(&self.rebuilt);
-        restored.warn_of_wal_dir(self.wal_dir.as_deref());
+        restored.warn_of_separate_wal_dir(self.wal_dir.as_deref());
         let warning = |change| Finding::warning(Code::MembersChanged, Place::File, change);
         restored.findings.splice(0..0, changes.into_iter().map(warning));
         Ok(restored)
@@ -420,6 +422,7 @@ fn is_loss(finding: &Finding) -> bool {
 /// A copy of `state` at the higher `revision`, which is marked as compacted.
 fn raised(state: &Input, revision: i64) -> Result<Input, Error> {
     let unchanged = |error| Cause::Option(format!("the revision cannot be raised: {error}").into());
-    let raised = state.changed(&restored::raised(&state.db()?, revision).map_err(unchanged)?)?;
-    Ok(Input::of_source(&state.located().path, raised))
+    let raised =
+        state.patched_copy(&restored::raised(&state.db()?, revision).map_err(unchanged)?)?;
+    Ok(Input::from_source(&state.located().path, raised))
 }

@@ -6,30 +6,30 @@ use crate::{
     base::collections::SharedSort,
     input::member::{Base, DbState, Opened, Rebuilt},
     jobs::recovery::restore::InputChecks,
-    recovery::diagnose::cluster::{Examined, Recovered},
+    recovery::diagnose::cluster::{Examined, RecoveryOutcome},
 };
 
 /// The checks that ran on the inputs of the recovered data.
-pub(super) fn checks(examined: &[Examined], recovered: &Recovered) -> InputChecks {
+pub(super) fn checks(examined: &[Examined], recovered: &RecoveryOutcome) -> InputChecks {
     let Some(recovery) = &recovered.answer.recovery else { return InputChecks::default() };
     let mut checks = match from_wal_alone(recovered).or_else(|| base(examined, recovered)) {
-        Some(base) if !recovery.is_joined() => InputChecks::of(base, false),
-        _ => InputChecks::of_parts(),
+        Some(base) if !recovery.is_joined() => InputChecks::performed_on(base, false),
+        _ => InputChecks::for_joined_files(),
     };
     if recovery.entries_applied > 0 {
-        checks.add_wal();
+        checks.note_applied_wal();
     }
     for input in examined.iter().filter_map(|input| input.opened.as_ref()) {
-        checks.note_wal_of(input);
+        checks.note_wal_damage(input);
     }
     if examined.len() > 1 {
-        checks.add_other_inputs();
+        checks.note_comparison_with_other_inputs();
     }
     checks
 }
 
 /// Set if one of the members that the recovered data comes from has a db that cannot be used.
-pub(super) fn rebuilt(examined: &[Examined], recovered: &Recovered) -> Option<Rebuilt> {
+pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Option<Rebuilt> {
     let recovery = recovered.answer.recovery.as_ref()?;
     let mut used = vec![&recovery.base];
     used.extend(&recovery.logs);
@@ -54,17 +54,20 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &Recovered) -> Option<Re
         _ => input.facts.path.clone(),
     };
     let from: Vec<PathBuf> = inputs.iter().map(source).collect();
-    let last_wal = recovered.built.as_ref().filter(|_| recovery.logs.len() == 1);
+    let last_wal = recovered.built_state.as_ref().filter(|_| recovery.logs.len() == 1);
     let entries = last_wal.and_then(Opened::applied_entries);
     inputs.iter().find_map(|input| input.opened.as_ref()?.rebuilt_from(from.clone(), entries))
 }
 
 /// The recovered data, if a WAL has produced it without any db.
-fn from_wal_alone(recovered: &Recovered) -> Option<&Opened> {
-    recovered.built.as_ref().filter(|built| built.report().is_some_and(|it| it.base == Base::Empty))
+fn from_wal_alone(recovered: &RecoveryOutcome) -> Option<&Opened> {
+    recovered
+        .built_state
+        .as_ref()
+        .filter(|built| built.report().is_some_and(|it| it.base == Base::Empty))
 }
 
 /// The input whose db the recovered data begins with.
-fn base<'e>(examined: &'e [Examined], recovered: &Recovered) -> Option<&'e Opened> {
-    examined.get(recovered.base)?.opened.as_ref()
+fn base<'e>(examined: &'e [Examined], recovered: &RecoveryOutcome) -> Option<&'e Opened> {
+    examined.get(recovered.db_input)?.opened.as_ref()
 }

@@ -62,9 +62,9 @@ enum ValueSource {
 
 impl InputChecks {
     /// The checks that ran when `input` was opened and verified.
-    pub fn of(input: &Opened, skips_sha256: bool) -> Self {
+    pub fn performed_on(input: &Opened, skips_sha256: bool) -> Self {
         let mut checks = Self::default();
-        checks.note_wal_of(input);
+        checks.note_wal_damage(input);
 
         let is_data_dir = input.located().member.is_some();
         checks.has_own_wal = is_data_dir && input.wal().is_some_and(|wal| wal.last_index.is_some());
@@ -121,7 +121,7 @@ impl InputChecks {
     }
 
     /// The checks of data that was joined from damaged files.
-    pub fn of_parts() -> Self {
+    pub fn for_joined_files() -> Self {
         Self {
             performed: [InputCheck::Structure].into(),
             source: ValueSource::DamagedFiles,
@@ -130,17 +130,17 @@ impl InputChecks {
     }
 
     /// Records that entries of another input's WAL were applied.
-    pub fn add_wal(&mut self) {
+    pub fn note_applied_wal(&mut self) {
         self.performed.insert(InputCheck::WalChecksums);
     }
 
     /// Records whether the WAL of `input` is damaged.
-    pub fn note_wal_of(&mut self, input: &Opened) {
+    pub fn note_wal_damage(&mut self, input: &Opened) {
         self.has_damaged_wal |= input.has_damaged_wal();
     }
 
     /// Records that the data was compared with other inputs.
-    pub fn add_other_inputs(&mut self) {
+    pub fn note_comparison_with_other_inputs(&mut self) {
         self.has_other_inputs = true;
     }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::{DataDir, Known};
+use super::{DataDir, KnownInputFacts};
 use crate::{
     base::collections::CollectTree,
     base::finding::{Code, Finding, Place},
@@ -18,7 +18,7 @@ use crate::{
 };
 
 /// What is known about the old cluster before anything is written.
-pub(crate) struct Handover<'h> {
+pub(crate) struct ClusterHandover<'h> {
     store: &'h Store<'h>,
     plan: &'h Plan,
     options: &'h restore::Options,
@@ -31,7 +31,7 @@ pub(crate) struct Handover<'h> {
     pub old_cluster: Option<String>,
 }
 
-impl<'h> Handover<'h> {
+impl<'h> ClusterHandover<'h> {
     /// `store` is the state to restore, and comes from `input`.
     ///
     /// # Errors
@@ -40,7 +40,7 @@ impl<'h> Handover<'h> {
         (input, reading): (&Input, &member::Options),
         store: &'h Store<'h>,
         (plan, options): (&'h Plan, &'h restore::Options),
-        known: &Known<'_>,
+        known: &KnownInputFacts<'_>,
     ) -> Result<Self, Error> {
         let members_in_db = members::members(store).map_err(|error| input.explain(error))?.records;
         if matches!(options.target, Target::All { .. }) {
@@ -48,7 +48,7 @@ impl<'h> Handover<'h> {
         }
 
         let (meta, _) = MetaRecords::read(store).map_err(|error| input.explain(error))?;
-        let old_membership = match known.stored {
+        let old_membership = match known.old_membership {
             Some(membership) => membership.clone(),
             None => Stored::of_db(members_in_db.clone(), &meta),
         };
@@ -58,7 +58,8 @@ impl<'h> Handover<'h> {
         let mut plan_warnings = Vec::from_iter(dropped_members_warning);
         plan_warnings.extend(different_owner_warning(input, plan));
 
-        let highest_archived_revision = input.archived().map_or(0, |archived| archived.highest);
+        let highest_archived_revision =
+            input.archived().map_or(0, |archived| archived.highest_revision);
         Ok(Self {
             store,
             plan,
@@ -84,7 +85,7 @@ impl<'h> Handover<'h> {
         Ok(self.plan_warnings.iter().cloned().chain(data_warnings).collect())
     }
 
-    pub fn is_unraised_kubernetes(&self) -> Result<bool, Error> {
+    pub fn is_kubernetes_without_revision_bump(&self) -> Result<bool, Error> {
         Ok(self.plan.bump_revision == 0 && is_kubernetes_store(self.store)?)
     }
 
@@ -125,7 +126,10 @@ fn different_owner_warning(input: &Input, plan: &Plan) -> Option<Finding> {
 }
 
 /// Warns if the WAL of the input was outside a member dir.
-pub(crate) fn old_wal_dir(input_wal_dir: Option<&Path>, restored: &[DataDir]) -> Option<Finding> {
+pub(crate) fn separate_wal_dir_warning(
+    input_wal_dir: Option<&Path>,
+    restored: &[DataDir],
+) -> Option<Finding> {
     let is_default_location = |wal_dir: &Path| wal_dir.ends_with("member/wal");
 
     let input_wal_dir = input_wal_dir?;

@@ -9,7 +9,7 @@ use crate::{
     error::Error,
     formats::bolt::{Db, Item, check::used_pages},
     input::in_place::Outline,
-    jobs::{reading::input::of_archive, writing::restore_error},
+    jobs::{reading::input::archive_error_at, writing::restore_error},
     keyspace::mvcc::{self, Record, ValueForm, abridged::Value},
     keyspace::rewrite::Filling,
     keyspace::schema::{Store, bucket},
@@ -43,7 +43,9 @@ impl DataDirWriter<'_> {
                     "the records overlap in the output file, or there are too many records";
                 return Err(write_error(io::Error::other(message)).into());
             };
-            outline.fill(&value_writer, progress).map_err(of_archive(&input.located().path))?;
+            outline
+                .fill(&value_writer, progress)
+                .map_err(archive_error_at(&input.located().path))?;
             value_writer.finish().map_err(write_error)?;
         }
 

@@ -6,7 +6,7 @@ use super::{Site, refused, service};
 use crate::{
     base::edited::{self, Wanted},
     error::Error,
-    jobs::{reading::text::small_text, recovery::doctor::release_in},
+    jobs::{reading::text::read_config_file, recovery::doctor::release_in},
     keyspace::schema::servers::Server,
     kubernetes::manifest::{self, Kind, Manifest, Service},
 };
@@ -26,7 +26,7 @@ impl Launcher {
     }
 
     pub(super) fn read_at(path: &Path, site: &Site<'_>) -> Result<Self, Error> {
-        let text = small_text(path, Wanted::Manifest)?;
+        let text = read_config_file(path, Wanted::Manifest)?;
         if let Some(kind) = Kind::of(&text) {
             let (service, unit) =
                 service::read(kind, path, text, site).map_err(|error| error.at(path))?;

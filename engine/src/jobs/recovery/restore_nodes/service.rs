@@ -12,9 +12,9 @@ use crate::{
     base::os::SystemFault,
     base::staging::{IoError, is_mount_point},
     error::Error,
-    jobs::reading::text::small_text,
+    jobs::reading::text::read_config_file,
     kubernetes::manifest::{self, Kind, Machine, Service},
-    recovery::{diagnose::cluster::Distribution, restore::inherited},
+    recovery::{diagnose::cluster::KubernetesDistribution, restore::inherited},
 };
 
 /// Reads the settings in `text`, the file at `path`, and in the files that it names. Also returns the name of the unit, if the
@@ -25,7 +25,7 @@ pub(super) fn read(
     text: String,
     site: &Site<'_>,
 ) -> Result<(Service, Option<String>), Error> {
-    if Distribution::named_in(&text).is_some() {
+    if KubernetesDistribution::from_etcd_config(&text).is_some() {
         return Err(refused(
             "k3s or rke2 regenerates this file at startup and can only restore from a snapshot: run `etcdsnap doctor` on the data dir for instructions",
         ));
@@ -70,7 +70,8 @@ fn unit_of(path: &Path, site: &Site<'_>) -> Option<(PathBuf, Service)> {
     let in_tree = path.ancestors().find(|above| above.ends_with("etc")).and_then(Path::parent);
     let units = systemd::units(in_tree.or(site.root())?).into_values();
     let mut found = units.filter_map(|unit| {
-        let text = small_text(&unit, Wanted::Named).ok().filter(|text| text.contains("etcd"))?;
+        let text =
+            read_config_file(&unit, Wanted::Named).ok().filter(|text| text.contains("etcd"))?;
         let service =
             read_unit("etcd", &unit, text, unit_name(&unit, site).as_deref(), site).ok()?;
         let reads_it = service.paths().any(|read| is_same(read, path));
@@ -90,7 +91,7 @@ pub(crate) fn of_program(program: &str) -> Option<Service> {
     read_unit(
         program,
         &path,
-        small_text(&path, Wanted::Named).ok()?,
+        read_config_file(&path, Wanted::Named).ok()?,
         Some(program),
         &Site::of_node(),
     )
@@ -116,7 +117,7 @@ fn read_unit(
     let root = installed.or(site.root());
     let mut len_bytes = text.len();
     for drop_in in systemd::drop_ins(path, name, root)? {
-        let more = small_text(&drop_in, Wanted::Named)?;
+        let more = read_config_file(&drop_in, Wanted::Named)?;
         len_bytes += more.len();
         Service::limit("the unit and its drop-ins", len_bytes)
             .map_err(|error| refused(error.to_string()))?;
@@ -172,7 +173,7 @@ fn read_named(path: &Path) -> io::Result<(PathBuf, String)> {
     let first = files.peek().copied().cloned().ok_or(io::ErrorKind::NotFound)?;
     let (mut texts, mut len_bytes) = (Vec::new(), 0);
     for file in files {
-        let text = small_text(file, Wanted::Named)
+        let text = read_config_file(file, Wanted::Named)
             .map_err(|error| io::Error::other(error.cause().to_string()))?;
         len_bytes += text.len();
         Service::limit("the files that match", len_bytes).map_err(io::Error::other)?;

@@ -6,15 +6,15 @@ use super::{BackupFolder, Examiner, Known, Preference, Slot, earlier};
 use crate::{
     error::Error,
     input::{archive::real_path, datadir},
-    recovery::diagnose::cluster::{Examined, Recovered, Recovery},
-    recovery::ledger::{Origin, Part},
+    recovery::diagnose::cluster::{Examined, Recovery, RecoveryOutcome},
+    recovery::ledger::{PartKind, PartOrigin},
 };
 
 /// How many of the latest backups are tried as the source of a restore.
 const SOURCES: usize = 8;
 
 /// The inputs in the order of their slots, and their best state.
-pub(super) type Attempt = (Vec<Examined>, Recovered);
+pub(super) type Attempt = (Vec<Examined>, RecoveryOutcome);
 
 /// The state that this attempt has recovered, or `None` if it could not choose one.
 pub(super) fn recovery((_, recovered): &Attempt) -> Option<&Recovery> {
@@ -32,7 +32,7 @@ pub(super) fn is_whole(attempt: &Attempt) -> bool {
 /// The ledger has a line for each db, WAL or file, which `is_open` if the state may lack one of its writes.
 pub(super) fn covers_inputs(attempt: &Attempt) -> bool {
     recovery(attempt).is_some_and(|it| {
-        !it.ledger.iter().any(|line| line.is_open() && line.origin == Origin::Input)
+        !it.ledger.iter().any(|line| line.is_open() && line.origin == PartOrigin::Input)
     })
 }
 
@@ -97,7 +97,10 @@ impl Examiner<'_> {
         let mut first = self.recovered_with(Preference::Present, user_settings)?;
         // The ledger has a line for each db, WAL or other file that the state was checked against.
         let has_log = recovery(&first).is_some_and(|state| {
-            state.ledger.iter().any(|line| line.kind == Part::Log && line.origin == Origin::Input)
+            state
+                .ledger
+                .iter()
+                .any(|line| line.kind == PartKind::Log && line.origin == PartOrigin::Input)
                 && !state.is_backup_alone()
         });
         if !has_log {
@@ -185,7 +188,7 @@ impl Examiner<'_> {
         let possible_losses = || {
             recovery(best).into_iter().flat_map(|state| &state.ledger).filter(|line| {
                 line.is_open()
-                    && line.origin == Origin::Sibling
+                    && line.origin == PartOrigin::Sibling
                     && !line.cause.suggests_damaged_state()
             })
         };
@@ -198,8 +201,8 @@ impl Examiner<'_> {
         for (slot, folder) in
             self.slots.iter().filter_map(|slot| Some((slot, slot.folder.as_ref()?)))
         {
-            let logs =
-                possible_losses().filter(|line| matches!(line.kind, Part::Log | Part::DbAndLog));
+            let logs = possible_losses()
+                .filter(|line| matches!(line.kind, PartKind::Log | PartKind::DbAndWal));
             let packed =
                 logs.map(|line| Path::new(&line.path)).filter(|path| folder.has_backup(path));
             for member in folder.member_dirs().filter(is_needed).chain(packed) {

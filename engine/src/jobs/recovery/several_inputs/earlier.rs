@@ -20,9 +20,9 @@ use crate::{
     input::archive::real_path,
     input::inventory::EntryKind,
     input::member::{Opened, Options},
-    jobs::{reading::input::refused, recovery::recover::founding},
+    jobs::{reading::input::explain_open_error, recovery::recover::founding},
     recovery::diagnose::cluster::{Examined, GivenPath, LedgerStatus, RestoreSource},
-    recovery::ledger::{Origin, Sibling, SiblingRole},
+    recovery::ledger::{PartOrigin, SiblingFile, SiblingRole},
 };
 
 /// Maximum number of states to build. Each old dir may need the ones before it.
@@ -43,7 +43,7 @@ pub(super) struct Search {
 pub(super) struct Rebuilt {
     state: Opened,
     /// The damaged backups and the copies that it does not account for. The restored log may.
-    later: Vec<Sibling>,
+    later: Vec<SiblingFile>,
     pub source: RestoreSource,
     /// What the caller gave.
     pub paths: Vec<GivenPath>,
@@ -60,8 +60,9 @@ impl Rebuilt {
         diagnoses: bool,
         progress: &dyn Progress,
     ) -> Result<WithSiblings, Error> {
-        let backup = self.state.as_backup(path).map_err(|error| refused(path, error))?;
-        let examined = Examined::of(path, backup, (reading, diagnoses), progress)?;
+        let backup =
+            self.state.copy_as_backup(path).map_err(|error| explain_open_error(path, error))?;
+        let examined = Examined::verify_and_diagnose(path, backup, (reading, diagnoses), progress)?;
         Ok(WithSiblings { examined, siblings: self.later.clone() })
     }
 }
@@ -83,7 +84,9 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
                 .iter()
                 .any(|it| it.facts.cluster == member.facts.cluster && !it.facts.has_lost_db())
             && !ledger_lines().any(|line| {
-                line.place == *place && line.origin == Origin::Input && line.shares_log_entries()
+                line.input_index == *place
+                    && line.origin == PartOrigin::Input
+                    && line.shares_log_entries()
             })
     };
     let mut members =
@@ -283,12 +286,14 @@ impl Examiner<'_> {
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.
         let Ok((mut examined, mut recovered)) = attempt else { return Ok(None) };
-        let mut later = std::mem::take(&mut recovered.siblings);
+        let mut later = std::mem::take(&mut recovered.unselected_backups);
         later.retain(|sibling| {
             matches!(sibling.role, SiblingRole::Unusable(_) | SiblingRole::Later)
         });
-        let state =
-            recovered.built.take().or_else(|| examined.get_mut(recovered.base)?.opened.take());
+        let state = recovered
+            .built_state
+            .take()
+            .or_else(|| examined.get_mut(recovered.db_input)?.opened.take());
         let (Some(state), Some(recovery)) = (state, &recovered.answer.recovery) else {
             return Ok(None);
         };
@@ -322,7 +327,7 @@ impl Examiner<'_> {
             is_proven: proof.is_some(),
             bump: proof.and_then(|it| it.bump),
             ledger,
-            highest: recovery.highest_revision,
+            highest_revision: recovery.highest_revision,
         };
         let path = recovery.logs.last().unwrap_or(&recovery.base).into();
         Ok(Some((path, Rebuilt { state, later, source, paths: self.given_paths(&first.0) })))

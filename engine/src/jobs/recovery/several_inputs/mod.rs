@@ -21,17 +21,18 @@ use crate::{
     error::{Cause, Error, ErrorKind},
     input::in_place::{Confirm, Note, Wanted},
     input::inventory::{EntryKind, Inventory},
-    input::member::{LogClaim, Opened, Options, until_still},
+    input::member::{Opened, Options, WalOptionsPriority, retry_while_files_change},
     input::{clock, datadir},
     jobs::{
         Input, PlainWords, Words,
-        reading::{input::refused, sibling_backups},
+        reading::{input::explain_open_error, sibling_backups},
     },
     keyspace::schema::servers::Server,
     recovery::diagnose::cluster::{
-        Answer, Examined, Given, GivenPath, Launch, Recovered, recovered,
+        Answer, Examined, GivenPath, NodeLaunchSettings, RecoveryOutcome, RecoverySettings,
+        diagnose_and_choose_state,
     },
-    recovery::ledger::{Reason, Sibling},
+    recovery::ledger::{LedgerReason, SiblingFile},
 };
 
 /// What no file shows.
@@ -55,7 +56,7 @@ struct Slot {
     /// A state that takes the place of the files.
     rebuilt: Option<Rc<Rebuilt>>,
     /// The other files of the folder from which the last examination took a backup.
-    siblings: Vec<Sibling>,
+    siblings: Vec<SiblingFile>,
 }
 
 impl Slot {
@@ -91,7 +92,7 @@ pub(crate) struct Examiner<'e> {
     /// The release that is to start, if the caller knows it.
     release: Option<Server>,
     /// The settings of a node, if the caller gave them.
-    launch: Option<Launch>,
+    launch: Option<NodeLaunchSettings>,
     /// Whether compressed snapshots stay packed as long as possible.
     is_in_place: bool,
     /// Whether the caller needs the pages of the state. A log then cannot be applied to an outline.
@@ -131,7 +132,7 @@ impl<'e> Examiner<'e> {
     }
 
     /// Sets how the user's node starts etcd and how a client connects to it, so that the recommended commands fit that node.
-    pub fn for_node(self, launch: Option<Launch>) -> Self {
+    pub fn for_node(self, launch: Option<NodeLaunchSettings>) -> Self {
         Self { launch, ..self }
     }
 
@@ -161,7 +162,7 @@ impl<'e> Examiner<'e> {
         user_settings: Known,
     ) -> Result<Attempt, Error> {
         self.preference = Some(preference);
-        until_still(|is_last| {
+        retry_while_files_change(|is_last| {
             let attempt =
                 self.examine().map(|mut all| (self.compare_packed(&mut all, user_settings), all));
             let inputs = attempt.iter().flat_map(|(_, examined)| examined);
@@ -298,7 +299,7 @@ impl<'e> Examiner<'e> {
     fn note_backups_in_data_dir(&mut self, place: usize, member: Examined) -> Option<Examined> {
         let Some(folder) = self.backups_in(place, &member) else { return Some(member) };
         if self.preference.is_some()
-            && member.opened.as_ref().is_some_and(sibling_backups::can_replace)
+            && member.opened.as_ref().is_some_and(sibling_backups::can_backups_replace_member)
         {
             let slot = self.slots.get_mut(place)?;
             (slot.folder, slot.reading) = (Some(folder), slot.reading.for_file());
@@ -360,7 +361,7 @@ impl<'e> Examiner<'e> {
             GivenPath {
                 path: slot.path.clone(),
                 wal_dir: slot.reading.wal_dir.clone(),
-                taken: inputs_inside.map(|(_, it)| it.facts.path.clone()).collect(),
+                input_paths: inputs_inside.map(|(_, it)| it.facts.path.clone()).collect(),
             }
         };
         self.slots.iter().filter(|slot| slot.found_in.is_none()).map(given).collect()
@@ -405,9 +406,10 @@ impl<'e> Examiner<'e> {
         &self,
         examined: &mut [Examined],
         user_settings: Known,
-    ) -> Result<Recovered, Error> {
-        let lacks_pages = |result: &Recovered| {
-            self.needs_pages && result.built.as_ref().is_some_and(|built| built.outline().is_some())
+    ) -> Result<RecoveryOutcome, Error> {
+        let lacks_pages = |result: &RecoveryOutcome| {
+            self.needs_pages
+                && result.built_state.as_ref().is_some_and(|built| built.outline().is_some())
         };
         if examined.iter().any(is_packed) {
             match self.compare(examined, user_settings) {
@@ -442,25 +444,30 @@ impl<'e> Examiner<'e> {
         &self,
         examined: &[Examined],
         Known { restored_with_bump, quota_bytes, salvage }: Known,
-    ) -> Result<Recovered, Error> {
+    ) -> Result<RecoveryOutcome, Error> {
         let reading = self.reading();
         let with_neighbours = self.diagnoses && self.release.is_none();
         let rebuilt = self.slots.iter().find_map(|slot| slot.rebuilt.as_ref());
-        let given = Given {
+        let given = RecoverySettings {
             paths: rebuilt.map_or_else(|| self.given_paths(examined), |it| it.paths.clone()),
-            source: rebuilt.map(|it| it.source.clone()),
-            reading,
-            with_neighbours,
+            restore_source: rebuilt.map(|it| it.source.clone()),
+            read_options: reading,
+            checks_adjacent_releases: with_neighbours,
             release: self.release,
             restored_with_bump,
             quota_bytes,
-            salvage,
+            prefers_salvage: salvage,
             is_recovery: !self.diagnoses,
-            unread: self.unread(),
-            launch: self.launch.clone(),
-            siblings: self.slots.iter().map(|slot| slot.siblings.clone()).collect(),
+            unreadable_inputs: self.unread(),
+            node_launch: self.launch.clone(),
+            unselected_backups: self.slots.iter().map(|slot| slot.siblings.clone()).collect(),
         };
-        Ok(recovered(examined, &given, &|task| self.words.command(task), self.progress)?)
+        Ok(diagnose_and_choose_state(
+            examined,
+            &given,
+            &|task| self.words.command(task),
+            self.progress,
+        )?)
     }
 
     /// Whether no file of the inputs has changed since it was opened, so that what was read can be trusted. `opened` has one item for each
@@ -476,7 +483,7 @@ impl<'e> Examiner<'e> {
             let Err(error) = opened.check() else { continue };
             is_unchanged = false;
             if is_last && let Some(slot) = self.slots.get_mut(place) {
-                slot.refused = Some(refused(&opened.located().db, error));
+                slot.refused = Some(explain_open_error(&opened.located().db, error));
             }
         }
         is_unchanged
@@ -484,7 +491,7 @@ impl<'e> Examiner<'e> {
 
     /// Examines `path`, and tries again a few times if that fails because a running server has changed its files.
     fn examine_with_retries(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
-        until_still(|is_last| {
+        retry_while_files_change(|is_last| {
             let examined = self.examine_one(path, reading);
             (is_last || !examined.as_ref().is_err_and(Error::has_moved)).then_some(examined)
         })
@@ -495,10 +502,10 @@ impl<'e> Examiner<'e> {
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
         let file_options = reading.for_file();
-        let ignores_wal_options =
-            self.slots.len() > 1 && LogClaim::of(path, reading) != LogClaim::Member;
+        let ignores_wal_options = self.slots.len() > 1
+            && WalOptionsPriority::of(path, reading) != WalOptionsPriority::Member;
         let reading = if ignores_wal_options { &file_options } else { reading };
-        let outlined = self.is_in_place.then(|| reading.outlined(self.wanted()));
+        let outlined = self.is_in_place.then(|| reading.needing_outline(self.wanted()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
         if input.files().is_none()
             && let Err(error) = input.file_db()
@@ -508,10 +515,14 @@ impl<'e> Examiner<'e> {
             input.settle()?;
             return Err(error);
         }
-        let mut examined =
-            Examined::of(path, input.into_opened(), (reading, self.diagnoses), self.progress)?;
+        let mut examined = Examined::verify_and_diagnose(
+            path,
+            input.into_opened(),
+            (reading, self.diagnoses),
+            self.progress,
+        )?;
         if self.diagnoses {
-            examined.hold_against(self.release);
+            examined.check_release_compatibility(self.release);
         }
         Ok(examined)
     }
@@ -556,18 +567,20 @@ fn is_packed(input: &Examined) -> bool {
 ///
 /// The ledger has one line for each comparison of the state with an input. `place` is the index of that input, and `base` that of
 /// the input on which the state was built.
-fn is_undisputed(recovered: &Recovered, examined: &[Examined]) -> bool {
+fn is_undisputed(recovered: &RecoveryOutcome, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
     let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
     let mut damaged =
-        recovery.ledger.iter().filter(|line| line.cause == Reason::DiffersOnlyByDamage);
+        recovery.ledger.iter().filter(|line| line.cause == LedgerReason::DiffersOnlyByDamage);
     recovery.is_whole()
-        && !damaged.any(|line| is_packed_at(line.place) || is_packed_at(recovered.base))
+        && !damaged.any(|line| is_packed_at(line.input_index) || is_packed_at(recovered.db_input))
 }
 
 /// If `opened` is a compressed snapshot that was read without unpacking its db, unpacks that db now.
 pub(super) fn require_pages(opened: &mut Opened, progress: &dyn Progress) -> Result<(), Error> {
-    opened.require_pages(progress).map_err(|error| refused(&opened.located().db, error))
+    opened
+        .replace_outline_with_pages(progress)
+        .map_err(|error| explain_open_error(&opened.located().db, error))
 }
 
 fn no_path() -> Error {

@@ -202,7 +202,7 @@ pub fn find<T, S: Sink<T>>(
         };
         let lacks_namespace = report.lacks_namespace;
         let (count, hidden, unopened) = (report.count, report.hidden, report.unopened());
-        let damage = if count == 0 { input.digest_damage(progress)? } else { None };
+        let damage = if count == 0 { input.find_checksum_mismatch(progress)? } else { None };
         if let Some(name) = &options.namespace
             && lacks_namespace
             && !options.past
@@ -225,5 +225,5 @@ pub fn find<T, S: Sink<T>>(
         }
         found => found,
     })
-    .map(Answered::remarked)
+    .map(Answered::move_findings_to_remarks)
 }

@@ -28,7 +28,7 @@ use crate::{
     input::inventory::{Entry, EntryKind},
     input::member::DbState,
     input::wal_changes::{WalChanges, WriteKind, named_keys, operations},
-    jobs::{Input, forensics::carve, reading::input::moved},
+    jobs::{Input, forensics::carve, reading::input::file_changed_error},
     keyspace::{
         mvcc::{KeySpace, Record},
         schema::{RecordKey, Store, bucket},
@@ -99,12 +99,12 @@ pub(super) fn search(
     let segments = files.into_iter().flat_map(|files| &files.segments);
     let numbers: BTreeMap<&PathBuf, u32> = segments.map(|(_, path)| path).zip(0..).collect_map();
     for path in paths.iter().filter(|path| seen.insert(*path)) {
-        match input.open_beside(path, finder.options.reading.access) {
+        match input.open_member_file(path, finder.options.reading.access) {
             Ok(source) => {
                 let segment = numbers.get(path).map(|number| (&changes, *number));
                 File { segment, ..File::new(finder, space, path, source.bytes()) }
                     .search(report)?;
-                source.check().map_err(|error| moved(path, error))?;
+                source.check().map_err(|error| file_changed_error(path, error))?;
             }
             Err(error) => report.leave(&format!("{:?}", Error::new(error)), 1, None),
         }

@@ -10,8 +10,8 @@ use crate::{
     base::progress::Progress,
     error::{Cause, Error},
     input::inventory::Entry,
-    input::member::{self, Changes, Unpack},
-    jobs::{Input, kubernetes::kube_read::configuration, not_negative},
+    input::member::{self, NeededContent, WantedChanges},
+    jobs::{Input, kubernetes::kube_read::configuration, require_non_negative_revision},
     keyspace::mvcc::{
         self, KeyIndex, KeySpace, Record, has_prefix, is_readable,
         log::{Span, changes},
@@ -38,7 +38,7 @@ type Candidate<'a> = (Record<'a>, Place);
 
 impl<'f> Finder<'f> {
     pub fn new(options: &'f Options, progress: &'f dyn Progress) -> Result<Self, Error> {
-        not_negative(options.revision)?;
+        require_non_negative_revision(options.revision)?;
         let invalid = |message: String| Error::new(Cause::Option(message.into()));
         let pattern =
             Pattern::new(&options.pattern, options.fixed, options.ignore_case).map_err(invalid)?;
@@ -51,8 +51,10 @@ impl<'f> Finder<'f> {
         let (reading, prefix) =
             (reading.at_revision(self.options.revision), self.options.prefix.clone());
         match self.options.past {
-            true => reading.with_changes(Changes::of(move |key| has_prefix(key, &prefix))),
-            false => reading.needing(Unpack::Records),
+            true => {
+                reading.with_changes(WantedChanges::of_keys(move |key| has_prefix(key, &prefix)))
+            }
+            false => reading.needing(NeededContent::Records),
         }
     }
 
@@ -77,7 +79,7 @@ impl<'f> Finder<'f> {
             return Ok(revision);
         }
         strays.iter().for_each(|entry| report.skip(entry));
-        if let keys @ 1.. = input.v2().keys {
+        if let keys @ 1.. = input.read_v2_summary().keys {
             report.leave(
                 "in the v2 store, which is only read when you search past versions",
                 keys,

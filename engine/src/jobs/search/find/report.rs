@@ -9,7 +9,7 @@ use super::{Location, Match, Options, Place, Unopened, strays};
 use crate::{
     error::Error,
     input::inventory::Entry,
-    jobs::{KeyName, kube_history::ObjectName, reading::sink::full},
+    jobs::{KeyName, kube_history::ObjectName, reading::sink::sink_error},
     kubernetes::search::{Hit, Searched},
 };
 
@@ -79,7 +79,7 @@ impl<'r> Report<'r> {
             self.count += 1;
             self.hidden += u64::from(text.is_none());
             let (key, object) = (key.clone(), object.clone());
-            (self.push)(Match { key, object, field, text, location }).map_err(full)?;
+            (self.push)(Match { key, object, field, text, location }).map_err(sink_error)?;
         }
         Ok(())
     }

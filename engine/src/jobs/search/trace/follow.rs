@@ -12,7 +12,7 @@ use crate::{
     base::{finding::Severity, ids::MemberId, progress::Progress, time::Time},
     error::{Cause, Error, ErrorKind},
     input::member::may_share_members,
-    input::member::{self, Unpack},
+    input::member::{self, NeededContent},
     jobs::{
         Answered, Input, KeyName, ask,
         backup::catalog::Bombs,
@@ -218,7 +218,7 @@ impl<V: Content, T> Follower<'_, V, T> {
         let is_due =
             self.checks_all || state.keys.is_empty() || cluster.loses_version(state, self.describe);
         if is_due && self.checked.insert(backup) {
-            read.state.remarks.extend(input.digest_damage(self.progress)?);
+            read.state.remarks.extend(input.find_checksum_mismatch(self.progress)?);
             input.settle()?;
         }
         Ok(read)
@@ -232,12 +232,13 @@ impl<V: Content, T> Follower<'_, V, T> {
             let unchecked =
                 shelf.items.get(version.last).filter(|_| self.checked.insert(version.last));
             let Some((_, item)) = unchecked else { continue };
-            let reading = item.reading(&shelf.options.reading).needing(Unpack::Records);
-            let digest = |input: &Input| Ok(((), input.digest_damage(progress)?));
+            let reading = item.reading(&shelf.options.reading).needing(NeededContent::Records);
+            let digest = |input: &Input| Ok(((), input.find_checksum_mismatch(progress)?));
             let path = &item.deltas().last().unwrap_or(&item.file).path;
             if let Err(why) = whole(
                 path,
-                ask(&item.file.path, &reading, progress, digest).map(Answered::remarked),
+                ask(&item.file.path, &reading, progress, digest)
+                    .map(Answered::move_findings_to_remarks),
             )? {
                 self.add_gap(version.last, why);
                 return Ok(false);

@@ -13,8 +13,8 @@ use super::{
 use crate::{
     base::collections::CollectTree,
     base::{ids::MemberId, progress::Progress},
-    input::member::{BackupFacts, Grouping, group_into_series},
-    input::shelf::{Name, shape},
+    input::member::{BackupFacts, SeriesGrouping, group_into_series},
+    input::shelf::{GeneratedName, mask_varying_parts},
     jobs::keys::Which,
 };
 
@@ -76,7 +76,11 @@ impl<'l> Lineages<'l> {
     fn job(&self, backup: usize) -> Option<String> {
         let (_, item) = self.shelf.items.get(backup)?;
         let path: &Path = &item.file.path;
-        Some(Name::of(path).and(path.parent()).map_or_else(|| item.shape.clone(), shape))
+        Some(
+            GeneratedName::of(path)
+                .and(path.parent())
+                .map_or_else(|| item.shape.clone(), mask_varying_parts),
+        )
     }
 
     /// Counts the sampled records that two backups share.
@@ -100,7 +104,7 @@ fn groups(members: &BTreeMap<usize, BTreeSet<MemberId>>) -> Vec<Group> {
         let all = Vec::from_iter(positions.into_iter().map(|position| indexes[position]));
         Some(Group { first: *all.first()?, last: *all.last()?, all })
     };
-    let series = group_into_series(&Vec::from_iter(&facts), Grouping::Members);
+    let series = group_into_series(&Vec::from_iter(&facts), SeriesGrouping::Members);
     series.into_iter().filter_map(group_of).collect()
 }
 

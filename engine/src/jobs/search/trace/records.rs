@@ -9,8 +9,11 @@ use crate::{
     error::Error,
     formats::pb::wire::KeyValueRef,
     input::container::{Container, Facts},
-    input::member::{self, Unpack},
-    jobs::{Answered, Input, Record, ask, ask_container, keys::Which, kube_history::ObjectName},
+    input::member::{self, NeededContent},
+    jobs::{
+        Answered, Input, Record, ask, ask_without_decompressing, keys::Which,
+        kube_history::ObjectName,
+    },
     keyspace::mvcc::{
         self, is_readable,
         log::{Span, changes},
@@ -48,11 +51,14 @@ impl Reader<'_> {
     ) -> Result<Answered<State<Record>>, Error> {
         let indexed = |container: &Container, facts: &Facts, _| Ok(self.by_index(container, facts));
         if !self.past
-            && let Some(answered) = ask_container(path, reading, self.progress, indexed)?
+            && let Some(answered) =
+                ask_without_decompressing(path, reading, self.progress, indexed)?
         {
             return Ok(answered);
         }
-        ask(path, &reading.needing(Unpack::Records), self.progress, |input| self.by_records(input))
+        ask(path, &reading.needing(NeededContent::Records), self.progress, |input| {
+            self.by_records(input)
+        })
     }
 
     /// Returns `None` for any trouble. Reading all records then gets around it, or names it.
@@ -90,7 +96,7 @@ impl Reader<'_> {
         let space = input.key_space(self.progress)?;
         let all = self.writes(&space)?;
         let complete = |records: &[KeyValueRef<'_>]| -> Fetched {
-            Ok(input.values().records(records, self.progress, |kv| Record::of_put(&kv, true))?)
+            Ok(input.values().records(records, self.progress, |kv| Record::from_put(&kv, true))?)
         };
         let of = |key: &[u8]| all.get(key).map_or(&[][..], Vec::as_slice);
         let last_put = |key: &&[u8]| Some(of(key).iter().rfind(|it| !it.key.tombstone)?.kv);
@@ -148,7 +154,7 @@ fn indexed(
     let bytes = ranges.iter().fold(0_u64, |sum, it| sum.saturating_add(it.end - it.start));
     (bytes <= INDEXED_BYTES).then_some(())?;
     let found = container.pieces(&ranges, |record| {
-        KeyValueRef::decode(record).ok().map(|kv| (kv.key.to_vec(), Record::of_put(&kv, true)))
+        KeyValueRef::decode(record).ok().map(|kv| (kv.key.to_vec(), Record::from_put(&kv, true)))
     });
     let found = found.ok()??.into_iter().zip(keys);
     found.map(|((own, record), key)| (own == *key).then_some(record)).collect()

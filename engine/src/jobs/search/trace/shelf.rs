@@ -32,7 +32,7 @@ pub struct Shelf {
 impl Shelf {
     /// Whether `path` is a folder that is not itself one input, as a data dir or a continuous archive is.
     pub fn is_possible(path: &Path, reading: &member::Options) -> bool {
-        InputKind::is_plain_folder(path, reading)
+        InputKind::is_plain_directory(path, reading)
     }
 
     /// Lists the backups below `path`. Returns `None` if there is none at all.
@@ -50,7 +50,7 @@ impl Shelf {
             return Ok(None);
         }
         let refuse = |why: &'static str| Err(Error::new(Cause::Option(why.into())).at(path));
-        if reading.asks_for_log() || reading.moment.is_some() {
+        if reading.requires_wal() || reading.moment.is_some() {
             return refuse(
                 "a revision or WAL range can only be selected for a single backup: specify the backup's path, or select backups by time",
             );

@@ -8,7 +8,7 @@ use crate::{
     formats::bolt::Db,
     input::archive::Recipients,
     input::continuous::{Base, Run},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
     keyspace::schema::{Store, members},
     keyspace::snapshot::Digest,
 };
@@ -38,7 +38,7 @@ impl About {
         let file = archiver.dest.unpacking.bytes(&path, archiver);
         match file.and_then(|file| Ok(file.read(0..MOST_BYTES)?)) {
             Err(error) if error.is_gone() => Ok(None),
-            bytes => Ok(serde_json::from_slice(&bytes.map_err(of_archive(&path))?).ok()),
+            bytes => Ok(serde_json::from_slice(&bytes.map_err(archive_error_at(&path))?).ok()),
         }
     }
 

@@ -23,7 +23,7 @@ use crate::{
     input::continuous::{Base, End, Made, Run, crc_of},
     jobs::{
         Input,
-        reading::input::of_archive,
+        reading::input::archive_error_at,
         writing::{
             manifest_facts::{Origin, describe},
             scratch_for, verified,
@@ -50,11 +50,15 @@ impl Packed {
     /// Stores the base, and reads it back.
     pub fn store(&mut self, archiver: &Archiver<'_>) -> Result<(), Error> {
         let (dest, path) = (&archiver.dest, self.base.path(&self.run));
-        self.file.rewind().map_err(of_archive(&path))?;
+        self.file.rewind().map_err(archive_error_at(&path))?;
         dest.confirm()?;
         self.about.store(archiver, &self.run, &self.base)?;
         dest.put(&path, &mut self.file)?;
-        if self.base.is_sound(&self.run, dest.unpacking, archiver).map_err(of_archive(&path))? {
+        if self
+            .base
+            .is_sound(&self.run, dest.unpacking, archiver)
+            .map_err(archive_error_at(&path))?
+        {
             return Ok(());
         }
         archiver.remove(std::slice::from_ref(&path), Removal::Unfinished)?;
@@ -247,7 +251,8 @@ impl<'m, 'a> Maker<'m, 'a> {
         let compress = |out: &mut (dyn Write + Send)| {
             container::write_hashed(contents, &facts, &keys, DEFAULT_LEVEL, out, archiver)
         };
-        let (recipients, failed) = (archiver.options.recipients.as_ref(), of_archive(&run.path));
+        let (recipients, failed) =
+            (archiver.options.recipients.as_ref(), archive_error_at(&run.path));
         let mut file = Spool::new().map_err(&failed)?;
         let written = match recipients {
             Some(recipients) => recipients.encrypt(&mut file, compress),
@@ -283,7 +288,10 @@ fn spooled(
     write: impl FnOnce(&mut Spool) -> Result<(), Error>,
 ) -> Result<Input, Error> {
     let (reading, path) = (&archiver.options.reading, &archiver.dest.path);
-    let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+    let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
     write(&mut spool)?;
-    Ok(Input::of_source(path, spool.source(path, reading.access).map_err(of_archive(path))?))
+    Ok(Input::from_source(
+        path,
+        spool.source(path, reading.access).map_err(archive_error_at(path))?,
+    ))
 }

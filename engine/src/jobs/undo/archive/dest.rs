@@ -13,7 +13,7 @@ use crate::{
     error::Error,
     input::archive::{Stores, Unpacking},
     input::continuous::{Contents, Piece, Run, pieces, runs},
-    jobs::{reading::input::of_archive, writing::apart},
+    jobs::{reading::input::archive_error_at, writing::apart},
 };
 
 pub(super) struct Dest<'d> {
@@ -36,7 +36,7 @@ impl<'d> Dest<'d> {
         if path == Path::new("-") || path.is_file() || Run::format_of(path).is_some() {
             return Err(refused(given, "a continuous archive needs its own directory or prefix"));
         }
-        let stores = unpacking.stores_for(path).map_err(of_archive(path))?;
+        let stores = unpacking.stores_for(path).map_err(archive_error_at(path))?;
         if stores.is_none() {
             apart(sources, path)?;
             create(path)?;
@@ -52,24 +52,24 @@ impl<'d> Dest<'d> {
     pub fn take(&self) -> Result<Seen, Error> {
         self.lock.take().map_err(|error| match error.kind() {
             io::ErrorKind::Unsupported => refused(&self.path, "this store cannot lock out a second writer: use a store with conditional writes, or a directory that supports file locks"),
-            _ => of_archive(&self.path)(error),
+            _ => archive_error_at(&self.path)(error),
         })
     }
 
     pub fn keep(&self) -> Result<(), Error> {
-        self.lock.keep().map_err(of_archive(&self.path))
+        self.lock.keep().map_err(archive_error_at(&self.path))
     }
 
     pub fn confirm(&self) -> Result<(), Error> {
-        self.lock.confirm().map_err(of_archive(&self.path))
+        self.lock.confirm().map_err(archive_error_at(&self.path))
     }
 
     pub fn runs(&self) -> Result<Vec<Run>, Error> {
-        runs(&self.path, self.unpacking).map_err(of_archive(&self.path))
+        runs(&self.path, self.unpacking).map_err(archive_error_at(&self.path))
     }
 
     pub fn contents(&self, run: &Run) -> Result<Contents, Error> {
-        run.contents(self.unpacking).map_err(of_archive(&run.path))
+        run.contents(self.unpacking).map_err(archive_error_at(&run.path))
     }
 
     pub fn catalog(&self) -> Result<Vec<(Run, Contents)>, Error> {
@@ -77,12 +77,12 @@ impl<'d> Dest<'d> {
     }
 
     pub fn pieces(&self, folder: &Path) -> Result<Vec<Piece>, Error> {
-        pieces(folder, self.unpacking).map_err(of_archive(folder))
+        pieces(folder, self.unpacking).map_err(archive_error_at(folder))
     }
 
     /// Stores a file. A name stands for its content, so one that an earlier attempt has stored is as good.
     pub fn put(&self, path: &Path, content: &mut dyn Read) -> Result<(), Error> {
-        self.lock.check().map_err(of_archive(&self.path))?;
+        self.lock.check().map_err(archive_error_at(&self.path))?;
         self.put_unlocked(path, content)
     }
 
@@ -94,7 +94,7 @@ impl<'d> Dest<'d> {
             });
             return sent
                 .or_else(|error| stores.find(path).ok().flatten().map(drop).ok_or(error))
-                .map_err(of_archive(path));
+                .map_err(archive_error_at(path));
         }
         create(parent(path))?;
         let stage = Stage::file(path)?;
@@ -107,7 +107,7 @@ impl<'d> Dest<'d> {
     /// Only for `Archiver::remove`, which proves the lock and logs the files.
     pub fn remove(&self, files: &[PathBuf]) -> Result<(), Error> {
         match self.stores {
-            Some(stores) => stores.delete_many(files).map_err(of_archive(&self.path)),
+            Some(stores) => stores.delete_many(files).map_err(archive_error_at(&self.path)),
             None => files.iter().try_for_each(|file| {
                 Ok(fs::remove_file(file).map_err(IoError::at("remove", file))?)
             }),
@@ -136,7 +136,7 @@ impl<'d> Dest<'d> {
 
 /// Refuses to turn a folder of other files into an archive: commands would no longer see the backups in it.
 fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
-    let folder = unpacking.folder(path, true).map_err(of_archive(path))?;
+    let folder = unpacking.folder(path, true).map_err(archive_error_at(path))?;
     let names = folder
         .files
         .iter()

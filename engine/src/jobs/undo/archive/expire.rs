@@ -12,7 +12,7 @@ use crate::{
     base::progress::Progress as _,
     error::Error,
     input::continuous::{Base, Run},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
 };
 
 #[derive(Default)]
@@ -109,7 +109,7 @@ fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
 
 fn require_sound(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), Error> {
     let path = base.path(run);
-    match base.is_sound(run, archiver.dest.unpacking, archiver).map_err(of_archive(&path))? {
+    match base.is_sound(run, archiver.dest.unpacking, archiver).map_err(archive_error_at(&path))? {
         true => Ok(()),
         false => Err(refused(
             &path,

@@ -11,11 +11,11 @@ use crate::{
         pb::entry::Decoded,
     },
     input::continuous::{Base, Log, Run, Stop, missing},
-    input::member::{self, Start},
+    input::member::{self, ReplayStart},
     input::replay::{self, Line, State},
     jobs::{
         Input,
-        reading::input::{of_archive, refused},
+        reading::input::{archive_error_at, explain_open_error},
     },
     keyspace::schema::Store,
 };
@@ -34,36 +34,37 @@ pub(super) fn state(
     to: Option<u64>,
 ) -> Result<Input, Error> {
     let (reading, path) = (&archiver.options.reading, &run.path);
-    let start = Start::new(run, base.clone(), archiver.dest.contents(run)?.folders.into());
-    let mut spool = reading.unpacking.spool().map_err(of_archive(path))?;
+    let start = ReplayStart::new(run, base.clone(), archiver.dest.contents(run)?.folders.into());
+    let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
     {
         let (source, _) =
-            start.open_base(reading, archiver).map_err(|error| refused(path, error))?;
-        let base = Input::of_source(path, source);
-        spool.write_all(base.bytes()).map_err(of_archive(path))?;
+            start.open_base(reading, archiver).map_err(|error| explain_open_error(path, error))?;
+        let base = Input::from_source(path, source);
+        spool.write_all(base.bytes()).map_err(archive_error_at(path))?;
         base.settle()?;
     }
-    let log = Log::after(base.index, run, &start.folders, &reading.unpacking);
+    let log = Log::after(base.index, run, &start.chunk_dirs, &reading.unpacking);
     let mut rest = Rest { start: &start, log, index: base.index, to };
     loop {
-        let source = spool.source(path, reading.access).map_err(of_archive(path))?;
-        let state = Input::of_source(path, source);
+        let source = spool.source(path, reading.access).map_err(archive_error_at(path))?;
+        let state = Input::from_source(path, source);
         if rest.is_done() {
             return Ok(state);
         }
-        let patched = rest.portion(state.db()?, archiver).map_err(|error| refused(path, error))?;
+        let patched =
+            rest.portion(state.db()?, archiver).map_err(|error| explain_open_error(path, error))?;
         state.settle()?;
         drop(state);
         for (offset, bytes) in patched.writes() {
             let written = spool.seek(SeekFrom::Start(offset)).and_then(|_| spool.write_all(bytes));
-            written.map_err(of_archive(path))?;
+            written.map_err(archive_error_at(path))?;
         }
     }
 }
 
 /// The entries after `index`.
 struct Rest<'r> {
-    start: &'r Start,
+    start: &'r ReplayStart,
     log: Log<'r>,
     index: u64,
     to: Option<u64>,
@@ -78,7 +79,7 @@ impl Rest<'_> {
         let (start, mut weight) = (self.start, 0);
         let lost = |why| member::Error::Unusable { path: start.run.path.clone(), why };
         let mut state = State::load(&Store::new(db), Line::V3_4, archiver)
-            .map_err(|error| start.failed(error))?;
+            .map_err(|error| start.replay_error(error))?;
         while weight < PORTION_BYTES && !self.is_done() {
             archiver.go_on()?;
             let block = match (self.log.next_block(), self.to) {
@@ -90,7 +91,7 @@ impl Rest<'_> {
                 }
                 (Err(Stop::Lost(why)), _) => return Err(lost(why)),
                 (Err(Stop::Failed(path, error)), _) => {
-                    return Err(member::Error::of_archive(&path, error));
+                    return Err(member::Error::from_archive_error(&path, error));
                 }
             };
             state.restart_as(block.line);
@@ -99,10 +100,10 @@ impl Rest<'_> {
                 let decoded = Decoded::new(entry.kind, entry.data);
                 state
                     .apply(entry.index, entry.term, &decoded)
-                    .map_err(|error| start.failed(error))?;
+                    .map_err(|error| start.replay_error(error))?;
                 (self.index, weight) = (entry.index, weight + entry.data.len() + ENTRY_BYTES);
             }
         }
-        replay::patch(&db, state).map_err(|error| start.failed(error))
+        replay::patch(&db, state).map_err(|error| start.replay_error(error))
     }
 }

@@ -5,7 +5,7 @@ use crate::{
     base::{ids::ClusterId, time::Time},
     error::Error,
     input::continuous::Run,
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
 };
 
 /// So many new moments show a live cluster, whatever the clocks say. The writer of a dead one only stores its rest.
@@ -36,7 +36,7 @@ pub(super) fn watch(
     // A refused archiver is started again, perhaps just while the lock is free. Earlier releases ignore a name like the lock's.
     let note = dest.path.join(format!("{}-refused-{own}", claim::NAME));
     let is_new = runs.iter().all(|run| run.cluster != own);
-    if !is_new || dest.unpacking.stored(&note).map_err(of_archive(&note))?.is_none() {
+    if !is_new || dest.unpacking.stored(&note).map_err(archive_error_at(&note))?.is_none() {
         if !goes_on(archiver, run, rival)? {
             return Ok(());
         } else if is_new {
@@ -57,8 +57,9 @@ pub(super) fn watch(
 
 fn goes_on(archiver: &Archiver<'_>, run: &Run, rival: &mut Option<Rival>) -> Result<bool, Error> {
     let (dest, cluster) = (&archiver.dest, run.cluster);
-    let last =
-        run.last_piece(&dest.contents(run)?, dest.unpacking).map_err(of_archive(&run.path))?;
+    let last = run
+        .last_piece(&dest.contents(run)?, dest.unpacking)
+        .map_err(archive_error_at(&run.path))?;
     let (current, now) = (last.map_or(run.started, |piece| piece.end.current), archiver.now().wall);
     rival.take_if(|it| it.cluster != cluster);
     let since = (current <= now).then_some(now);

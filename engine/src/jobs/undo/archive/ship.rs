@@ -16,7 +16,7 @@ use crate::{
     base::{ids::ClusterId, progress::Progress as _, time::Time},
     error::Error,
     input::continuous::{End, Piece, Run, Step, block::seal},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
 };
 
 /// How long the WAL may lack what the member has applied.
@@ -292,7 +292,7 @@ impl Shipper {
         let (after, recipients) =
             (open.sealed.unwrap_or(open.end).index, &archiver.options.recipients);
         let frame = seal(&open.run, (after, &open.end), &open.block, recipients.as_ref())
-            .map_err(of_archive(&open.folder))?;
+            .map_err(archive_error_at(&open.folder))?;
         if std::mem::take(&mut archiver.shared().turn.needs_folder) || open.sealed.is_none() {
             open.folder = open.run.folder(after);
             self.outbox.parcels.push_back(Parcel::Fence);

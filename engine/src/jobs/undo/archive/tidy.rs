@@ -25,7 +25,7 @@ use crate::{
     base::progress::Progress as _,
     error::Error,
     input::continuous::{Base, Made, Piece, Run, uncovered},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
 };
 
 /// The first and the longest pause after a base has failed. A snapshot costs the member much.
@@ -235,7 +235,8 @@ impl Tidier {
     /// Returns `None` for a damaged piece, which stays as it is.
     fn read(&mut self, archiver: &Archiver<'_>, piece: &Piece) -> Result<Option<Vec<u8>>, Error> {
         archiver.go_on()?;
-        let bytes = piece.read_sound(archiver.dest.unpacking).map_err(of_archive(&piece.path))?;
+        let bytes =
+            piece.read_sound(archiver.dest.unpacking).map_err(archive_error_at(&piece.path))?;
         if bytes.is_none() {
             archiver.report(
                 Incident::Damage,

@@ -15,7 +15,7 @@ use crate::{
     base::ids::ClusterId,
     error::{Cause, Error},
     input::{continuous::Run, datadir::raft_identity},
-    jobs::reading::input::of_archive,
+    jobs::reading::input::archive_error_at,
 };
 
 /// How often a standby looks at the lock of an object store.
@@ -107,7 +107,7 @@ impl Candidate {
         // Below an empty mount point, a new archive would fill the wrong disk.
         if runs.is_empty() && self.has_stored {
             let why = "the continuous archive is gone: remount it, or restart the archiver to create a new archive";
-            return Err(of_archive(&archiver.dest.path)(io::Error::other(why)));
+            return Err(archive_error_at(&archiver.dest.path)(io::Error::other(why)));
         }
         Ok(runs)
     }
@@ -153,7 +153,8 @@ fn begin(archiver: &Archiver<'_>, cluster: ClusterId, runs: &[Run]) -> Result<Sh
         }
         let contents = dest.contents(run)?;
         if stored.is_none() {
-            let last = run.last_piece(&contents, dest.unpacking).map_err(of_archive(&run.path))?;
+            let last =
+                run.last_piece(&contents, dest.unpacking).map_err(archive_error_at(&run.path))?;
             stored = last.map(|piece| (run.clone(), piece.end, contents.steps.clone()));
         }
         let Some(base) = contents.bases.last().filter(|_| stored.is_some()) else { continue };

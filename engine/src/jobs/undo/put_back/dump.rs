@@ -13,7 +13,7 @@ use crate::{
     error::{Cause, Error, Hint},
     formats::pb::kvpb::PutRequest,
     input::archive::{self, Unpacking},
-    jobs::{Answered, reading::input::of_archive},
+    jobs::{Answered, reading::input::archive_error_at},
 };
 
 /// Enough to reach the db in a snapshot that begins with etcdctl's log lines.
@@ -55,13 +55,13 @@ pub(super) fn taken(
     let refusal = |why: String| {
         Error::new(Cause::Option(why.into())).at(path).while_doing("nothing was written")
     };
-    if options.revision != 0 || options.reading.moment.is_some() || options.reading.asks_for_log() {
+    if options.revision != 0 || options.reading.moment.is_some() || options.reading.requires_wal() {
         return Err(refusal("a JSON dump has only one revision and no WAL, so no other point in time can be selected".to_owned()));
     }
 
-    let file = options.reading.unpacking.bytes(path, progress).map_err(of_archive(path))?;
-    let dump =
-        Dump::parse(&file.read(0..file.size()).map_err(of_archive(path))?).map_err(refusal)?;
+    let file = options.reading.unpacking.bytes(path, progress).map_err(archive_error_at(path))?;
+    let dump = Dump::parse(&file.read(0..file.size()).map_err(archive_error_at(path))?)
+        .map_err(refusal)?;
     let mut puts = dump.puts().map_err(refusal)?;
 
     let has_no_value = !puts.is_empty() && puts.iter().all(|put| put.value.is_empty());

@@ -44,7 +44,7 @@ pub(super) fn taken(
     }
 
     // The db gives no key, but its records prove the outcomes of requests.
-    let whole = member::Options { from_wal: false, to: None, ..options.reading.unsalvaged() };
+    let whole = member::Options { from_wal: false, to: None, ..options.reading.without_salvage() };
     let with_db = Input::open(&input.located().path, &whole, progress)?;
     let wal = WalChanges::read_without_assumption(&with_db, progress)?;
 

@@ -27,7 +27,7 @@ use crate::{
     jobs::{
         Answered, Input, KeyName, ask,
         keys::Which,
-        not_negative,
+        require_non_negative_revision,
         writing::{scratch_for, verified},
     },
 };
@@ -127,13 +127,16 @@ pub fn take(
         return dump::taken(path, options, progress);
     }
 
-    let reading = options.reading.unsalvaged().at_revision(not_negative(options.revision)?);
+    let reading = options
+        .reading
+        .without_salvage()
+        .at_revision(require_non_negative_revision(options.revision)?);
     ask(path, &reading, progress, |input: &Input| {
         if let Some(taken) = logged::taken(input, options, progress)? {
             return Ok(taken);
         }
         input.db()?;
-        input.require_sound(&reading, progress)?;
+        input.require_complete_and_consistent(&reading, progress)?;
         verified(input, &input.image(), scratch_for(input).as_ref(), progress)?;
         let view = input.view(Some(options.revision), progress)?;
         let (Which::Key(prefix) | Which::Prefix(prefix)) = &options.which;

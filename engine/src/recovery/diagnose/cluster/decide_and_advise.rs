@@ -2,17 +2,18 @@
 
 use super::{
     advice::{
-        answer::Answer, build_answer::judge_checked, context::Gathered,
-        distribution_steps::Distribution, roster::Roster, stray_notes::with_notes, task::Task,
+        answer::Answer, build_answer::build_answer, context::Gathered,
+        distribution_steps::KubernetesDistribution, roster::MemberRoster,
+        stray_notes::with_unused_file_notes, task::Task,
     },
     choice::{
         choose::{RecoveryDecision, choose_best_state},
-        final_checks::{Checked, check_decision},
+        final_checks::{CheckedDecision, check_decision},
     },
     comparison::{
-        cross_check::mark_dbs_with_lost_writes, divergence::Divergence, examined::Examined,
-        facts::Facts, given::Given, inputs::Inputs, pair::Again, repaired_members::RepairedMembers,
-        survey::Survey,
+        cross_check::mark_dbs_with_lost_writes, divergence::DataDivergence, examined::Examined,
+        facts::Facts, given::RecoverySettings, inputs::RecoveryInputs, pair::Again,
+        repaired_members::RepairedMembers, survey::Survey,
     },
 };
 use crate::{
@@ -21,26 +22,26 @@ use crate::{
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
     recovery::input_index::PerInput,
-    recovery::ledger::Sibling,
+    recovery::ledger::SiblingFile,
     recovery::voters::Stored,
 };
 
 /// The answer, and the state that it is about.
-pub(crate) struct Recovered {
+pub(crate) struct RecoveryOutcome {
     pub answer: Answer,
     /// The index of the input that is the state, unless it was built.
-    pub base: usize,
-    pub built: Option<Opened>,
+    pub db_input: usize,
+    pub built_state: Option<Opened>,
     /// The cluster that the state comes from, if an input names it.
     pub cluster: Option<ClusterId>,
     /// The members, with their names in a new cluster.
     pub members: Vec<Member>,
-    pub stored: Stored,
+    pub voter_evidence: Stored,
     /// The name in a new cluster of the member whose log is the newest.
-    pub name: Option<String>,
-    pub distribution: Option<Distribution>,
+    pub newest_member_name: Option<String>,
+    pub distribution: Option<KubernetesDistribution>,
     /// The files that were not taken from the folders among the inputs.
-    pub siblings: Vec<Sibling>,
+    pub unselected_backups: Vec<SiblingFile>,
 }
 
 /// Diagnoses a cluster from its data dirs and backups, which were `examined` one by one: what can
@@ -58,18 +59,18 @@ pub fn answer<E: From<AgainstError>>(
     command: &dyn Fn(&Task) -> String,
     progress: &dyn Progress,
 ) -> Result<Answer, E> {
-    Ok(recovered(examined, &Given::default(), command, progress)?.answer)
+    Ok(diagnose_and_choose_state(examined, &RecoverySettings::default(), command, progress)?.answer)
 }
 
 /// Compares the data dirs and backups, chooses the best state to recover, and checks which writes
 /// it lacks.
-pub(crate) fn recovered(
+pub(crate) fn diagnose_and_choose_state(
     examined: &[Examined],
-    given: &Given,
+    given: &RecoverySettings,
     render_command: &dyn Fn(&Task) -> String,
     progress: &dyn Progress,
-) -> Result<Recovered, AgainstError> {
-    let mut inputs = Inputs::new(examined, given, progress);
+) -> Result<RecoveryOutcome, AgainstError> {
+    let mut inputs = RecoveryInputs::new(examined, given, progress);
     let decision = compare_and_choose(&mut inputs)?;
     let checked = check_decision(&inputs, &decision)?;
 
@@ -83,41 +84,43 @@ pub(crate) fn recovered(
         facts: &annotated.inputs,
         survey: &decision.survey,
         contents: &decision.contents,
-        alone: &checked.alone,
+        alone: &checked.missing_entries,
         paired: annotated.built_state.as_ref(),
         files: &decision.backup_standings,
         command: render_command,
     };
-    let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::logged_members).collect();
-    let mut answer = judge_checked(&gathered, &checked, given, &members_in_wals);
+    let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::members_in_wal).collect();
+    let mut answer = build_answer(&gathered, &checked, given, &members_in_wals);
     add_member_details(&mut answer, examined, given);
 
-    let new_roster = Roster::of_new_cluster(&gathered, &checked).roster;
+    let new_roster = MemberRoster::decide_new_cluster_members(&gathered, &checked).roster;
     let chosen_facts = gathered.chosen();
     let first_known_cluster = inputs.facts.iter().find_map(|facts| facts.cluster);
 
-    Ok(Recovered {
+    Ok(RecoveryOutcome {
         answer,
-        siblings: given.siblings.concat(),
+        unselected_backups: given.unselected_backups.concat(),
         cluster: chosen_facts.and_then(|facts| facts.cluster).or(first_known_cluster),
         // The evidence on which of the old members voted and ran.
-        stored: Roster::new(&gathered).stored(&gathered, &checked),
-        members: new_roster.known().collect(),
-        name: chosen_facts.and_then(|facts| facts.member).map(|id| new_roster.name(id)),
-        distribution: Distribution::of(&inputs.facts),
-        base: chosen_candidate.map_or(0, |candidate| candidate.db_input.as_usize()),
-        built: decision
+        voter_evidence: MemberRoster::new(&gathered).collect_voter_evidence(&gathered, &checked),
+        members: new_roster.members_with_unique_names().collect(),
+        newest_member_name: chosen_facts
+            .and_then(|facts| facts.member)
+            .map(|id| new_roster.name(id)),
+        distribution: KubernetesDistribution::detect(&inputs.facts),
+        db_input: chosen_candidate.map_or(0, |candidate| candidate.db_input.as_usize()),
+        built_state: decision
             .chosen
             .and_then(|proposal| proposal.candidate.built)
             .map(|built| built.opened),
     })
 }
 
-fn compare_and_choose(inputs: &mut Inputs<'_>) -> Result<RecoveryDecision, AgainstError> {
+fn compare_and_choose(inputs: &mut RecoveryInputs<'_>) -> Result<RecoveryDecision, AgainstError> {
     let no_repairs = RepairedMembers::default();
     let survey = Survey::new(&inputs.facts);
     let mut contents = no_repairs.group_dirs_by_data(inputs, &survey)?;
-    let mut divergence = Divergence::find(inputs, &survey, &contents)?;
+    let mut divergence = DataDivergence::find(inputs, &survey, &contents)?;
 
     let damaged_inputs = mark_dbs_with_lost_writes(inputs, divergence.as_ref())?;
     if !damaged_inputs.is_empty() {
@@ -138,34 +141,35 @@ struct AnnotatedFacts {
 }
 
 fn annotate_unused_files(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
-    checked: &Checked,
+    checked: &CheckedDecision,
 ) -> Result<AnnotatedFacts, member::Error> {
     let recovery = checked.recovery.as_ref();
     let mut annotated = AnnotatedFacts { inputs: Vec::new(), built_state: None };
 
     for (input, facts) in inputs.facts.with_input_indexes() {
-        annotated.inputs.push(with_notes(inputs, input, facts, recovery)?);
+        annotated.inputs.push(with_unused_file_notes(inputs, input, facts, recovery)?);
     }
 
     if let Some(proposal) = &decision.chosen
         && let Some(built) = &proposal.candidate.built
     {
         let db_input = proposal.candidate.db_input;
-        annotated.built_state = Some(with_notes(inputs, db_input, &built.facts, recovery)?);
+        annotated.built_state =
+            Some(with_unused_file_notes(inputs, db_input, &built.facts, recovery)?);
     }
 
     Ok(annotated)
 }
 
-fn add_member_details(answer: &mut Answer, inputs: &[Examined], given: &Given) {
+fn add_member_details(answer: &mut Answer, inputs: &[Examined], given: &RecoverySettings) {
     for (member, input) in answer.members.iter_mut().zip(inputs) {
-        member.version = input.version();
+        member.version = input.etcd_version();
         member.rebuilt = input.opened.as_ref().and_then(Opened::rebuilt);
         member.kubernetes = input.clock.has_objects();
 
-        if given.with_neighbours {
+        if given.checks_adjacent_releases {
             member.refused_by = input.refusals_by_adjacent_releases();
         }
     }

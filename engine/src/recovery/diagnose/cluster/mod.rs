@@ -21,25 +21,25 @@ mod tests;
 pub use advice::answer::{Answer, DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer};
 pub use advice::build_answer::judge;
 pub use advice::context::Gathered;
-pub(crate) use advice::distribution_steps::Distribution;
+pub(crate) use advice::distribution_steps::KubernetesDistribution;
 pub use advice::step::Step;
 pub use advice::task::{NodeAction, Task};
 pub use choice::backup_standing::FileStanding;
 pub use choice::best_state::{Choice, LeftOut, Recovery};
-pub(crate) use choice::final_checks::BUMP;
+pub(crate) use choice::final_checks::REVISION_BUMP_UNIT;
 pub use comparison::contents::{Content, Contents, Differing, Held};
 pub use comparison::examined::Examined;
 pub use comparison::facts::{Conf, Facts, LastChange, LogFacts, Mark, Position, StateFacts};
-pub(crate) use comparison::given::{Given, GivenPath, RestoreSource};
+pub(crate) use comparison::given::{GivenPath, RecoverySettings, RestoreSource};
 pub use comparison::history::{Relation, relate};
-pub(crate) use comparison::launch::Launch;
+pub(crate) use comparison::launch::NodeLaunchSettings;
 pub use comparison::pair::{Again, Lent, Pair};
 pub use comparison::release::Refusal;
 pub use comparison::survey::{
     Alone, Comparable, Discount, Floor, Kinship, Parting, Quorum, Role, Standing, Survey,
 };
 pub use decide_and_advise::answer;
-pub(crate) use decide_and_advise::{Recovered, recovered};
+pub(crate) use decide_and_advise::{RecoveryOutcome, diagnose_and_choose_state};
 
 pub use crate::recovery::join::Taken;
 pub use crate::recovery::ledger::{LedgerLine, LedgerStatus};

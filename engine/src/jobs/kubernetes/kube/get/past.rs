@@ -8,7 +8,7 @@ use crate::{
     error::{Cause, Error, Hint},
     jobs::{
         kubernetes::{kube_read::Stored, kube_wanted::names},
-        reading::past::Past,
+        reading::past::WalHistory,
     },
     kubernetes::kube::{ObjectKey, view::Asked},
 };
@@ -32,7 +32,7 @@ impl Question<'_> {
         let is_wanted = |key: &'a [u8]| {
             layout.prefixes.parse(key).is_some_and(|key| asked.iter().any(|one| is_for(one, &key)))
         };
-        let past = Past::read(input, space, &is_wanted, self.progress)?;
+        let past = WalHistory::read(input, space, &is_wanted, self.progress)?;
         let stored = view.keys(b"").iter().copied().filter(|key| is_wanted(key));
         let keys: BTreeSet<&[u8]> = past.keys().chain(stored).collect_set();
         let keys = Vec::from_iter(
@@ -40,7 +40,7 @@ impl Question<'_> {
         );
         let objects_of = |one: &Asked| {
             let mut own = keys.iter().filter(|(_, key)| is_for(one, key)).peekable();
-            if own.peek().is_none() && !past.has_all_up_to(revision) {
+            if own.peek().is_none() && !past.has_all_changes_up_to(revision) {
                 let name = format!(
                     "{}/{}",
                     one.resource.full_name(),

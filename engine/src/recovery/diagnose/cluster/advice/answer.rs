@@ -241,7 +241,7 @@ pub struct MemberAnswer {
     pub(super) typed_role: Option<Role>,
 }
 
-#[cfg_attr(not(feature = "report"), expect(dead_code, reason = "only the HTML report asks"))]
+#[cfg_attr(not(feature = "html"), expect(dead_code, reason = "only the HTML report asks"))]
 impl MemberAnswer {
     pub(crate) fn is_healthy(&self) -> bool {
         self.typed_verdict == Some(Verdict::Healthy)

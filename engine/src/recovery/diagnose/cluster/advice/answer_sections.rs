@@ -12,10 +12,10 @@ use crate::{
         diagnose::{
             Verdict,
             cluster::{
-                choice::final_checks::Checked,
+                choice::final_checks::CheckedDecision,
                 comparison::{
                     contents::Held,
-                    divergence::Divergence,
+                    divergence::DataDivergence,
                     facts::Facts,
                     survey::{Alone, Quorum, Role},
                 },
@@ -49,8 +49,12 @@ pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumA
 }
 
 /// Returns one row for each input, snapshot files included.
-pub(super) fn member_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberAnswer> {
-    let suspects = checked.divergence.as_ref().map(Divergence::suspects).unwrap_or_default();
+pub(super) fn member_answers(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Vec<MemberAnswer> {
+    let suspects =
+        checked.divergence.as_ref().map(DataDivergence::suspect_inputs).unwrap_or_default();
     let mut rows = Vec::new();
     for input in gathered.inputs() {
         let verdict = verdict_after_comparison(gathered, checked, input, &suspects);
@@ -63,7 +67,7 @@ pub(super) fn member_answers(gathered: &Gathered<'_>, checked: &Checked) -> Vec<
 /// that the member has lost writes or must not be started. `None` if the input is unreadable.
 fn verdict_after_comparison(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     input: ComparedInput<'_>,
     suspected_of_wrong_data: &[InputIndex],
 ) -> Option<Verdict> {
@@ -79,7 +83,7 @@ fn verdict_after_comparison(
         return Some(verdict_alone.max(Verdict::RecoverableWithLoss));
     }
 
-    let is_on_other_timeline = checked.apart.contains(&input.index);
+    let is_on_other_timeline = checked.dirs_of_other_histories.contains(&input.index);
     let must_not_start = is_on_other_timeline
         || suspected_of_wrong_data.contains(&input.index)
         || checked.is_unsafe_to_start(input.index, input.facts);
@@ -88,7 +92,7 @@ fn verdict_after_comparison(
 
 fn member_answer(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     input: ComparedInput<'_>,
     verdict: Option<Verdict>,
 ) -> MemberAnswer {
@@ -106,7 +110,7 @@ fn member_answer(
         version: None,
         kubernetes: false,
         refused_by: Vec::new(),
-        start: checked.starts.for_input(index).cloned().flatten(),
+        start: checked.start_predictions.for_input(index).cloned().flatten(),
         rebuilt: None,
         typed_verdict: verdict,
         typed_role: (!facts.is_file).then_some(standing.role),
@@ -137,12 +141,12 @@ fn member_answer(
 /// the right data, that one is `compared_with`.
 pub(super) fn difference_answers(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
 ) -> Vec<DifferenceAnswer> {
     let divergence = checked.divergence.as_ref();
     let contents = divergence.map_or(gathered.contents, |divergence| &divergence.contents);
     let correct_inputs = match divergence {
-        Some(divergence) => divergence.right(),
+        Some(divergence) => divergence.correct_inputs(),
         None => input_indexes(contents.right().unwrap_or_default()),
     };
     let snapshot_differences = gathered
@@ -176,7 +180,7 @@ pub(super) fn difference_answers(
 /// between data dirs, and revisions where a snapshot file is compared.
 pub(super) fn missing_write_answers(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
     for (entries, writes) in gathered.alone {
@@ -222,7 +226,7 @@ fn missing_entries_answer(
 
 fn missing_revisions_answer(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     older: InputIndex,
     newer: InputIndex,
     writes: &Held,

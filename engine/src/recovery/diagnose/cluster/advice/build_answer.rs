@@ -14,7 +14,7 @@ use super::{
     node_commands::{CONTAINER_GUIDE_SECTION, is_bitnami},
     possible_loss_steps::steps_to_resolve_possible_loss,
     recovery_findings::findings_about_recovery,
-    roster::Roster,
+    roster::MemberRoster,
     step::with_replacements,
     summary::{overall_verdict, summarize_diagnosis},
     task::Task,
@@ -28,9 +28,9 @@ use crate::{
             cluster::{
                 choice::{
                     best_state::Recovery,
-                    final_checks::{BUMP, Checked},
+                    final_checks::{CheckedDecision, REVISION_BUMP_UNIT},
                 },
-                comparison::{divergence::Divergence, facts::Facts, given::Given},
+                comparison::{divergence::DataDivergence, facts::Facts, given::RecoverySettings},
             },
         },
         start_command::DEFAULT_QUOTA,
@@ -44,9 +44,10 @@ use crate::{
 pub fn judge(gathered: &Gathered<'_>) -> Answer {
     let recovery = gathered.chosen().and_then(recovery_with_default_settings);
     let divergence =
-        Divergence::of_dirs(gathered.facts, gathered.survey, gathered.contents).if_any();
-    let checked = Checked { recovery, divergence, ..Checked::default() };
-    judge_checked(gathered, &checked, &Given::default(), &[])
+        DataDivergence::between_data_dirs(gathered.facts, gathered.survey, gathered.contents)
+            .into_confirmed();
+    let checked = CheckedDecision { recovery, divergence, ..CheckedDecision::default() };
+    build_answer(gathered, &checked, &RecoverySettings::default(), &[])
 }
 
 fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
@@ -56,7 +57,7 @@ fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
         revision: state.revision,
         keys: state.keys,
         highest_revision: state.revision,
-        bump_revision: BUMP,
+        bump_revision: REVISION_BUMP_UNIT,
         db_bytes: state.bytes,
         quota_bytes: DEFAULT_QUOTA,
         quota_assumed: true,
@@ -67,10 +68,10 @@ fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
 /// Returns the diagnosis of all inputs: the verdict, the findings and the next steps. `checked` is
 /// the result of checking the state chosen for recovery against the inputs, `given` is what the
 /// user passed, and `wal_members` are members that only the WALs may name.
-pub(crate) fn judge_checked(
+pub(crate) fn build_answer(
     gathered: &Gathered<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
     wal_members: &[Member],
 ) -> Answer {
     let findings = collect_findings(gathered, checked, given);
@@ -101,7 +102,7 @@ pub(crate) fn judge_checked(
     let step_context = if is_complete_single_input { gathered } else { &with_user_paths };
     let next = plan_next_steps(step_context, checked, given, wal_members);
 
-    let new_cluster = Roster::of_new_cluster(gathered, checked);
+    let new_cluster = MemberRoster::decide_new_cluster_members(gathered, checked);
     let initial_cluster = new_cluster.roster.initial_cluster(&new_cluster.voters);
     let state = chosen_or_only_input(gathered).and_then(|input| input.state.as_ref());
     Answer {
@@ -140,8 +141,13 @@ fn chosen_or_only_input<'g>(gathered: &'g Gathered<'_>) -> Option<&'g Facts> {
     }
 }
 
-fn collect_findings(gathered: &Gathered<'_>, checked: &Checked, given: &Given) -> Vec<Finding> {
-    let unread_inputs = given.unread.iter().filter_map(|position| gathered.facts.get(*position));
+fn collect_findings(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
+) -> Vec<Finding> {
+    let unread_inputs =
+        given.unreadable_inputs.iter().filter_map(|position| gathered.facts.get(*position));
     let mut findings: Vec<Finding> = unread_inputs.filter_map(unreadable_input_finding).collect();
     findings.extend(findings_about_cluster(gathered, checked));
     findings.extend(findings_about_each_input(gathered));

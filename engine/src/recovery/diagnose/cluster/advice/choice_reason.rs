@@ -5,9 +5,9 @@ use crate::{
     base::finding::{counted, joined_with_and},
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::Checked,
+            choice::final_checks::CheckedDecision,
             comparison::{
-                divergence::{Divergence, Evidence},
+                divergence::{DataDivergence, DivergenceEvidence},
                 facts::Facts,
             },
         },
@@ -18,7 +18,10 @@ use crate::{
 /// Returns the sentence that explains why the chosen input is the one to recover from. Returns
 /// `None` if none was chosen, if a single data dir left no choice, or if the last raft entry of the
 /// chosen data dir is unknown.
-pub(super) fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+pub(super) fn reason_for_choice(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Option<String> {
     let chosen = gathered.chosen()?;
     if let Some(recovery) = &checked.recovery
         && recovery.is_joined()
@@ -48,8 +51,9 @@ pub(super) fn reason_for_choice(gathered: &Gathered<'_>, checked: &Checked) -> O
     reason_for_choosing_data_dir(gathered, chosen)
 }
 
-fn is_in_agreeing_quorum(divergence: &Divergence, input: InputIndex) -> bool {
-    matches!(divergence.evidence(), Evidence::Quorum(_)) && divergence.right().contains(&input)
+fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool {
+    matches!(divergence.evidence(), DivergenceEvidence::Quorum(_))
+        && divergence.correct_inputs().contains(&input)
 }
 
 fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {

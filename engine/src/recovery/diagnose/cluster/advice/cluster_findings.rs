@@ -14,14 +14,17 @@ use crate::{
     },
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::Checked,
+            choice::final_checks::CheckedDecision,
             comparison::survey::{Kinship, Parting, Quorum},
         },
         input_index::{InputIndex, PerInput},
     },
 };
 
-pub(super) fn findings_about_cluster(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+pub(super) fn findings_about_cluster(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     match &gathered.survey.kinship {
         Kinship::Clusters(clusters) => findings.push(several_clusters_finding(gathered, clusters)),
@@ -154,7 +157,7 @@ fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
 /// Otherwise it is a warning, because the absent voters may have had later writes.
 fn missing_quorum_finding(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     quorum: &Quorum,
 ) -> Option<Finding> {
     let voters = quorum.conf.voters.len();
@@ -182,7 +185,7 @@ fn missing_quorum_finding(
             "{voter_counts}. The other members are not among the inputs and may also be running"
         );
         Some(Finding::note(Code::NoMajority, Place::File, message))
-    } else if gathered.recovers_all_acknowledged_entries() && checked.is_whole() {
+    } else if gathered.recovers_all_acknowledged_entries() && checked.is_recovery_complete() {
         let message = format!(
             "{voter_counts}. Even so, the most up-to-date WAL contains every acknowledged write, \
              provided that {FILES_ARE_CURRENT}"

@@ -244,14 +244,14 @@ impl<'g> Gathered<'g> {
 
     /// The empty data dirs that stand for absent voters. A wiped dir has lost its member id too.
     pub(super) fn wiped_dirs(&self) -> Vec<&Facts> {
-        let wiped = self.facts.iter().filter(|dir| dir.is_emptied() && dir.member.is_none());
+        let wiped = self.facts.iter().filter(|dir| dir.is_wiped() && dir.member.is_none());
         wiped.take(self.absent_voters().len()).collect()
     }
 
     /// The wiped data dir of the voter `id`, unless it may belong to another member.
     pub(super) fn wiped_dir_of(&self, id: MemberId) -> Option<&Facts> {
         let has_learners = self.quorum().is_some_and(|quorum| !quorum.conf.learners.is_empty());
-        let empty_dir_count = self.facts.iter().filter(|dir| dir.is_emptied()).count();
+        let empty_dir_count = self.facts.iter().filter(|dir| dir.is_wiped()).count();
         let is_owner_certain =
             self.absent_voters() == [id] && empty_dir_count == 1 && !has_learners;
         if is_owner_certain { self.wiped_dirs().pop() } else { None }
@@ -261,7 +261,7 @@ impl<'g> Gathered<'g> {
     pub(super) fn wiped_voter_count(&self) -> usize {
         let with_member_id = self
             .inputs()
-            .filter(|input| input.facts.is_emptied() && input.standing.role == Role::Voter);
+            .filter(|input| input.facts.is_wiped() && input.standing.role == Role::Voter);
         with_member_id.count() + self.wiped_dirs().len()
     }
 

@@ -8,7 +8,7 @@ use crate::{
     base::finding::{Code, Finding, Place, Severity, counted},
     recovery::diagnose::{
         cluster::{
-            choice::{backup_standing::FileStanding, final_checks::Checked},
+            choice::{backup_standing::FileStanding, final_checks::CheckedDecision},
             comparison::{contents::Held, survey::Alone},
         },
         compare::Difference,
@@ -17,7 +17,10 @@ use crate::{
 
 /// Returns a finding for each range of raft entries that one input has and another lacks, or that a
 /// WAL has and its own db lacks.
-pub(super) fn missing_entry_findings(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+pub(super) fn missing_entry_findings(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Vec<Finding> {
     // With a recovery, the check has found that these are no acknowledged writes that it lacks.
     let severity = if !gathered.is_single_timeline() || checked.recovery.is_some() {
         Severity::Note
@@ -69,12 +72,15 @@ pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &
 
 /// Reports how each snapshot file relates to the input that it was compared with, unless the
 /// findings about missing writes or diverged members cover it.
-pub(super) fn snapshot_findings(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+pub(super) fn snapshot_findings(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     for snapshot in gathered.files {
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let has_reported_loss =
-            file_reports.any(|report| report.place == snapshot.place && report.is_open());
+            file_reports.any(|report| report.input_index == snapshot.place && report.is_open());
         if has_reported_loss || have_diverged(checked, snapshot.place, snapshot.beside) {
             continue;
         }
@@ -168,7 +174,7 @@ fn unrelated_snapshot_finding(gathered: &Gathered<'_>, snapshot: &FileStanding) 
 /// Whether the inputs with the indexes `first` and `second` were found to hold different data after
 /// the same raft entries. That gets a finding of its own, so callers need not report the difference
 /// again.
-pub(super) fn have_diverged(checked: &Checked, first: usize, second: usize) -> bool {
+pub(super) fn have_diverged(checked: &CheckedDecision, first: usize, second: usize) -> bool {
     checked
         .divergence
         .as_ref()

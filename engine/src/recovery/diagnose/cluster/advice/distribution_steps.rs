@@ -13,7 +13,7 @@ use crate::{
 
 /// A distribution of Kubernetes that manages its etcd.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Distribution {
+pub(crate) struct KubernetesDistribution {
     /// Its program, as a word for a shell.
     program: &'static str,
     /// The systemd unit of its servers, as a word for a shell.
@@ -22,10 +22,12 @@ pub(crate) struct Distribution {
     data_dir: Option<String>,
 }
 
-const K3S: Distribution = Distribution { program: "k3s", unit: "k3s", data_dir: None };
-const RKE2: Distribution = Distribution { program: "rke2", unit: "rke2-server", data_dir: None };
+const K3S: KubernetesDistribution =
+    KubernetesDistribution { program: "k3s", unit: "k3s", data_dir: None };
+const RKE2: KubernetesDistribution =
+    KubernetesDistribution { program: "rke2", unit: "rke2-server", data_dir: None };
 /// Both write the same files. A shell refuses these words until the user has set the variables.
-const K3S_OR_RKE2: Distribution = Distribution {
+const K3S_OR_RKE2: KubernetesDistribution = KubernetesDistribution {
     program: "\"${PROGRAM:?set it to k3s or rke2}\"",
     unit: "\"${UNIT:?set it to k3s or rke2-server}\"",
     data_dir: None,
@@ -33,12 +35,12 @@ const K3S_OR_RKE2: Distribution = Distribution {
 const MAX_CONFIG_BYTES: u64 = 1 << 16;
 const DB_SUBDIR: &str = "/server/db";
 
-impl Distribution {
+impl KubernetesDistribution {
     /// Detects whether the inputs come from the embedded etcd of k3s or RKE2, which need their own
     /// recovery commands. The evidence, best first, is the `config` file in a data dir, an input's
     /// path, and the pattern of the member names. The names do not show which of the two it is, so
     /// the program and its systemd unit are then placeholders. `None` means plain etcd.
-    pub(crate) fn of(inputs: &[Facts]) -> Option<Self> {
+    pub(crate) fn detect(inputs: &[Facts]) -> Option<Self> {
         let paths = || inputs.iter().map(|input| input.path.as_path());
         paths()
             .find_map(Self::from_config_in_data_dir)
@@ -54,11 +56,11 @@ impl Distribution {
 
         let mut config = String::new();
         config_file.take(MAX_CONFIG_BYTES).read_to_string(&mut config).ok()?;
-        Self::named_in(&config)
+        Self::from_etcd_config(&config)
     }
 
     fn from_input_path(path: &Path) -> Option<Self> {
-        let distribution = Self::at(path.canonicalize().ok()?.to_str()?)?;
+        let distribution = Self::from_db_path(path.canonicalize().ok()?.to_str()?)?;
         // The path may be that of a copy.
         distribution.is_program_known().then_some(Self { data_dir: None, ..distribution })
     }
@@ -69,17 +71,17 @@ impl Distribution {
 
     /// Recognizes k3s or RKE2 by the `data-dir` in `text`, an etcd configuration file. Returns
     /// `None` unless that is an absolute path in their layout.
-    pub(crate) fn named_in(text: &str) -> Option<Self> {
+    pub(crate) fn from_etcd_config(text: &str) -> Option<Self> {
         let path = text.lines().find_map(|line| line.strip_prefix("data-dir:"))?;
         let path = path.trim().trim_matches(['"', '\'']);
         let has_k3s_layout = path.starts_with('/') && path.ends_with("/server/db/etcd");
-        if has_k3s_layout { Self::at(path) } else { None }
+        if has_k3s_layout { Self::from_db_path(path) } else { None }
     }
 
     /// Recognizes k3s or RKE2 by a path of the form `DATA_DIR/server/db...`, and returns `None` for
     /// any other path. If `DATA_DIR` is named after neither, the program and the unit are shell
     /// variables that the user must set.
-    pub(crate) fn at(path: &str) -> Option<Self> {
+    pub(crate) fn from_db_path(path: &str) -> Option<Self> {
         let (data_dir, _) = path.rsplit_once(DB_SUBDIR)?;
         let distribution = [K3S, RKE2]
             .into_iter()
@@ -96,7 +98,7 @@ impl Distribution {
     /// Returns the step that makes a k3s or RKE2 server join the cluster as a new etcd member, by
     /// moving its db away and restarting it. `on_which_servers` is a phrase that says where to do
     /// so, such as "on this server".
-    pub(crate) fn rejoin(&self, on_which_servers: &str) -> Step {
+    pub(crate) fn rejoin_step(&self, on_which_servers: &str) -> Step {
         let Self { program, unit, data_dir } = self;
         let db_dir =
             data_dir.as_ref().map_or_else(|| self.default_data_dir(), shell::quote) + DB_SUBDIR;
@@ -128,7 +130,7 @@ impl Distribution {
 
     /// Returns the steps that restore a k3s or RKE2 cluster from the file `snapshot`: stop all
     /// servers, reset and start one, and let the others rejoin it.
-    pub(crate) fn restore(&self, snapshot: &Path) -> Vec<Step> {
+    pub(crate) fn restore_steps(&self, snapshot: &Path) -> Vec<Step> {
         let Self { program, unit, data_dir } = self;
         let snapshot = std::path::absolute(snapshot).unwrap_or_else(|_| snapshot.to_owned());
         // With S3 in its configuration, the server would look for the file in the bucket.
@@ -155,7 +157,7 @@ impl Distribution {
             step(why_stop, format!("systemctl stop {unit}")),
             reset.with_preparations(["remove `server:` from the configuration of one server"]),
             step("start this server after the restore finishes", format!("systemctl start {unit}")),
-            self.rejoin("on all other servers, one at a time"),
+            self.rejoin_step("on all other servers, one at a time"),
         ]
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     base::finding::{Code, Finding, Place},
     recovery::{
         diagnose::{
-            cluster::comparison::divergence::{Divergence, Evidence},
+            cluster::comparison::divergence::{DataDivergence, DivergenceEvidence},
             compare::Difference,
         },
         input_index::{InputIndex, PerInput},
@@ -20,35 +20,35 @@ use crate::{
 /// which is appended if the WAL settles the matter or an input was chosen anyway.
 pub(super) fn summarize_divergence(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
     general_summary: &str,
 ) -> String {
-    let wrong_inputs = divergence.wrong();
+    let wrong_inputs = divergence.wrong_inputs();
     let have = if wrong_inputs.len() == 1 { "has" } else { "have" };
     let wrong_paths = gathered.path_list(&wrong_inputs);
 
     match divergence.evidence() {
-        Evidence::Quorum(agreeing_count) if divergence.has_snapshots() => {
+        DivergenceEvidence::Quorum(agreeing_count) if divergence.has_snapshots() => {
             format!(
                 "the members have diverged: {wrong_paths} {have} different data from the \
                  {agreeing_count} matching inputs"
             )
         }
-        Evidence::Quorum(agreeing_count) => format!(
+        DivergenceEvidence::Quorum(agreeing_count) => format!(
             "{wrong_paths} {have} diverged from the other members. {agreeing_count} of {} voters \
              agree, which is a quorum",
             divergence.voters.len()
         ),
-        Evidence::Wal => format!("the members have diverged, and {general_summary}"),
-        Evidence::Missing if gathered.survey.chosen.is_some() => {
+        DivergenceEvidence::Wal => format!("the members have diverged, and {general_summary}"),
+        DivergenceEvidence::Missing if gathered.survey.chosen.is_some() => {
             format!("the members contain different data, and {general_summary}")
         }
-        Evidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
+        DivergenceEvidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
             "the members have diverged, or one input is damaged. No quorum agrees on which data \
              is correct"
                 .to_owned()
         }
-        Evidence::Missing => {
+        DivergenceEvidence::Missing => {
             "the members have diverged, and no quorum agrees on which data is correct".to_owned()
         }
     }
@@ -59,7 +59,7 @@ pub(super) fn summarize_divergence(
 /// from different times, or if too few voters agree to decide.
 pub(super) fn findings_about_divergence(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
 ) -> Vec<Finding> {
     let content_differs = |message| Finding::damage(Code::ContentDiffers, Place::File, message);
     let mut findings: Vec<Finding> =
@@ -73,7 +73,7 @@ pub(super) fn findings_about_divergence(
         findings.push(content_differs(message.to_owned()));
     }
 
-    if divergence.evidence() == Evidence::Missing && gathered.survey.chosen.is_none() {
+    if divergence.evidence() == DivergenceEvidence::Missing && gathered.survey.chosen.is_none() {
         let message = format!(
             "a quorum requires {} of the {} voters, but these files do not show that enough \
              voters agree. A higher revision does not indicate which member is correct",
@@ -85,10 +85,10 @@ pub(super) fn findings_about_divergence(
     findings
 }
 
-fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &Divergence) -> Vec<String> {
+fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &DataDivergence) -> Vec<String> {
     let mut messages = Vec::new();
-    if let Some(&correct) = divergence.right().first() {
-        for wrong in divergence.wrong() {
+    if let Some(&correct) = divergence.correct_inputs().first() {
+        for wrong in divergence.wrong_inputs() {
             let Some(difference) =
                 divergence.contents.between(correct.as_usize(), wrong.as_usize())
             else {
@@ -118,19 +118,19 @@ fn describe_differing_inputs(gathered: &Gathered<'_>, divergence: &Divergence) -
 /// that involves backups is stated conditionally.
 fn explain_why_input_is_wrong(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
     input_index: InputIndex,
 ) -> String {
     let wrong_path = gathered.path(input_index);
-    let correct_paths = gathered.path_list(&divergence.right());
+    let correct_paths = gathered.path_list(&divergence.correct_inputs());
     match divergence.evidence() {
-        Evidence::Quorum(_) if divergence.has_snapshots() => {
+        DivergenceEvidence::Quorum(_) if divergence.has_snapshots() => {
             format!(
                 "{wrong_path} differs from {correct_paths}. If the matching inputs come from \
                  different voters, they form a quorum, and {wrong_path} is wrong"
             )
         }
-        Evidence::Quorum(_) => {
+        DivergenceEvidence::Quorum(_) => {
             format!(
                 "{wrong_path} differs from {correct_paths}, which form a quorum, so {wrong_path} \
                  is wrong"

@@ -7,7 +7,7 @@ use super::{
     context::{Gathered, applied_index},
     etcdctl::EtcdctlCommands,
     node_commands::ClusterNodes,
-    roster::Roster,
+    roster::MemberRoster,
     running_member_steps::save_snapshot_step,
     step::{Step, set_condition, step},
     task::Task,
@@ -17,7 +17,7 @@ use crate::{
     recovery::{
         diagnose::{
             Way,
-            cluster::comparison::{divergence::Divergence, facts::Facts},
+            cluster::comparison::{divergence::DataDivergence, facts::Facts},
         },
         input_index::InputIndex,
     },
@@ -28,14 +28,15 @@ use crate::{
 /// unknown, or one member has both a right and a wrong input.
 pub(super) fn identify_diverged_members(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
 ) -> Option<Vec<MemberId>> {
-    let members = divergence.wrong().into_iter().map(|input| divergence.member(input));
-    let mut members = Roster::new(gathered).sorted_by_name(members.collect::<Option<Vec<_>>>()?);
+    let members = divergence.wrong_inputs().into_iter().map(|input| divergence.member_of(input));
+    let mut members =
+        MemberRoster::new(gathered).sorted_by_name(members.collect::<Option<Vec<_>>>()?);
     members.dedup();
 
     let has_correct_input = |id: &MemberId| {
-        divergence.right().iter().any(|input| divergence.member(*input) == Some(*id))
+        divergence.correct_inputs().iter().any(|input| divergence.member_of(*input) == Some(*id))
     };
     if members.is_empty() || members.iter().any(has_correct_input) {
         return None;
@@ -48,7 +49,7 @@ pub(super) fn identify_diverged_members(
 }
 
 pub(super) fn member_name_list(gathered: &Gathered<'_>, members: &[MemberId]) -> String {
-    let roster = Roster::new(gathered);
+    let roster = MemberRoster::new(gathered);
     joined_with_and(&Vec::from_iter(members.iter().map(|id| roster.display_name(*id))))
 }
 
@@ -69,7 +70,7 @@ pub(super) fn may_be_running(gathered: &Gathered<'_>, id: MemberId) -> bool {
 /// of any input. A later `doctor` run recognizes the member by this name. It differs from the names
 /// of all inputs, so none is overwritten.
 fn unused_snapshot_name(gathered: &Gathered<'_>, id: MemberId) -> PathBuf {
-    let name = Roster::new(gathered).name(id);
+    let name = MemberRoster::new(gathered).name(id);
     let states = gathered.facts.iter().filter_map(|input| input.state.as_ref());
     let highest_index = states.map(applied_index).max().unwrap_or(0);
 
@@ -86,11 +87,11 @@ fn save_running_member_step(
     why: &str,
     output: &Path,
 ) -> Step {
-    let client_urls = Roster::new(nodes.gathered).client_urls(&[id]).concat();
+    let client_urls = MemberRoster::new(nodes.gathered).client_urls(&[id]).concat();
     save_snapshot_step(nodes, &client_urls, why, output)
 }
 
-/// Returns a backup step for each of the diverged members `members` that may be running. A stopped
+/// Returns a backup step for each of the diverged `members` that may be running. A stopped
 /// member needs none, because a later step only renames its data dir.
 pub(super) fn back_up_diverged_members_steps(
     nodes: &ClusterNodes<'_>,
@@ -116,7 +117,7 @@ pub(super) fn back_up_diverged_members_steps(
     steps
 }
 
-/// Returns a step to stop each of the diverged members `members` that is known to be running. These
+/// Returns a step to stop each of the diverged `members` that is known to be running. These
 /// steps must precede the start of any other member, which could otherwise receive the wrong data.
 pub(super) fn stop_diverged_members_steps(
     nodes: &ClusterNodes<'_>,
@@ -129,7 +130,7 @@ pub(super) fn stop_diverged_members_steps(
              lagging member",
             member_name_list(gathered, &[*id])
         );
-        nodes.stop_step(&why, Roster::new(gathered).name(*id))
+        nodes.stop_step(&why, MemberRoster::new(gathered).name(*id))
     };
     let is_running = |id: &&MemberId| data_dir_of(gathered, **id).is_some_and(|dir| dir.running);
     members.iter().filter(is_running).map(stop_step).collect()
@@ -140,14 +141,15 @@ pub(super) fn stop_diverged_members_steps(
 /// would have the user replace a healthy one.
 pub(super) fn add_snapshot_source_condition(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
     steps: &mut [Step],
 ) {
     let describe_source = |input: InputIndex| {
-        let member = member_name_list(gathered, &[divergence.member(input)?]);
+        let member = member_name_list(gathered, &[divergence.member_of(input)?]);
         Some(format!("{} was taken from {member}", gathered.path(input)))
     };
-    let mut conditions = Vec::from_iter(divergence.wrong().into_iter().filter_map(describe_source));
+    let mut conditions =
+        Vec::from_iter(divergence.wrong_inputs().into_iter().filter_map(describe_source));
     conditions.push("the other inputs come from different members".to_owned());
     let only_if = format!("only if the cluster still runs, {}", joined_with_and(&conditions));
 
@@ -163,10 +165,10 @@ pub(super) fn add_snapshot_source_condition(
 /// a last step repeats the diagnosis with their new snapshots.
 pub(super) fn back_up_each_voter_steps(
     nodes: &ClusterNodes<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
 ) -> Vec<Step> {
     let gathered = nodes.gathered;
-    let voters = Roster::new(gathered).sorted_by_name(divergence.voters.iter().copied());
+    let voters = MemberRoster::new(gathered).sorted_by_name(divergence.voters.iter().copied());
 
     let mut steps = Vec::new();
     let mut paths = Vec::new();
@@ -214,7 +216,7 @@ pub(super) fn back_up_each_voter_steps(
 /// db is saved alone.
 fn save_stopped_member_task(data_dir: &Facts, output: PathBuf) -> Task {
     // A save with the WAL refuses a db that differs from it.
-    let recovery_method = match data_dir.ways().first() {
+    let recovery_method = match data_dir.recovery_methods().first() {
         Some(recovery_method) if !data_dir.differs_from_log() => recovery_method.clone(),
         _ => Way::NoWal,
     };
@@ -226,7 +228,7 @@ fn save_stopped_member_task(data_dir: &Facts, output: PathBuf) -> Task {
 /// if there are fewer than two.
 pub(super) fn list_differing_keys_step(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
 ) -> Option<Step> {
     let mut first_path_of_each_group =
         divergence.contents.groups.iter().filter_map(|group| {
@@ -238,8 +240,11 @@ pub(super) fn list_differing_keys_step(
 
 /// Returns the step with which the user checks that all voters agree after the diverged members
 /// were replaced.
-pub(super) fn confirm_agreement_step(nodes: &ClusterNodes<'_>, divergence: &Divergence) -> Step {
-    let roster = Roster::new(nodes.gathered);
+pub(super) fn confirm_agreement_step(
+    nodes: &ClusterNodes<'_>,
+    divergence: &DataDivergence,
+) -> Step {
+    let roster = MemberRoster::new(nodes.gathered);
     let urls = roster.client_urls(&roster.sorted_by_name(divergence.voters.iter().copied()));
     let urls = Vec::from_iter(urls.iter().filter_map(|urls| urls.first().cloned()));
     let etcdctl = EtcdctlCommands::new(nodes, &urls);

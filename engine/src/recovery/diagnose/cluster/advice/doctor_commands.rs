@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{context::Gathered, task::Task};
 use crate::recovery::{
-    diagnose::cluster::comparison::{facts::Facts, given::Given},
+    diagnose::cluster::comparison::{facts::Facts, given::RecoverySettings},
     input_index::{InputIndex, PerInput},
 };
 
@@ -35,11 +35,11 @@ pub(super) fn doctor_command_with_file(gathered: &Gathered<'_>, additional_file:
 /// for an input, that path is used instead.
 pub(super) fn doctor_task_with_replacements(
     gathered: &Gathered<'_>,
-    given: &Given,
+    given: &RecoverySettings,
     replacement: impl Fn(&Facts) -> Option<PathBuf>,
 ) -> Task {
     let mut paths = Vec::new();
-    for argument in given.paths(gathered.facts) {
+    for argument in given.paths_as_given(gathered.facts) {
         let input = gathered.facts.iter().find(|input| input.path == argument.path);
         paths.push(input.and_then(&replacement).unwrap_or(argument.path));
     }

@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use super::node_commands::ClusterNodes;
-use crate::{base::shell, recovery::diagnose::cluster::comparison::launch::Launch};
+use crate::{base::shell, recovery::diagnose::cluster::comparison::launch::NodeLaunchSettings};
 
 /// The address of a member whose URLs are unknown.
 const LOCAL_ADDRESS: &str = "127.0.0.1:2379";
@@ -28,7 +28,9 @@ impl EtcdctlCommands {
     pub(super) fn new(nodes: &ClusterNodes<'_>, endpoints: &[String]) -> Self {
         let ClusterNodes { gathered, settings, .. } = nodes;
         let endpoints = match endpoints {
-            [] if settings.is_some_and(|settings| settings.client.is_some()) => {
+            [] if settings
+                .is_some_and(|settings| settings.client_certificate_and_key.is_some()) =>
+            {
                 format!("https://{LOCAL_ADDRESS}")
             }
             [] => format!("http://{LOCAL_ADDRESS}"),
@@ -102,13 +104,13 @@ impl EtcdctlCommands {
     }
 }
 
-fn tls_variables(settings: &Launch) -> String {
+fn tls_variables(settings: &NodeLaunchSettings) -> String {
     let assignment = |name: &str, file: &Path| format!(" ETCDCTL_{name}={}", shell::quote(file));
     let mut variables = String::new();
-    if let Some(ca) = &settings.ca {
+    if let Some(ca) = &settings.ca_certificate {
         variables += &assignment("CACERT", ca);
     }
-    if let Some((certificate, key)) = &settings.client {
+    if let Some((certificate, key)) = &settings.client_certificate_and_key {
         variables += &assignment("CERT", certificate);
         variables += &assignment("KEY", key);
     }

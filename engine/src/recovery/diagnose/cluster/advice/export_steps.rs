@@ -37,7 +37,7 @@ pub(super) fn add_save_db_and_wal_steps(
 ) {
     let output_name = recovery_output_name(gathered, chosen);
     let mut outputs = Vec::new();
-    for (number, method) in (1..).zip(chosen.ways()) {
+    for (number, method) in (1..).zip(chosen.recovery_methods()) {
         // A save with the log would refuse this db, because the two differ.
         let method = if *method == Way::Plain { &Way::NoWal } else { method };
         let output = PathBuf::from(format!("{output_name}-{number}.db"));

@@ -2,7 +2,7 @@
 
 use super::{
     context::{ComparedInput, Gathered, has_only_db, is_startable},
-    roster::Roster,
+    roster::MemberRoster,
     words::{describe_range, key_list},
 };
 use crate::{
@@ -48,7 +48,7 @@ fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Find
         Some(id) => format!(
             "of the members listed in its db, {} is the only member whose data dir was not \
              specified. The db either belongs to that member or is a copy of another member's db",
-            Roster::new(gathered).display_name(id)
+            MemberRoster::new(gathered).display_name(id)
         ),
         None => "its db does not show which member it belongs to".to_owned(),
     };

@@ -2,7 +2,7 @@
 
 use super::{
     context::{Gathered, is_startable, member_ids},
-    roster::Roster,
+    roster::MemberRoster,
 };
 use crate::{
     base::ids::MemberId,
@@ -24,7 +24,7 @@ impl IntactMembers {
         quorum: &Quorum,
         excluded_as_diverged: &[MemberId],
     ) -> Self {
-        let roster = Roster::new(gathered);
+        let roster = MemberRoster::new(gathered);
         let has_correct_data = |id: &MemberId| !excluded_as_diverged.contains(id);
         let learners = member_ids(&quorum.conf.learners);
         let learners = learners.filter(|id| startable_data_dir(gathered, *id).is_some());
@@ -55,7 +55,7 @@ impl IntactMembers {
 
     /// The client URLs of each voter. A learner refuses most requests.
     pub(super) fn client_urls(&self, gathered: &Gathered<'_>) -> Vec<Vec<String>> {
-        Roster::new(gathered).client_urls(&self.voters)
+        MemberRoster::new(gathered).client_urls(&self.voters)
     }
 }
 

@@ -9,9 +9,9 @@ use crate::{
     recovery::{
         diagnose::cluster::choice::{
             best_state::{Choice, LeftOut, Recovery},
-            final_checks::Checked,
+            final_checks::CheckedDecision,
         },
-        ledger::{LedgerLine, LedgerStatus, Part},
+        ledger::{LedgerLine, LedgerStatus, PartKind},
     },
 };
 
@@ -21,7 +21,10 @@ const MAX_LISTED_PATHS: usize = 5;
 /// Returns the findings about writes that are or may be missing from the recovered data, from the
 /// newer salvageable data, and from each state that the user could choose instead. Also warns
 /// against starting data dirs from another timeline.
-pub(super) fn findings_about_losses(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Finding> {
+pub(super) fn findings_about_losses(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Vec<Finding> {
     let mut findings = checked.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
 
     if let Some(salvage) = &checked.salvage {
@@ -42,7 +45,7 @@ pub(super) fn findings_about_losses(gathered: &Gathered<'_>, checked: &Checked) 
         }
     }
 
-    for diverged_dir in &checked.apart {
+    for diverged_dir in &checked.dirs_of_other_histories {
         let message = format!(
             "{} is on a diverged timeline, so do not start it. The recovered data contains all of \
              its writes",
@@ -84,10 +87,14 @@ pub(super) fn has_proven_loss(recovery: &Recovery) -> bool {
 
 pub(super) fn describe_choice(gathered: &Gathered<'_>, choice: &Choice) -> String {
     let keys = choice.keys.map(|keys| format!(", {}", counted(keys, "key", "keys")));
-    let inputs = if choice.base == choice.place {
+    let inputs = if choice.db_input == choice.input_with_last_entry {
         joined_with_and(&choice.paths)
     } else {
-        format!("{} with the WAL of {}", gathered.path(choice.base), gathered.path(choice.place))
+        format!(
+            "{} with the WAL of {}",
+            gathered.path(choice.db_input),
+            gathered.path(choice.input_with_last_entry)
+        )
     };
     format!("{inputs} (revision {}{})", choice.revision, keys.unwrap_or_default())
 }
@@ -119,8 +126,12 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
     let mut groups: Vec<FilesWithSameLoss> = Vec::new();
     for report in file_reports.iter().filter(|report| report.is_open()) {
         // Clear the fields that identify the file, so that equal losses compare as equal.
-        let loss =
-            LedgerLine { input: String::new(), path: String::new(), place: 0, ..report.clone() };
+        let loss = LedgerLine {
+            input: String::new(),
+            path: String::new(),
+            input_index: 0,
+            ..report.clone()
+        };
         match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss)) {
             Some(group) => {
                 group.loss.revisions = group.loss.revisions.max(loss.revisions);
@@ -135,7 +146,7 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
 fn is_same_loss(first: &LedgerLine, second: &LedgerLine) -> bool {
     // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
     // differ.
-    if second.kind == Part::Delta {
+    if second.kind == PartKind::Delta {
         return *first == LedgerLine { revisions: first.revisions, ..second.clone() };
     }
     first == second

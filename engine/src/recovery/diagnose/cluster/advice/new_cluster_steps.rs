@@ -5,11 +5,11 @@ use std::path::Path;
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::Gathered,
-    distribution_steps::Distribution,
+    distribution_steps::KubernetesDistribution,
     export_steps::{add_save_db_and_wal_steps, add_v2_export_step},
     node_commands::ClusterNodes,
     recover_command::{EarlierBump, recover_task, recovery_output_name},
-    roster::{NewClusterMembers, Roster},
+    roster::{MemberRoster, NewClusterMembers},
     step::{
         Step, mark_as_fallback, replace_in_procedure_for_copy, replace_in_short_procedure,
         set_condition, step,
@@ -26,10 +26,10 @@ use crate::{
             Verdict,
             cluster::{
                 choice::{
-                    best_state::{Recovery, Rule},
-                    final_checks::{BUMP, Checked, Obstacle},
+                    best_state::{Recovery, RecoveryRule},
+                    final_checks::{CheckedDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
                 },
-                comparison::{facts::Facts, given::Given},
+                comparison::{facts::Facts, given::RecoverySettings},
             },
         },
         start_command::Start,
@@ -53,8 +53,8 @@ pub(super) enum OldCluster {
 /// `None` if nothing can be recovered.
 pub(super) fn add_recovery_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
     chosen: &Facts,
     old_cluster: OldCluster,
     steps: &mut Vec<Step>,
@@ -62,19 +62,19 @@ pub(super) fn add_recovery_steps(
     let gathered = nodes.gathered;
     let mut recovery_steps = Vec::new();
     let action = match (&checked.obstacle, &checked.recovery) {
-        (Some(Obstacle::TwoStates), _) => {
+        (Some(RecoveryObstacle::DbAndWalDisagree), _) => {
             add_save_db_and_wal_steps(gathered, chosen, &mut recovery_steps);
             "save the contents of the db and the WAL separately, then compare them"
         }
         (_, Some(recovery)) => {
             add_v2_export_step(gathered, chosen, &mut recovery_steps);
-            let members = Roster::of_new_cluster(gathered, checked);
+            let members = MemberRoster::decide_new_cluster_members(gathered, checked);
             let plan =
                 NewClusterPlan { nodes, checked, given, recovery, chosen, old_cluster, members };
             recovery_steps.extend(plan.steps());
             "recover a new cluster"
         }
-        (Some(Obstacle::Empty), _) => {
+        (Some(RecoveryObstacle::NoKeysWritten), _) => {
             add_v2_export_step(gathered, chosen, &mut recovery_steps);
             "export the keys of the v2 API"
         }
@@ -104,7 +104,7 @@ struct RecoveryCondition {
 
 fn condition_for_new_cluster(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     chosen: &Facts,
     old_cluster: OldCluster,
 ) -> Option<RecoveryCondition> {
@@ -114,8 +114,10 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition { summary, only_if, fallback_if: Some(summary) });
     }
 
-    let is_backup_newer_than_members =
-        checked.recovery.as_ref().is_some_and(|recovery| recovery.proposed_by == Rule::NewerBackup);
+    let is_backup_newer_than_members = checked
+        .recovery
+        .as_ref()
+        .is_some_and(|recovery| recovery.proposed_by == RecoveryRule::NewerBackup);
     if chosen.is_file && gathered.has_intact_quorum() && is_backup_newer_than_members {
         let only_if =
             "only if the nodes have no newer data dirs (these copies are outdated: the snapshot \
@@ -215,8 +217,8 @@ fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
 
 struct NewClusterPlan<'p> {
     nodes: &'p ClusterNodes<'p>,
-    checked: &'p Checked,
-    given: &'p Given,
+    checked: &'p CheckedDecision,
+    given: &'p RecoverySettings,
     recovery: &'p Recovery,
     chosen: &'p Facts,
     old_cluster: OldCluster,
@@ -230,7 +232,7 @@ impl NewClusterPlan<'_> {
     fn steps(&self) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let output_name = recovery_output_name(gathered, self.chosen);
-        let bump = self.recovery.bump_revision.max(BUMP);
+        let bump = self.recovery.bump_revision.max(REVISION_BUMP_UNIT);
         let task = recover_task(gathered, self.given, EarlierBump::AsGiven, &output_name, bump);
         let command = gathered.command_line(&task);
 
@@ -238,8 +240,8 @@ impl NewClusterPlan<'_> {
         recover.warns_of_loss = !self.recovery.left_out.is_empty() || !self.recovery.is_whole();
         let mut steps = vec![recover];
 
-        if let Some(distribution) = Distribution::of(gathered.facts) {
-            steps.extend(distribution.restore(format!("{output_name}.db").as_ref()));
+        if let Some(distribution) = KubernetesDistribution::detect(gathered.facts) {
+            steps.extend(distribution.restore_steps(format!("{output_name}.db").as_ref()));
             return steps;
         }
 
@@ -408,7 +410,7 @@ impl NewClusterPlan<'_> {
             Some(settings) => voters
                 .iter()
                 .copied()
-                .find(|id| Some(self.members.roster.name(*id)) == settings.name),
+                .find(|id| Some(self.members.roster.name(*id)) == settings.member_name),
             None => self.nodes.gathered.chosen()?.member.filter(|id| voters.contains(id)),
         }
     }
@@ -434,7 +436,7 @@ impl NewClusterPlan<'_> {
         let NewClusterMembers { roster, voters } = &self.members;
         let initial_cluster = roster.initial_cluster(voters);
         let nodes = roster.nodes_of(voters);
-        let all_members: Vec<Member> = roster.known().collect();
+        let all_members: Vec<Member> = roster.members_with_unique_names().collect();
         let mut start_command = Start::new(&nodes, &all_members, &initial_cluster);
         start_command.db_bytes = self.recovery.db_bytes;
 
@@ -475,9 +477,9 @@ fn preparations_for_first_start(gathered: &Gathered<'_>) -> Vec<&'static str> {
 
 /// Returns sentences to append to a step, one for each way in which the new cluster's members
 /// differ from the old ones. The text is empty if they are the same.
-fn describe_membership_changes(gathered: &Gathered<'_>, checked: &Checked) -> String {
+fn describe_membership_changes(gathered: &Gathered<'_>, checked: &CheckedDecision) -> String {
     let mut sentences = String::new();
-    let old_membership = Roster::new(gathered).stored(gathered, checked);
+    let old_membership = MemberRoster::new(gathered).collect_voter_evidence(gathered, checked);
     let new_membership = old_membership.decided();
     for change in new_membership.changes() {
         sentences += &format!(". In the new cluster, {change}");

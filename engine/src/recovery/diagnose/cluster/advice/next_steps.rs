@@ -25,11 +25,13 @@ use crate::{
     keyspace::schema::members::Member,
     recovery::{
         diagnose::cluster::{
-            choice::final_checks::{Checked, Obstacle},
-            comparison::{examined::data_dir_of_db, facts::Facts, given::Given, survey::Kinship},
+            choice::final_checks::{CheckedDecision, RecoveryObstacle},
+            comparison::{
+                examined::data_dir_of_db, facts::Facts, given::RecoverySettings, survey::Kinship,
+            },
         },
         input_index::{InputIndex, PerInput},
-        ledger::{Origin, Part},
+        ledger::{PartKind, PartOrigin},
     },
 };
 
@@ -39,11 +41,11 @@ use crate::{
 /// recorded in the WALs, which the dbs may not list.
 pub(super) fn plan_next_steps(
     gathered: &Gathered<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
     wal_members: &[Member],
 ) -> StepList {
-    let nodes = ClusterNodes::new(gathered, given.launch.as_ref());
+    let nodes = ClusterNodes::new(gathered, given.node_launch.as_ref());
     let remaining_cluster = RemainingCluster::new(&nodes, wal_members);
     let mut next = StepList::default();
 
@@ -51,7 +53,8 @@ pub(super) fn plan_next_steps(
         "check the data dir found under the specified directory",
         nested_data_dir_step(gathered, given),
     );
-    let has_unreadable_input = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
+    let has_unreadable_input =
+        matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
     if has_unreadable_input && next.steps.is_empty() {
         let why = "correct each unreadable path. Omit a path only if its data is lost for good. \
             An unreadable path may contain writes that exist nowhere else, so etcdsnap does not \
@@ -103,7 +106,7 @@ pub(super) fn plan_next_steps(
 }
 
 /// Returns a step if an input is the `snap/db` file of a data dir.
-fn enclosing_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
+fn enclosing_data_dir_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
     let enclosing_data_dir =
         |input: &Facts| if input.is_file { data_dir_of_db(&input.path) } else { None };
     if gathered.facts.iter().all(|input| enclosing_data_dir(input).is_none()) {
@@ -118,14 +121,16 @@ fn enclosing_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Ste
 
 fn check_cluster_step(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     id: ClusterId,
     members: &[InputIndex],
 ) -> Step {
     let mut inputs = members.to_vec();
     // A member without its db needs the backup that fits it.
-    if let Some(choice) = checked.choices.iter().find(|choice| members.contains(&choice.place)) {
-        for &input in &choice.places {
+    if let Some(choice) =
+        checked.choices.iter().find(|choice| members.contains(&choice.input_with_last_entry))
+    {
+        for &input in &choice.inputs_to_pass {
             let is_backup = gathered.facts.for_input(input).is_some_and(|facts| facts.is_file);
             if is_backup && !members.contains(&input) {
                 inputs.push(input);
@@ -139,7 +144,7 @@ fn check_cluster_step(
 
 fn check_each_timeline_steps(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     timelines: &[Vec<usize>],
 ) -> Vec<Step> {
     let mut steps = candidate_state_steps(gathered, checked);
@@ -148,7 +153,7 @@ fn check_each_timeline_steps(
         let is_covered_by_choice = checked
             .choices
             .iter()
-            .any(|choice| inputs.iter().all(|input| choice.places.contains(input)));
+            .any(|choice| inputs.iter().all(|input| choice.inputs_to_pass.contains(input)));
         if !is_covered_by_choice {
             let why = format!(
                 "check {} alone if you want to continue that timeline. Keep copies of the other \
@@ -162,7 +167,7 @@ fn check_each_timeline_steps(
 }
 
 /// Returns the advice for a user who examined one data dir whose node is unknown, such as a copy.
-/// It is the `manual_steps` steps, each replaced by its shorter `for_copy` version if it has one.
+/// It is the `manual_steps`, each replaced by its shorter `for_copy` version if it has one.
 /// For one stopped, intact voter of two, it may first ask for the other data dir, because the two
 /// together may need no new cluster.
 pub(super) fn steps_for_copied_data_dir(
@@ -205,7 +210,7 @@ fn db_lock_step(gathered: &Gathered<'_>) -> Option<Step> {
 
 /// Returns the step that repeats the check on the data dir inside an input, or `None` if no input
 /// merely contains a data dir.
-fn nested_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
+fn nested_data_dir_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
     let has_nested_data_dir = gathered.facts.iter().any(|input| input.inside.is_some());
     if !has_nested_data_dir {
         return None;
@@ -220,11 +225,13 @@ fn nested_data_dir_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> 
 /// recovered state lacks or may lack (`is_open`). Such an archive records a cluster's writes as
 /// they happen, and begins a new timeline when the cluster is rolled back. The user needs the
 /// earlier one if the rollback was a mistake.
-fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Vec<Step> {
     let input_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
     // `Part::History` is a timeline, and `Origin::Input` marks the one that was read as the input.
     let timelines = input_reports.filter(|report| {
-        report.is_open() && report.kind == Part::History && report.origin != Origin::Input
+        report.is_open()
+            && report.kind == PartKind::ArchivedTimeline
+            && report.origin != PartOrigin::Input
     });
 
     let why = "check this earlier timeline, and recover it if the cluster was rolled back by \

@@ -4,13 +4,13 @@ use std::path::{Path, PathBuf};
 
 use super::{
     context::Gathered,
-    distribution_steps::Distribution,
+    distribution_steps::KubernetesDistribution,
     step::{Step, step},
     task::{NodeAction, Task},
 };
 use crate::{
     base::{ids::MemberId, shell},
-    recovery::diagnose::cluster::comparison::{facts::Facts, launch::Launch},
+    recovery::diagnose::cluster::comparison::{facts::Facts, launch::NodeLaunchSettings},
 };
 
 /// The section of the guide for members in containers.
@@ -29,16 +29,16 @@ pub(super) fn is_bitnami(inputs: &[Facts]) -> bool {
 /// The nodes of the cluster.
 pub(super) struct ClusterNodes<'n> {
     pub gathered: &'n Gathered<'n>,
-    pub settings: Option<&'n Launch>,
-    distribution: Option<Distribution>,
+    pub settings: Option<&'n NodeLaunchSettings>,
+    distribution: Option<KubernetesDistribution>,
     pub are_containers: bool,
 }
 
 impl<'n> ClusterNodes<'n> {
     /// Detects from the inputs how etcd is run: by k3s or RKE2, in Bitnami containers, or directly.
     /// `settings` has the settings from one node's unit file or manifest, if these are known.
-    pub fn new(gathered: &'n Gathered<'n>, settings: Option<&'n Launch>) -> Self {
-        let distribution = Distribution::of(gathered.facts);
+    pub fn new(gathered: &'n Gathered<'n>, settings: Option<&'n NodeLaunchSettings>) -> Self {
+        let distribution = KubernetesDistribution::detect(gathered.facts);
         let are_containers = is_bitnami(gathered.facts);
         Self { gathered, settings, distribution, are_containers }
     }
@@ -54,7 +54,7 @@ impl<'n> ClusterNodes<'n> {
     /// other file only describes its own member. With `None`, the suggested command must find the
     /// settings itself.
     pub fn manifest(&self, member_names: &[String]) -> Option<PathBuf> {
-        let Launch { manifest, name: manifest_member, .. } = self.settings?;
+        let NodeLaunchSettings { manifest, member_name: manifest_member, .. } = self.settings?;
         let is_installed = ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
         let describes_these_members = self.gathered.membership().voters.len() <= 1
             || member_names.iter().all(|name| Some(name) == manifest_member.as_ref());
@@ -100,10 +100,12 @@ impl<'n> ClusterNodes<'n> {
                 };
                 format!("kubectl scale statefulset NAME --replicas={count}")
             }
-            (_, Some(Launch { is_pod: true, .. })) => {
+            (_, Some(NodeLaunchSettings { is_pod: true, .. })) => {
                 return self.action_step(why, NodeAction::Start, member_names);
             }
-            (_, Some(Launch { unit: Some(unit), .. })) => shell::line(["systemctl", "start", unit]),
+            (_, Some(NodeLaunchSettings { systemd_unit: Some(unit), .. })) => {
+                shell::line(["systemctl", "start", unit])
+            }
             _ => "systemctl start etcd".to_owned(),
         };
 
@@ -155,7 +157,7 @@ impl<'n> ClusterNodes<'n> {
     /// prefers etcdsnap's commands to manual ones.
     pub fn short_start_step(&self, why: &str, member_names: &[String]) -> Step {
         if self.can_etcdsnap_control()
-            && self.settings.is_none_or(|settings| settings.unit.is_none())
+            && self.settings.is_none_or(|settings| settings.systemd_unit.is_none())
         {
             self.action_step(why, NodeAction::Start, member_names)
         } else {

@@ -7,7 +7,7 @@ use super::{
     node_commands::ClusterNodes,
     step::{Step, step},
 };
-use crate::recovery::diagnose::cluster::choice::final_checks::Checked;
+use crate::recovery::diagnose::cluster::choice::final_checks::CheckedDecision;
 
 /// A compaction and a defragmentation of a full db take longer than etcdctl usually waits.
 const LONG_TIMEOUT_FLAG: &str = "--command-timeout=10m";
@@ -71,7 +71,10 @@ pub(super) fn add_clear_nospace_steps(
 /// discards the revisions to compare, or if a CORRUPT alarm is active, since etcd then refuses to
 /// compact. They also wait if a later step starts stopped members, because each of those must be
 /// defragmented too.
-pub(super) fn should_clear_nospace_first(gathered: &Gathered<'_>, checked: &Checked) -> bool {
+pub(super) fn should_clear_nospace_first(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> bool {
     let will_start_members = gathered.has_intact_quorum()
         && gathered.facts.iter().any(|input| is_startable(input) && !input.running);
     gathered.has_running_member()

@@ -13,10 +13,10 @@ use crate::{
     base::{finding::listed, shell},
     recovery::{
         diagnose::cluster::{
-            choice::{best_state::Recovery, final_checks::Checked},
-            comparison::given::{Given, GivenPath},
+            choice::{best_state::Recovery, final_checks::CheckedDecision},
+            comparison::given::{GivenPath, RecoverySettings},
         },
-        ledger::{LedgerLine, LedgerStatus, Origin, Part},
+        ledger::{LedgerLine, LedgerStatus, PartKind, PartOrigin},
     },
 };
 
@@ -29,13 +29,17 @@ const MAX_LISTED_PATHS: usize = 3;
 /// step is then returned, provided that there is data to recover.
 pub(super) fn steps_to_resolve_possible_loss(
     gathered: &Gathered<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
     is_loss_unproven: bool,
 ) -> Vec<Step> {
     let Some(recovery) = &checked.recovery else { return Vec::new() };
-    let advisor =
-        PossibleLossAdvisor { gathered, recovery, given, arguments: given.paths(gathered.facts) };
+    let advisor = PossibleLossAdvisor {
+        gathered,
+        recovery,
+        given,
+        arguments: given.paths_as_given(gathered.facts),
+    };
 
     let mut steps = Vec::from_iter(advisor.unreadable_files_step());
     match &checked.divergence {
@@ -49,8 +53,9 @@ pub(super) fn steps_to_resolve_possible_loss(
     steps.extend(advisor.neighbouring_file_steps());
 
     // The WAL of a restored cluster may have been replayed on the wrong backup.
-    let replays_wal_of_restored_cluster = checked.origin.is_some();
-    let is_backup_confirmed = given.restored_with_bump.is_some() || given.is_source_proven();
+    let replays_wal_of_restored_cluster = checked.restore_origin.is_some();
+    let is_backup_confirmed =
+        given.restored_with_bump.is_some() || given.is_restore_source_proven();
     if replays_wal_of_restored_cluster
         && !is_backup_confirmed
         && advisor.is_replayed_wal_unverified()
@@ -65,7 +70,7 @@ pub(super) fn steps_to_resolve_possible_loss(
 struct PossibleLossAdvisor<'d> {
     gathered: &'d Gathered<'d>,
     recovery: &'d Recovery,
-    given: &'d Given,
+    given: &'d RecoverySettings,
     arguments: Vec<GivenPath>,
 }
 
@@ -73,7 +78,7 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the reports on files of this `origin` for which it is unknown whether the recovered
     /// data has all their writes. `origin` is where a file was found, for example as an input
     /// itself or in the folder of one.
-    fn unverified_reports(&self, origin: Origin) -> impl Iterator<Item = &LedgerLine> {
+    fn unverified_reports(&self, origin: PartOrigin) -> impl Iterator<Item = &LedgerLine> {
         let reports = self.recovery.ledger.iter();
         reports
             .filter(move |report| report.status == LedgerStatus::Unknown && report.origin == origin)
@@ -82,7 +87,7 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the paths of the files of this `origin` that may have writes missing from the
     /// recovered data. `origin` is where a file was found, for example as an input itself or in the
     /// folder of one.
-    fn unverified_paths(&self, origin: Origin) -> Vec<&str> {
+    fn unverified_paths(&self, origin: PartOrigin) -> Vec<&str> {
         let mut paths =
             Vec::from_iter(self.unverified_reports(origin).map(|report| report.path.as_str()));
         paths.dedup();
@@ -90,7 +95,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn is_replayed_wal_unverified(&self) -> bool {
-        self.unverified_reports(Origin::Input)
+        self.unverified_reports(PartOrigin::Input)
             .any(|report| self.recovery.logs.contains(&report.path))
     }
 
@@ -114,7 +119,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn unreadable_files_step(&self) -> Option<Step> {
-        let paths = self.unverified_paths(Origin::Unread);
+        let paths = self.unverified_paths(PartOrigin::UnreadableFile);
         if paths.is_empty() {
             return None;
         }
@@ -129,7 +134,7 @@ impl PossibleLossAdvisor<'_> {
     /// dropped. An input stays if it proves a loss or suggests damage, because omitting it would
     /// hide that.
     fn omit_unused_inputs_step(&self) -> Option<Step> {
-        let mut unused_inputs = self.unverified_paths(Origin::Input);
+        let mut unused_inputs = self.unverified_paths(PartOrigin::Input);
         unused_inputs.retain(|path| {
             !self.contributes_to_recovery(path)
                 && !self.has_lost_writes(path)
@@ -195,8 +200,8 @@ impl PossibleLossAdvisor<'_> {
     /// the recovered data stays.
     fn move_old_segments_step(&self) -> Option<Step> {
         let unrelated_wals = self
-            .unverified_reports(Origin::Stray)
-            .filter(|report| report.kind == Part::Log && !report.shares_log_entries());
+            .unverified_reports(PartOrigin::UnusedFile)
+            .filter(|report| report.kind == PartKind::Log && !report.shares_log_entries());
         // An entry of an archive cannot be moved.
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
         let paths: Vec<&str> = unrelated_wals
@@ -223,8 +228,8 @@ impl PossibleLossAdvisor<'_> {
     /// WALs. The last repeats the command with narrower paths that exclude them, unless that would
     /// hide a sign of damage to the recovered data.
     fn neighbouring_file_steps(&self) -> Vec<Step> {
-        let mut unverified_files = self.unverified_paths(Origin::Stray);
-        unverified_files.extend(self.unverified_paths(Origin::Sibling));
+        let mut unverified_files = self.unverified_paths(PartOrigin::UnusedFile);
+        unverified_files.extend(self.unverified_paths(PartOrigin::Sibling));
 
         let is_wal = |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
         let files_to_examine =
@@ -319,7 +324,7 @@ fn narrow_to_exclude(argument: &GivenPath, excluded_files: &[&str]) -> Vec<Given
     }
 
     let mut narrowed = Vec::new();
-    for input_path in &argument.taken {
+    for input_path in &argument.input_paths {
         let member_dir = input_path.join("member");
         let path = if member_dir.is_dir() && contains_excluded_file(input_path) {
             member_dir
@@ -327,13 +332,13 @@ fn narrow_to_exclude(argument: &GivenPath, excluded_files: &[&str]) -> Vec<Given
             input_path.clone()
         };
         let wal_dir = if *input_path == argument.path { argument.wal_dir.clone() } else { None };
-        narrowed.push(GivenPath { path, wal_dir, taken: Vec::new() });
+        narrowed.push(GivenPath { path, wal_dir, input_paths: Vec::new() });
     }
     narrowed
 }
 
 fn supplies_only(argument: &GivenPath, input: &Path) -> bool {
-    argument.taken == [input]
+    argument.input_paths == [input]
 }
 
 fn paths_of(arguments: &[GivenPath]) -> Vec<PathBuf> {

@@ -4,7 +4,7 @@ use std::{hash::Hasher as _, path::PathBuf};
 
 use siphasher::sip::SipHasher13;
 
-use super::{context::Gathered, distribution_steps::Distribution, task::Task};
+use super::{context::Gathered, distribution_steps::KubernetesDistribution, task::Task};
 use crate::{
     base::{
         finding::Code,
@@ -12,7 +12,7 @@ use crate::{
     },
     recovery::diagnose::{
         Way,
-        cluster::comparison::{facts::Facts, given::Given},
+        cluster::comparison::{facts::Facts, given::RecoverySettings},
     },
 };
 
@@ -32,13 +32,13 @@ const ROOT_UID: u32 = 0;
 /// the old one, or for k3s and RKE2 a snapshot whose revision is raised by `new_bump`.
 pub(super) fn recover_task(
     gathered: &Gathered<'_>,
-    given: &Given,
+    given: &RecoverySettings,
     earlier_bump: EarlierBump,
     output_name: &str,
     new_bump: u64,
 ) -> Task {
-    let is_k3s_or_rke2 = Distribution::of(gathered.facts).is_some();
-    let manifest = given.launch.as_ref().map(|settings| settings.manifest.clone());
+    let is_k3s_or_rke2 = KubernetesDistribution::detect(gathered.facts).is_some();
+    let manifest = given.node_launch.as_ref().map(|settings| settings.manifest.clone());
     let restored_with_bump = match earlier_bump {
         EarlierBump::Omitted => None,
         EarlierBump::AsGiven => given.restored_with_bump.map(Some),
@@ -50,7 +50,7 @@ pub(super) fn recover_task(
         wal_dirs: gathered.facts.iter().filter_map(wal_dir_argument).collect(),
         restored_with_bump,
         quota_bytes: given.quota_bytes,
-        salvage: given.salvage,
+        salvage: given.prefers_salvage,
         owner: if is_k3s_or_rke2 { None } else { data_dir_owner_to_preserve(gathered) },
         output: if is_k3s_or_rke2 {
             format!("{output_name}.db").into()
@@ -87,7 +87,7 @@ fn data_dir_owner_to_preserve(gathered: &Gathered<'_>) -> Option<(u32, u32)> {
 /// data dir, or the one that was replayed on a db file. `None` means that no such argument is
 /// needed.
 fn wal_dir_argument(input: &Facts) -> Option<PathBuf> {
-    let replayed_wal_dir = input.ways().iter().find_map(|method| match method {
+    let replayed_wal_dir = input.recovery_methods().iter().find_map(|method| match method {
         Way::LogOf { wal_dir, .. } => Some(wal_dir.clone()),
         _ => None,
     });

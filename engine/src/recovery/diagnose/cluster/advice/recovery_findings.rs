@@ -6,16 +6,16 @@ use crate::{
     recovery::diagnose::cluster::{
         choice::{
             best_state::Recovery,
-            final_checks::{Checked, Obstacle},
+            final_checks::{CheckedDecision, RecoveryObstacle},
         },
-        comparison::given::Given,
+        comparison::given::RecoverySettings,
     },
 };
 
 pub(super) fn findings_about_recovery(
     gathered: &Gathered<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
 ) -> Vec<Finding> {
     let chosen_path =
         gathered.chosen_index().map(|chosen| gathered.path(chosen)).unwrap_or_default();
@@ -33,18 +33,20 @@ pub(super) fn findings_about_recovery(
 
 fn obstacle_finding(
     gathered: &Gathered<'_>,
-    obstacle: &Obstacle,
+    obstacle: &RecoveryObstacle,
     chosen_path: &str,
 ) -> Option<Finding> {
     match obstacle {
-        Obstacle::Unsure(restored_input, why) => {
+        RecoveryObstacle::AmbiguousRestore(restored_input, why) => {
             let message = format!(
                 "the WAL of {} was created by a restore and was not applied: {why}",
                 gathered.path(*restored_input)
             );
             Some(Finding::damage(Code::RestoreUnknown, Place::File, message))
         }
-        Obstacle::Empty if gathered.chosen().is_some_and(|chosen| !chosen.has_nothing()) => {
+        RecoveryObstacle::NoKeysWritten
+            if gathered.chosen().is_some_and(|chosen| !chosen.has_nothing()) =>
+        {
             let message = format!(
                 "no key was ever written to {chosen_path}, so a cluster restored from it would be \
                  empty"
@@ -72,13 +74,13 @@ fn over_quota_finding(recovery: &Recovery) -> Option<Finding> {
 /// Warns if the WAL began with a restore whose backup or revision bump is unproven. A WAL does not
 /// record which backup was restored, and replaying it onto another one gives wrong data.
 fn unproven_restore_finding(
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
     recovery: &Recovery,
     chosen_path: &str,
 ) -> Option<Finding> {
-    let restore = checked.origin?;
-    let is_backup_proven = given.is_source_proven();
+    let restore = checked.restore_origin?;
+    let is_backup_proven = given.is_restore_source_proven();
     if is_backup_proven && restore.bump.is_some() {
         return None;
     }

@@ -4,13 +4,13 @@
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::{ComparedInput, Gathered, files_to_move_before_start, is_startable, member_ids},
-    distribution_steps::Distribution,
+    distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     move_steps::move_data_dir_away_step,
     node_commands::ClusterNodes,
     nospace_steps::add_clear_nospace_steps,
     returning_member::{JoinRole, ReturningMember},
-    roster::Roster,
+    roster::MemberRoster,
     step::{
         Step, mark_as_fallback, replace_in_procedure_for_copy, replace_in_short_procedure,
         set_condition, step,
@@ -28,7 +28,7 @@ use crate::{
         Verdict,
         cluster::comparison::{
             facts::{Conf, Facts},
-            launch::Launch,
+            launch::NodeLaunchSettings,
             survey::Discount,
         },
     },
@@ -40,7 +40,7 @@ const IF_OTHERS_RUN: &str = "only if the other members still run";
 pub(super) struct RemainingCluster<'r> {
     gathered: &'r Gathered<'r>,
     nodes: &'r ClusterNodes<'r>,
-    roster: Roster,
+    roster: MemberRoster,
     membership: Conf,
 }
 
@@ -60,7 +60,7 @@ impl<'r> RemainingCluster<'r> {
         Self {
             gathered,
             nodes,
-            roster: Roster::with_wal_members(gathered, wal_members),
+            roster: MemberRoster::with_wal_members(gathered, wal_members),
             membership: gathered.membership(),
         }
     }
@@ -74,7 +74,7 @@ impl<'r> RemainingCluster<'r> {
             let is_stopped_data_dir = !facts.is_file && !facts.running;
             let is_older_copy = matches!(standing.discount, Some(Discount::Older(_)));
             let has_data = facts.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
-            is_stopped_data_dir && !is_older_copy && (has_data || facts.is_emptied())
+            is_stopped_data_dir && !is_older_copy && (has_data || facts.is_wiped())
         })
     }
 
@@ -157,7 +157,7 @@ impl<'r> RemainingCluster<'r> {
     /// A server that bootstraps a cluster logs its members at once, so such dirs were to join one.
     fn are_voters_unknown(&self) -> bool {
         self.membership.voters.is_empty()
-            && self.stopped_data_dirs().all(|dir| dir.facts.is_emptied())
+            && self.stopped_data_dirs().all(|dir| dir.facts.is_wiped())
     }
 
     fn plan_rejoin(&self) -> RejoinPlan<'r> {
@@ -353,7 +353,7 @@ impl<'r> RemainingCluster<'r> {
         let list_command = etcdctl.line(&["member", "list"]);
 
         match data_dir.member {
-            _ if Distribution::of(self.gathered.facts).is_some() => step(
+            _ if KubernetesDistribution::detect(self.gathered.facts).is_some() => step(
                 format!("delete {display_name}'s Kubernetes node. This removes its etcd member"),
                 "kubectl delete node NAME",
             ),
@@ -386,8 +386,8 @@ impl<'r> RemainingCluster<'r> {
         etcdctl: &EtcdctlCommands,
     ) -> Vec<Step> {
         let display_name = self.display_name(data_dir);
-        if let Some(distribution) = Distribution::of(self.gathered.facts) {
-            return vec![distribution.rejoin(&format!("on {display_name}'s node"))];
+        if let Some(distribution) = KubernetesDistribution::detect(self.gathered.facts) {
+            return vec![distribution.rejoin_step(&format!("on {display_name}'s node"))];
         }
 
         let role = self.rejoin_role(data_dir);
@@ -437,12 +437,13 @@ impl<'r> RemainingCluster<'r> {
         // With several dirs, the settings may be those of another one.
         let is_only_data_dir =
             self.gathered.facts.iter().filter(|input| !input.is_file).count() == 1;
-        let name_and_urls = match self.nodes.settings {
-            Some(Launch { name: Some(name), peer_urls: Some(urls), .. }) if is_only_data_dir => {
-                Some((name.as_str(), urls.as_str()))
-            }
-            _ => None,
-        };
+        let name_and_urls =
+            match self.nodes.settings {
+                Some(NodeLaunchSettings {
+                    member_name: Some(name), peer_urls: Some(urls), ..
+                }) if is_only_data_dir => Some((name.as_str(), urls.as_str())),
+                _ => None,
+            };
         let (name, urls) = name_and_urls.unwrap_or(("NAME", "URL"));
         let placeholder_hint = if name_and_urls.is_none() {
             ". Take NAME and URL from its unit or manifest"

@@ -3,13 +3,13 @@
 use super::{
     cluster_id_mismatch::dir_with_other_cluster_id,
     context::{Gathered, has_only_db, member_ids},
-    distribution_steps::Distribution,
+    distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     intact_members::IntactMembers,
     move_steps::move_unknown_dir_away_step,
     node_commands::ClusterNodes,
     returning_member::{JoinRole, ReturningMember},
-    roster::Roster,
+    roster::MemberRoster,
     step::{Step, replace_in_short_procedure, set_condition, step},
 };
 use crate::{
@@ -32,7 +32,7 @@ pub(super) fn add_replacement_steps(
     steps: &mut Vec<Step>,
 ) {
     let replacement = MemberReplacement::plan(nodes, quorum, intact);
-    if let Some(distribution) = Distribution::of(nodes.gathered.facts) {
+    if let Some(distribution) = KubernetesDistribution::detect(nodes.gathered.facts) {
         replacement.add_kubernetes_node_steps(&distribution, steps);
         return;
     }
@@ -53,7 +53,7 @@ fn old_data_dir_of<'g>(gathered: &'g Gathered<'g>, id: MemberId) -> Option<&'g F
 struct MemberReplacement<'r> {
     nodes: &'r ClusterNodes<'r>,
     intact: &'r IntactMembers,
-    roster: Roster,
+    roster: MemberRoster,
     lost_voters: Vec<MemberId>,
     kept_learners: Vec<MemberId>,
     damaged_learners: Vec<MemberId>,
@@ -65,7 +65,7 @@ struct MemberReplacement<'r> {
 impl<'r> MemberReplacement<'r> {
     fn plan(nodes: &'r ClusterNodes<'r>, quorum: &Quorum, intact: &'r IntactMembers) -> Self {
         let gathered = nodes.gathered;
-        let roster = Roster::new(gathered);
+        let roster = MemberRoster::new(gathered);
         let lost_voters = roster.sorted_by_name(
             member_ids(&quorum.conf.voters).filter(|id| !intact.voters.contains(id)),
         );
@@ -104,7 +104,11 @@ impl<'r> MemberReplacement<'r> {
         )
     }
 
-    fn add_kubernetes_node_steps(&self, distribution: &Distribution, steps: &mut Vec<Step>) {
+    fn add_kubernetes_node_steps(
+        &self,
+        distribution: &KubernetesDistribution,
+        steps: &mut Vec<Step>,
+    ) {
         for &id in &self.lost_voters {
             let display_name = self.roster.display_name(id);
             let why = format!(
@@ -112,7 +116,7 @@ impl<'r> MemberReplacement<'r> {
                  removes its etcd member"
             );
             let delete_node = step(why, "kubectl delete node NAME");
-            let rejoin = distribution.rejoin(&format!("on {display_name}'s node"));
+            let rejoin = distribution.rejoin_step(&format!("on {display_name}'s node"));
             self.replacement_need(id).append_with_condition(vec![delete_node, rejoin], steps);
         }
     }
@@ -212,7 +216,7 @@ impl ReplacementNeed {
     /// print. `data_dir` is its data dir, if that is among the inputs.
     fn new(
         intact: &IntactMembers,
-        roster: &Roster,
+        roster: &MemberRoster,
         id: MemberId,
         data_dir: Option<&Facts>,
     ) -> Self {
@@ -237,7 +241,7 @@ impl ReplacementNeed {
                 "only if {display_name} cannot run an etcd release that is compatible with its \
                  files"
             )),
-            Some(dir) if dir.is_emptied() => Self::Always("its data dir is empty".to_owned()),
+            Some(dir) if dir.is_wiped() => Self::Always("its data dir is empty".to_owned()),
             Some(_) => Self::Always("its data dir is damaged".to_owned()),
         }
     }

@@ -6,7 +6,7 @@ use super::{
     etcdctl::{EtcdctlCommands, with_retries},
     move_steps::move_data_dir_away_step,
     node_commands::ClusterNodes,
-    roster::Roster,
+    roster::MemberRoster,
     step::{Step, step},
 };
 use crate::{
@@ -36,7 +36,7 @@ impl JoinRole {
 
 /// A lost member that joins its cluster again.
 pub(super) struct ReturningMember<'r> {
-    pub roster: &'r Roster,
+    pub roster: &'r MemberRoster,
     pub etcdctl: &'r EtcdctlCommands,
     pub member: &'r Member,
     pub role: JoinRole,
@@ -93,7 +93,7 @@ impl ReturningMember<'_> {
             None => PathBuf::from(format!("{}.etcd", roster.name(member.id))),
         };
         let nodes = roster.nodes_of(members);
-        let all_members: Vec<Member> = roster.known().collect();
+        let all_members: Vec<Member> = roster.members_with_unique_names().collect();
         let initial_cluster = roster.initial_cluster(members);
         let start_command = Start::new(&nodes, &all_members, &initial_cluster);
         let arguments = start_command.words(&roster.node(member), &data_dir, None);

@@ -11,7 +11,7 @@ use crate::{
     },
     keyspace::schema::members::Member,
     recovery::{
-        diagnose::cluster::{choice::final_checks::Checked, comparison::facts::LogFacts},
+        diagnose::cluster::{choice::final_checks::CheckedDecision, comparison::facts::LogFacts},
         start_command::Node,
         voters::{Stored, by_peer_url, distinct, is_usable, unnamed},
     },
@@ -27,7 +27,7 @@ const MAX_ARGUMENT_BYTES: usize = (128 << 10) - 1;
 const MAX_MEMBERS: usize = 64;
 
 /// Names and URLs of all members, from any path that contains them.
-pub(crate) struct Roster {
+pub(crate) struct MemberRoster {
     members: BTreeMap<MemberId, Member>,
     /// A different name for each member. etcd lets several members have the same name, but
     /// `--initial-cluster` would make them one member with several URLs.
@@ -38,11 +38,11 @@ pub(crate) struct Roster {
 
 /// The members of a recovered cluster.
 pub(crate) struct NewClusterMembers {
-    pub roster: Roster,
+    pub roster: MemberRoster,
     pub voters: Vec<MemberId>,
 }
 
-impl Roster {
+impl MemberRoster {
     /// Collects the names and URLs of all members that the inputs' dbs list.
     pub(crate) fn new(gathered: &Gathered<'_>) -> Self {
         Self::with_wal_members(gathered, &[])
@@ -94,7 +94,7 @@ impl Roster {
     }
 
     /// All members, with their names in the new cluster.
-    pub(crate) fn known(&self) -> impl Iterator<Item = Member> {
+    pub(crate) fn members_with_unique_names(&self) -> impl Iterator<Item = Member> {
         self.members.values().map(|member| Member { name: self.name(member.id), ..member.clone() })
     }
 
@@ -120,7 +120,11 @@ impl Roster {
 
     /// Collects the evidence from which the members of a new cluster are decided: the old members,
     /// which of them vote, and which are known to have run.
-    pub(crate) fn stored(&self, gathered: &Gathered<'_>, checked: &Checked) -> Stored {
+    pub(crate) fn collect_voter_evidence(
+        &self,
+        gathered: &Gathered<'_>,
+        checked: &CheckedDecision,
+    ) -> Stored {
         let raft_voters = self.voters_in_raft_log(gathered, checked);
         let db_members = gathered
             .chosen_state()
@@ -142,7 +146,11 @@ impl Roster {
         evidence
     }
 
-    fn voters_in_raft_log(&self, gathered: &Gathered<'_>, checked: &Checked) -> Vec<MemberId> {
+    fn voters_in_raft_log(
+        &self,
+        gathered: &Gathered<'_>,
+        checked: &CheckedDecision,
+    ) -> Vec<MemberId> {
         let Some(quorum) = gathered.quorum() else { return Vec::new() };
         // Each damaged log shows the voters only up to its first hole.
         let is_reassembled_from_damaged_copies = checked
@@ -158,9 +166,12 @@ impl Roster {
 
     /// Decides which members a recovered cluster has. Returns the names and URLs to use in its
     /// commands, and the ids of those members.
-    pub(crate) fn of_new_cluster(gathered: &Gathered<'_>, checked: &Checked) -> NewClusterMembers {
+    pub(crate) fn decide_new_cluster_members(
+        gathered: &Gathered<'_>,
+        checked: &CheckedDecision,
+    ) -> NewClusterMembers {
         let mut roster = Self::new(gathered);
-        let new_membership = roster.stored(gathered, checked).decided();
+        let new_membership = roster.collect_voter_evidence(gathered, checked).decided();
         let voters: Vec<MemberId> = new_membership.members.iter().map(|member| member.id).collect();
 
         // A former member must not take the name of its successor.

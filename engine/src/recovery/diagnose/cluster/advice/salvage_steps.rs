@@ -9,8 +9,8 @@ use super::{
 use crate::{
     base::finding::{Code, counted},
     recovery::diagnose::cluster::{
-        choice::final_checks::{BUMP, Checked},
-        comparison::given::Given,
+        choice::final_checks::{CheckedDecision, REVISION_BUMP_UNIT},
+        comparison::given::RecoverySettings,
     },
 };
 
@@ -22,8 +22,8 @@ const IF_NO_OTHER_COPY: &str =
 /// consistent recovery or another copy.
 pub(super) fn salvage_step(
     gathered: &Gathered<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
 ) -> Option<Step> {
     let Some(salvage) = &checked.salvage else {
         return salvage_db_without_wal_step(gathered, given);
@@ -59,7 +59,7 @@ pub(super) fn salvage_step(
 /// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to
 /// it, and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
 /// pieced together on request, so the step cannot name a revision.
-fn salvage_db_without_wal_step(gathered: &Gathered<'_>, given: &Given) -> Option<Step> {
+fn salvage_db_without_wal_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
     let [input] = gathered.facts else { return None };
     if input.is_file || input.member.is_some() || !input.has(Code::HotCopy) {
         return None;
@@ -67,17 +67,17 @@ fn salvage_db_without_wal_step(gathered: &Gathered<'_>, given: &Given) -> Option
 
     let why = "salvage the readable data for a new cluster. Unlike `salvage`, this command keeps \
         the member list and bumps the revision";
-    let command = salvage_command(gathered, given, "salvaged", BUMP);
+    let command = salvage_command(gathered, given, "salvaged", REVISION_BUMP_UNIT);
     Some(with_condition(step(why, command), IF_NO_OTHER_COPY))
 }
 
 fn salvage_command(
     gathered: &Gathered<'_>,
-    given: &Given,
+    given: &RecoverySettings,
     output_name: &str,
     new_bump: u64,
 ) -> String {
-    let with_salvage = Given { salvage: true, ..given.clone() };
+    let with_salvage = RecoverySettings { prefers_salvage: true, ..given.clone() };
     let task = recover_task(gathered, &with_salvage, EarlierBump::Omitted, output_name, new_bump);
     gathered.command_line(&task)
 }

@@ -30,10 +30,10 @@ use crate::{
     base::{finding::joined_with_and, ids::MemberId},
     input::replay::restored::Unsure,
     recovery::diagnose::cluster::{
-        choice::final_checks::{BUMP, Checked, Obstacle},
+        choice::final_checks::{CheckedDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
         comparison::{
-            divergence::{Divergence, Evidence},
-            given::Given,
+            divergence::{DataDivergence, DivergenceEvidence},
+            given::RecoverySettings,
             survey::Quorum,
         },
     },
@@ -46,15 +46,15 @@ use crate::{
 /// no new cluster is proposed while a member runs.
 pub(super) fn add_single_timeline_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &Checked,
-    given: &Given,
+    checked: &CheckedDecision,
+    given: &RecoverySettings,
     remaining_cluster: &RemainingCluster<'_>,
     next: &mut StepList,
 ) {
     let gathered = nodes.gathered;
     let old_cluster = add_old_cluster_steps(nodes, checked, remaining_cluster, next);
 
-    if let Some(Obstacle::Unsure(_, restore_problem)) = checked.obstacle {
+    if let Some(RecoveryObstacle::AmbiguousRestore(_, restore_problem)) = checked.obstacle {
         next.extend(
             "pass the backup and the revision bump that were used to restore the cluster",
             [restore_source_step(gathered, given, restore_problem)],
@@ -92,7 +92,7 @@ pub(super) fn add_single_timeline_steps(
 /// Adds the steps that keep the existing cluster, and returns what they assume about it.
 fn add_old_cluster_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     remaining_cluster: &RemainingCluster<'_>,
     next: &mut StepList,
 ) -> OldCluster {
@@ -113,7 +113,7 @@ fn add_old_cluster_steps(
         && needs_snapshot_of_each_member(gathered, divergence)
     {
         add_save_and_compare_steps(nodes, divergence, next);
-        if divergence.evidence() != Evidence::Wal {
+        if divergence.evidence() != DivergenceEvidence::Wal {
             return OldCluster::Unavailable;
         }
     } else {
@@ -131,7 +131,7 @@ fn add_old_cluster_steps(
 
 fn add_intact_quorum_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     remaining_cluster: &RemainingCluster<'_>,
@@ -177,7 +177,7 @@ fn add_intact_quorum_steps(
 
 fn add_replacement_and_alarm_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     steps: &mut Vec<Step>,
@@ -203,7 +203,7 @@ fn add_replacement_and_alarm_steps(
 
 fn stop_and_check_again_step(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     old_cluster: OldCluster,
 ) -> Step {
     let check = step("check the files again", doctor_command_for_all(gathered))
@@ -221,19 +221,20 @@ fn stop_and_check_again_step(
 /// caller must still check that a quorum remains without them.
 fn working_quorum(
     gathered: &Gathered<'_>,
-    divergence: Option<&Divergence>,
+    divergence: Option<&DataDivergence>,
     diverged_members: Option<&[MemberId]>,
 ) -> Option<Quorum> {
     if let Some(divergence) = divergence {
         let evidence = divergence.evidence();
-        let does_quorum_agree = matches!(evidence, Evidence::Quorum(_));
+        let does_quorum_agree = matches!(evidence, DivergenceEvidence::Quorum(_));
         let may_cluster_be_running = gathered.has_running_member() || divergence.has_snapshots();
         if does_quorum_agree && diverged_members.is_some() && may_cluster_be_running {
             return Some(quorum_assuming_absent_voters_intact(gathered, divergence));
         }
 
-        // Otherwise, snapshot files do not show which voters to keep.
-        let is_correct_data_unknown = evidence == Evidence::Missing;
+        // Otherwise, snapshot files do not show which voters to keep, and neither does a running
+        // cluster whose diverged members are unknown.
+        let is_correct_data_unknown = evidence == DivergenceEvidence::Missing;
         let runs_with_unidentified_members =
             gathered.has_running_member() && diverged_members.is_none();
         if is_correct_data_unknown || divergence.has_snapshots() || runs_with_unidentified_members {
@@ -249,7 +250,7 @@ fn working_quorum(
 /// is not an input.
 fn quorum_assuming_absent_voters_intact(
     gathered: &Gathered<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
 ) -> Quorum {
     let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
     quorum.conf = gathered.membership();
@@ -262,7 +263,7 @@ fn quorum_assuming_absent_voters_intact(
 /// replace the wrong ones. That is needless only if the differing inputs are data dirs and not
 /// snapshot files, no member runs, one input was chosen for recovery, and all have the same keys at
 /// the same revisions. Then only stored values are damaged, which the WAL repairs.
-fn needs_snapshot_of_each_member(gathered: &Gathered<'_>, divergence: &Divergence) -> bool {
+fn needs_snapshot_of_each_member(gathered: &Gathered<'_>, divergence: &DataDivergence) -> bool {
     let is_repaired_by_wal =
         gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
     gathered.has_running_member() || divergence.has_snapshots() || !is_repaired_by_wal
@@ -272,7 +273,7 @@ fn needs_snapshot_of_each_member(gathered: &Gathered<'_>, divergence: &Divergenc
 /// have diverged and the inputs do not show which member to replace.
 fn add_save_and_compare_steps(
     nodes: &ClusterNodes<'_>,
-    divergence: &Divergence,
+    divergence: &DataDivergence,
     next: &mut StepList,
 ) {
     let gathered = nodes.gathered;
@@ -280,8 +281,8 @@ fn add_save_and_compare_steps(
     let backup_steps = back_up_each_voter_steps(nodes, divergence);
 
     match divergence.evidence() {
-        Evidence::Quorum(_) if divergence.has_snapshots() => {
-            let wrong_paths = gathered.path_list(&divergence.wrong());
+        DivergenceEvidence::Quorum(_) if divergence.has_snapshots() => {
+            let wrong_paths = gathered.path_list(&divergence.wrong_inputs());
             let find_source =
                 format!("take a snapshot of each member to find the source of {wrong_paths}");
             next.extend_with_outline(&[find_source.as_str(), "replace that member"], backup_steps);
@@ -300,8 +301,13 @@ fn add_save_and_compare_steps(
 /// Returns the step that asks for the backup and the revision bump of an earlier restore, without
 /// which the WAL written since then cannot be replayed. If `restore_problem` says that the WAL does
 /// not match the given backups, a placeholder replaces them in the command.
-fn restore_source_step(gathered: &Gathered<'_>, given: &Given, restore_problem: Unsure) -> Step {
-    let mut task = recover_task(gathered, given, EarlierBump::Placeholder, "recovered", BUMP);
+fn restore_source_step(
+    gathered: &Gathered<'_>,
+    given: &RecoverySettings,
+    restore_problem: Unsure,
+) -> Step {
+    let mut task =
+        recover_task(gathered, given, EarlierBump::Placeholder, "recovered", REVISION_BUMP_UNIT);
     let mut action =
         "recover with the backup that the cluster was restored from, and omit all other backups"
             .to_owned();

@@ -5,7 +5,7 @@ use super::{
     intact_members::{IntactMembers, startable_data_dir},
     move_steps::{REAL_PATH_HINT, move_files_aside_command},
     node_commands::ClusterNodes,
-    roster::Roster,
+    roster::MemberRoster,
     step::{Step, step},
     words::FILES_ARE_CURRENT,
 };
@@ -19,7 +19,7 @@ use crate::{
         diagnose::{
             MissingPermission,
             cluster::{
-                choice::final_checks::Checked,
+                choice::final_checks::CheckedDecision,
                 comparison::{facts::Facts, survey::Quorum},
             },
         },
@@ -35,7 +35,7 @@ const MAX_NORMAL_LAG: u64 = 100;
 /// member needs starting.
 pub(super) fn add_start_steps(
     nodes: &ClusterNodes<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
     steps: &mut Vec<Step>,
@@ -52,7 +52,7 @@ pub(super) fn add_start_steps(
         describe_expected_loss(gathered, intact, voter_count, loss_caveat.as_deref());
     let mut builder = StartStepBuilder {
         nodes,
-        roster: Roster::new(gathered),
+        roster: MemberRoster::new(gathered),
         steps,
         is_single_voter: voter_count == 1,
         has_loss_caveat: loss_caveat.is_some(),
@@ -84,7 +84,7 @@ pub(super) fn add_start_steps(
 
 struct StartStepBuilder<'b> {
     nodes: &'b ClusterNodes<'b>,
-    roster: Roster,
+    roster: MemberRoster,
     steps: &'b mut Vec<Step>,
     is_single_voter: bool,
     has_loss_caveat: bool,
@@ -94,7 +94,7 @@ struct StartStepBuilder<'b> {
 
 impl StartStepBuilder<'_> {
     /// Returns what the user must do before starting `members`, for the outline. Only a full disk
-    /// needs a step of its own.
+    /// gets its step here.
     fn add_preparation(&mut self, members: &[MemberId]) -> Option<&'static str> {
         let gathered = self.nodes.gathered;
         let data_dirs = || members.iter().filter_map(|id| startable_data_dir(gathered, *id));
@@ -135,7 +135,7 @@ impl StartStepBuilder<'_> {
         }
 
         let missing_permission =
-            MissingPermission::of_owner(&data_dir.path, data_dir.wal_dir.as_deref())?;
+            MissingPermission::find_for_dir_owner(&data_dir.path, data_dir.wal_dir.as_deref())?;
         let display_name = self.roster.display_name(id);
         let why = format!(
             "give etcd's user access to its files on {display_name}'s node. {REAL_PATH_HINT}"
@@ -263,8 +263,11 @@ fn describe_expected_loss(
 /// Returns the sentence that qualifies "No data is lost" in the advice to start the intact members.
 /// Only the first reservation that applies is given. `None` means that the files give no cause for
 /// one.
-pub(super) fn possible_loss_caveat(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
-    if !checked.is_whole() {
+pub(super) fn possible_loss_caveat(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Option<String> {
+    if !checked.is_recovery_complete() {
         return Some("The writes listed in the warnings may be missing".to_owned());
     }
 

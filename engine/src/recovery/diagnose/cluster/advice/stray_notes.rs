@@ -15,12 +15,12 @@ use crate::{
         diagnose::{
             cluster::{
                 choice::best_state::Recovery,
-                comparison::{facts::Facts, inputs::Inputs},
+                comparison::{facts::Facts, inputs::RecoveryInputs},
             },
             leftovers,
         },
         input_index::InputIndex,
-        ledger::{LedgerLine, LedgerStatus, Origin},
+        ledger::{LedgerLine, LedgerStatus, PartOrigin},
     },
 };
 
@@ -28,8 +28,8 @@ use crate::{
 /// that etcd does not read. With a `recovery`, its report on each file (`ledger`) overrides earlier
 /// warnings, and harmless files get a note. Files with missing writes are reported in
 /// `loss_findings`. Without a `recovery`, the files are only described.
-pub(crate) fn with_notes(
-    inputs: &Inputs<'_>,
+pub(crate) fn with_unused_file_notes(
+    inputs: &RecoveryInputs<'_>,
     input_index: InputIndex,
     facts: &Facts,
     recovery: Option<&Recovery>,
@@ -43,7 +43,7 @@ pub(crate) fn with_notes(
 
     if let Some(recovery) = recovery {
         let reports = Vec::from_iter(
-            recovery.ledger.iter().filter(|report| report.place == input_index.as_usize()),
+            recovery.ledger.iter().filter(|report| report.input_index == input_index.as_usize()),
         );
         revise_backup_warnings(findings, recovery, &reports);
         for file in needed_files.extract_if(.., |file| has_no_missing_writes(file, recovery)) {
@@ -55,7 +55,7 @@ pub(crate) fn with_notes(
         let may_suggest_removal = recovery.is_whole() && can_start && needed_files.is_empty();
         findings.extend(harmless_file_notes(opened, &reports, needed_files, may_suggest_removal));
     } else {
-        findings.extend(leftovers::unjudged(opened, needed_files, inputs.progress)?);
+        findings.extend(leftovers::describe_unused_files(opened, needed_files, inputs.progress)?);
     }
 
     finding::sort(findings);
@@ -68,7 +68,7 @@ fn revise_backup_warnings(
     reports: &[&LedgerLine],
 ) {
     let recovery_reports_unapplied_part =
-        reports.iter().any(|report| report.is_open() && report.origin == Origin::Unapplied);
+        reports.iter().any(|report| report.is_open() && report.origin == PartOrigin::Unapplied);
     if recovery_reports_unapplied_part {
         findings.retain(|finding| !reports_unapplied_part(finding));
     }
@@ -137,17 +137,17 @@ fn can_delete_without_loss(file_report: &LedgerLine, reports: &[&LedgerLine]) ->
 /// data. A `Companion` is a file without etcd data.
 fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) -> Option<Finding> {
     let path = Path::new(&report.path);
-    let is_among_member_files = leftovers::is_among_own(opened, path);
+    let is_among_member_files = leftovers::is_in_member_or_wal_dir(opened, path);
     let is_db_from_leader = opened.files()?.received.iter().any(|(_, received)| received == path);
     // Certificates and settings beside `member` are not ours to judge.
-    if !matches!(report.origin, Origin::Stray | Origin::Unread)
+    if !matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::UnreadableFile)
         || is_db_from_leader
         || (report.status == LedgerStatus::Companion && !is_among_member_files)
     {
         return None;
     }
 
-    let (code, mut message) = leftovers::described(opened, path);
+    let (code, mut message) = leftovers::describe_leftover_file(opened, path);
     message += &format!(" ({})", report.reason);
 
     // A link leads out of the data dir, and an entry of an archive has no path.
@@ -155,7 +155,7 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
         path.exists()
             && !path
                 .ancestors()
-                .take_while(|ancestor| *ancestor != opened.top())
+                .take_while(|ancestor| *ancestor != opened.root_dir())
                 .any(Path::is_symlink)
     };
     // A server reads this log unless it gets the WAL dir that the caller gave.

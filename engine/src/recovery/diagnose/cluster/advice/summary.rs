@@ -18,7 +18,7 @@ use crate::{
             cluster::{
                 choice::{
                     best_state::Recovery,
-                    final_checks::{Checked, Obstacle},
+                    final_checks::{CheckedDecision, RecoveryObstacle},
                 },
                 comparison::{
                     facts::Facts,
@@ -27,19 +27,19 @@ use crate::{
             },
         },
         input_index::PerInput,
-        ledger::{LedgerStatus, Origin},
+        ledger::{LedgerStatus, PartOrigin},
     },
 };
 
 /// Returns the verdict on all inputs together. Verdicts are ordered from best to worst.
-pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &Checked) -> Verdict {
+pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Verdict {
     let Some(chosen_verdict) = gathered.chosen().and_then(Facts::verdict) else {
         let best = gathered.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
         return best.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
     };
 
-    if !checked.is_whole() {
+    if !checked.is_recovery_complete() {
         chosen_verdict.max(Verdict::RecoverableWithLoss)
     } else if needs_action_before_start(gathered, checked) {
         chosen_verdict.max(Verdict::Recoverable)
@@ -48,14 +48,15 @@ pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &Checked) -> Ver
     }
 }
 
-fn needs_action_before_start(gathered: &Gathered<'_>, checked: &Checked) -> bool {
+fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedDecision) -> bool {
     let old_membership_lacks_quorum =
         gathered.quorum().is_some_and(|quorum| quorum.outvoted.is_some());
-    let has_unreadable_input = matches!(checked.obstacle, Some(Obstacle::Unread(_)));
+    let has_unreadable_input =
+        matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
     let is_chosen_unsafe = gathered.chosen_index().is_some_and(|chosen| {
         checked.is_unsafe_to_start(chosen, &gathered.facts[chosen.as_usize()])
     });
-    let has_dir_on_other_timeline = !checked.apart.is_empty();
+    let has_dir_on_other_timeline = !checked.dirs_of_other_histories.is_empty();
 
     let is_only_voter_unusable =
         gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() == 1 && !quorum.majority);
@@ -80,7 +81,7 @@ fn lacks_majority(gathered: &Gathered<'_>) -> bool {
 
 /// Returns the text after the verdict, in up to three sentences: the most important fact about the
 /// data, any hindrance such as a lock or an alarm, and whether enough voters can start.
-pub(super) fn summarize_diagnosis(gathered: &Gathered<'_>, checked: &Checked) -> String {
+pub(super) fn summarize_diagnosis(gathered: &Gathered<'_>, checked: &CheckedDecision) -> String {
     let is_running = gathered.has_running_member();
     if checked.obstacle.is_none() && checked.recovery.is_none() && !is_running {
         return why_nothing_was_chosen(gathered).to_owned();
@@ -113,18 +114,22 @@ fn wiped_voters_sentence(gathered: &Gathered<'_>) -> Option<String> {
     })
 }
 
-fn data_sentence(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
+fn data_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Option<String> {
     let running_count = gathered.facts.iter().filter(|input| input.running).count() as u64;
     let sentence = match &checked.obstacle {
-        Some(Obstacle::Unread(inputs)) => format!("{} cannot be read", gathered.path_list(inputs)),
+        Some(RecoveryObstacle::UnreadableInputs(inputs)) => {
+            format!("{} cannot be read", gathered.path_list(inputs))
+        }
         _ if running_count > 0 => {
             counted(running_count, "member is running", "members are running")
         }
-        Some(Obstacle::Unsure(..)) => {
+        Some(RecoveryObstacle::AmbiguousRestore(..)) => {
             "cannot determine from the WAL which backup the cluster was restored from".to_owned()
         }
-        Some(Obstacle::TwoStates) => "the db and the WAL contain different data".to_owned(),
-        Some(Obstacle::Empty) => "the db contains no keys".to_owned(),
+        Some(RecoveryObstacle::DbAndWalDisagree) => {
+            "the db and the WAL contain different data".to_owned()
+        }
+        Some(RecoveryObstacle::NoKeysWritten) => "the db contains no keys".to_owned(),
         None => recovery_sentence(gathered, checked, checked.recovery.as_ref()?)?,
     };
     Some(sentence)
@@ -132,7 +137,7 @@ fn data_sentence(gathered: &Gathered<'_>, checked: &Checked) -> Option<String> {
 
 fn recovery_sentence(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     recovery: &Recovery,
 ) -> Option<String> {
     let sentence = if has_proven_loss(recovery) {
@@ -163,9 +168,12 @@ fn recovery_sentence(
     Some(sentence)
 }
 
-fn hindrance_sentence(gathered: &Gathered<'_>, checked: &Checked) -> Option<&'static str> {
-    let has_wrong_member_list =
-        checked.starts.iter().flatten().any(|prediction| prediction.has_wrong_member_list);
+fn hindrance_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Option<&'static str> {
+    let has_wrong_member_list = checked
+        .start_predictions
+        .iter()
+        .flatten()
+        .any(|prediction| prediction.has_wrong_member_list);
     let refusal = if has_wrong_member_list {
         "the member list in the db is wrong"
     } else {
@@ -184,14 +192,14 @@ fn hindrance_sentence(gathered: &Gathered<'_>, checked: &Checked) -> Option<&'st
         .find_map(|(code, sentence)| gathered.has_finding(code).then_some(sentence))
 }
 
-fn learner_limit_sentence(checked: &Checked) -> Option<String> {
-    let predictions = checked.starts.iter().flatten();
+fn learner_limit_sentence(checked: &CheckedDecision) -> Option<String> {
+    let predictions = checked.start_predictions.iter().flatten();
     predictions
         .filter(|prediction| prediction.max_learners.is_some())
         .find_map(|prediction| prediction.why.clone())
 }
 
-fn quorum_sentence(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum) -> String {
+fn quorum_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision, quorum: &Quorum) -> String {
     let voters = quorum.conf.voters.len();
     let voters_among_inputs = quorum.here.len();
     let intact = quorum.intact.len();
@@ -229,7 +237,7 @@ fn quorum_sentence(gathered: &Gathered<'_>, checked: &Checked, quorum: &Quorum) 
 /// Whether the summary may say that no data is lost: the cluster has one voter, and it gets all its
 /// data back once its damaged files are moved away. Nothing may hint at further writes, such as a
 /// newly created WAL, or leftover files with data that the member lacks (`strays`).
-fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &Checked) -> bool {
+fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedDecision) -> bool {
     let is_only_voter_rebuilt = |quorum: &Quorum| {
         quorum.conf.voters.len() == 1
             && quorum.majority
@@ -252,11 +260,12 @@ fn only_voter_phrase(quorum: &Quorum) -> &'static str {
 /// Predicts what happens if etcd is started on the unchanged data dir of a cluster's only voter.
 fn describe_start_of_only_voter(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     quorum: &Quorum,
 ) -> String {
     let data_dir = most_trusted_dir_of(gathered, &quorum.here);
-    let prediction = data_dir.and_then(|dir| checked.starts.for_input(dir.index)?.as_ref());
+    let prediction =
+        data_dir.and_then(|dir| checked.start_predictions.for_input(dir.index)?.as_ref());
     let is_release_untested = data_dir.is_some_and(|dir| dir.facts.has(Code::UntestedRelease));
     let is_voter_intact = quorum.majority;
     let must_move_files = is_voter_intact && gathered.must_move_files_before_start(&quorum.intact);
@@ -303,7 +312,8 @@ fn most_trusted_dir_of<'g>(
 fn neighbour_with_lost_writes(recovery: &Recovery) -> Option<&str> {
     let losses = || recovery.ledger.iter().filter(|report| report.status == LedgerStatus::LeftOut);
     let has_no_other_loss = recovery.holes.is_empty()
-        && losses().all(|report| matches!(report.origin, Origin::Stray | Origin::Sibling));
+        && losses()
+            .all(|report| matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::Sibling));
     let first_loss = losses().next()?;
     has_no_other_loss.then_some(first_loss.path.as_str())
 }

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::recovery::diagnose::{
     Way,
-    cluster::comparison::{facts::Facts, given::Given},
+    cluster::comparison::{facts::Facts, given::RecoverySettings},
 };
 
 /// A task of the front end, which is part of a [`Step`](super::step::Step). The front end writes it
@@ -154,7 +154,7 @@ impl Task {
     }
 }
 
-impl Given {
+impl RecoverySettings {
     /// Returns `task` with the paths that the user typed in place of the inputs found in them, if
     /// it diagnoses or recovers all inputs. A suggested command thus names a backup folder again,
     /// not just the one backup taken from it. Additional paths are kept, and other tasks are
@@ -162,14 +162,14 @@ impl Given {
     pub(super) fn with_user_paths(&self, task: &Task, inputs: &[Facts]) -> Task {
         let mut task = task.clone();
         let is_input = |path: &std::path::Path| inputs.iter().any(|input| input.path == path);
-        let user_paths = self.paths(inputs);
+        let user_paths = self.paths_as_given(inputs);
 
         if let Task::Doctor { paths, wal_dirs } | Task::Recover { paths, wal_dirs, .. } = &mut task
             && inputs.iter().all(|input| paths.contains(&input.path))
         {
             paths.retain(|path| !is_input(path));
             paths.splice(0..0, user_paths.iter().map(|argument| argument.path.clone()));
-            if self.source.is_some() {
+            if self.restore_source.is_some() {
                 *wal_dirs =
                     user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }

@@ -15,7 +15,7 @@ use crate::{
         diagnose::{
             Verdict, Way,
             cluster::{
-                choice::{best_state::Choice, final_checks::Checked},
+                choice::{best_state::Choice, final_checks::CheckedDecision},
                 comparison::facts::{Facts, LogFacts},
             },
         },
@@ -27,7 +27,7 @@ use crate::{
 /// what is left of each input.
 pub(super) fn add_steps_without_chosen_input(
     gathered: &Gathered<'_>,
-    checked: &Checked,
+    checked: &CheckedDecision,
     next: &mut StepList,
 ) {
     if let [first, second, ..] = checked.choices.as_slice() {
@@ -55,7 +55,7 @@ pub(super) fn add_steps_without_chosen_input(
 
 fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
     let usable_db_path = |choice: &Choice| {
-        let db_input = gathered.facts.for_input(choice.base)?;
+        let db_input = gathered.facts.for_input(choice.db_input)?;
         db_input.usable().is_some().then(|| db_input.path.clone())
     };
     let first_path = usable_db_path(first)?;
@@ -65,7 +65,7 @@ fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice
     }
 
     let have_timelines_diverged =
-        first.ledger.iter().chain(&second.ledger).any(|report| report.is_forked());
+        first.ledger.iter().chain(&second.ledger).any(|report| report.has_diverged());
     let why = if have_timelines_diverged {
         "compare the inputs to see what each one contains. Their timelines have diverged"
     } else {
@@ -80,7 +80,7 @@ fn add_received_db_steps(
     data_dir: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    let received_db = data_dir.ways().iter().find_map(|method| match method {
+    let received_db = data_dir.recovery_methods().iter().find_map(|method| match method {
         Way::Received(path) => Some(path),
         _ => None,
     });
@@ -116,10 +116,13 @@ fn list_readable_data_step(gathered: &Gathered<'_>, input: &Facts) -> Step {
 /// Returns a `doctor` step for each state that the user can choose to recover, limited to the
 /// inputs of that state. A state that uses all inputs gets no step, because that check would repeat
 /// this answer.
-pub(super) fn candidate_state_steps(gathered: &Gathered<'_>, checked: &Checked) -> Vec<Step> {
+pub(super) fn candidate_state_steps(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Vec<Step> {
     let mut steps = Vec::new();
     for choice in &checked.choices {
-        let omits_an_input = choice.places.len() < gathered.facts.len();
+        let omits_an_input = choice.inputs_to_pass.len() < gathered.facts.len();
         if omits_an_input {
             let why = format!(
                 "check {} alone if you want to continue with that data. Keep copies of the other \
@@ -128,7 +131,7 @@ pub(super) fn candidate_state_steps(gathered: &Gathered<'_>, checked: &Checked) 
             );
             steps.push(step_with_loss(
                 why,
-                gathered.command_line(&doctor_task_limited_to(gathered, &choice.places)),
+                gathered.command_line(&doctor_task_limited_to(gathered, &choice.inputs_to_pass)),
             ));
         }
     }
@@ -167,7 +170,7 @@ fn add_writes_since_restore_step(
     member: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    if !member.has(Code::RestoredLog) || !member.ways().contains(&Way::FromWal) {
+    if !member.has(Code::RestoredLog) || !member.recovery_methods().contains(&Way::FromWal) {
         return;
     }
 

@@ -12,11 +12,15 @@ use super::{
 use crate::{
     base::{finding::Code, shell},
     input::member::{Stray, StrayKind},
-    recovery::diagnose::cluster::comparison::{facts::Facts, given::Given},
+    recovery::diagnose::cluster::comparison::{facts::Facts, given::RecoverySettings},
 };
 
-pub(super) fn add_unused_file_steps(gathered: &Gathered<'_>, given: &Given, steps: &mut Vec<Step>) {
-    let arguments = given.paths(gathered.facts);
+pub(super) fn add_unused_file_steps(
+    gathered: &Gathered<'_>,
+    given: &RecoverySettings,
+    steps: &mut Vec<Step>,
+) {
+    let arguments = given.paths_as_given(gathered.facts);
     let is_argument = |input: &&Facts| arguments.iter().any(|argument| argument.path == input.path);
     for data_dir in gathered.facts.iter().filter(is_argument) {
         let advisor = UnusedFileAdvisor { gathered, given, data_dir };
@@ -30,7 +34,7 @@ pub(super) fn add_unused_file_steps(gathered: &Gathered<'_>, given: &Given, step
 
 struct UnusedFileAdvisor<'a> {
     gathered: &'a Gathered<'a>,
-    given: &'a Given,
+    given: &'a RecoverySettings,
     /// The input with which the files were found.
     data_dir: &'a Facts,
 }
@@ -180,7 +184,7 @@ impl UnusedFileAdvisor<'_> {
 
     /// If one data dir gets a WAL dir argument, each of them needs one.
     fn wal_dir_arguments_using(&self, new_wal_dir: &Path) -> Vec<PathBuf> {
-        let arguments = self.given.paths(self.gathered.facts);
+        let arguments = self.given.paths_as_given(self.gathered.facts);
         let mut wal_dirs = Vec::new();
         for input in self.gathered.facts {
             let is_argument = arguments.iter().any(|argument| argument.path == input.path);

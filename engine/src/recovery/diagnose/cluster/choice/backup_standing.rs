@@ -5,11 +5,11 @@ use crate::{
     keyspace::mvcc::{Error, KeySpace},
     recovery::diagnose::cluster::comparison::{
         contents::{Differing, Held},
-        inputs::{Inputs, open_key_space},
+        inputs::{RecoveryInputs, open_key_space},
     },
     recovery::diagnose::compare,
     recovery::input_index::InputIndex,
-    recovery::ledger::{LedgerStatus, Origin, Part, Reason},
+    recovery::ledger::{LedgerReason, LedgerStatus, PartKind, PartOrigin},
 };
 
 /// The relation between a snapshot file and the chosen state.
@@ -52,7 +52,7 @@ impl FileStanding {
 
 /// A backup that is the proposed state, or that its cluster was restored from, is left out.
 pub(crate) fn compare_backups_with(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
 ) -> Result<Vec<FileStanding>, Error> {
     let candidate = &proposal.candidate;
@@ -83,7 +83,7 @@ pub(crate) fn compare_backups_with(
 }
 
 fn compare_backup(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
     proposed_keys: &KeySpace<'_>,
     backup: InputIndex,
@@ -113,9 +113,9 @@ fn compare_backup(
     // damage in this backup's db.
     let db_line = proposal
         .ledger_lines_of(backup)
-        .find(|line| line.origin == Origin::Input && line.kind != Part::Log);
+        .find(|line| line.origin == PartOrigin::Input && line.kind != PartKind::Log);
     if let Some(line) = db_line
-        && (line.is_open() || line.cause == Reason::DiffersOnlyByDamage)
+        && (line.is_open() || line.cause == LedgerReason::DiffersOnlyByDamage)
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
         standing.differing = difference.map(|difference| Differing {
@@ -123,7 +123,7 @@ fn compare_backup(
             other: backup.as_usize(),
             difference,
         });
-        standing.unrelated = line.is_forked() || line.status == LedgerStatus::Unknown;
+        standing.unrelated = line.has_diverged() || line.status == LedgerStatus::Unknown;
     }
 
     Ok(standing)

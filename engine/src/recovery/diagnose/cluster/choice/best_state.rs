@@ -13,7 +13,7 @@ use crate::{
 
 /// The rule that proposes a state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Rule {
+pub(crate) enum RecoveryRule {
     /// The newest member with its own log.
     #[default]
     NewestMember,
@@ -29,7 +29,7 @@ pub(crate) enum Rule {
     NewestBackup,
 }
 
-impl Rule {
+impl RecoveryRule {
     /// The name of this rule in the JSON.
     pub(crate) fn as_str(self) -> &'static str {
         match self {
@@ -52,7 +52,7 @@ pub struct Recovery {
     pub rule: &'static str,
     /// What `rule` names.
     #[serde(skip)]
-    pub(crate) proposed_by: Rule,
+    pub(crate) proposed_by: RecoveryRule,
     /// The input whose db it begins with; for joined copies, the newest of them.
     pub base: String,
     /// The other inputs whose logs continue it, in order.
@@ -116,18 +116,18 @@ impl Recovery {
     /// Whether the recovered state is pieced together from the intact pages and WAL entries of
     /// damaged inputs.
     pub fn is_joined(&self) -> bool {
-        self.proposed_by == Rule::JoinedCopies
+        self.proposed_by == RecoveryRule::JoinedCopies
     }
 
     /// Whether the recovered state is just a backup, with no member's WAL replayed on it.
     pub(crate) fn is_backup_alone(&self) -> bool {
-        matches!(self.proposed_by, Rule::NewerBackup | Rule::NewestBackup)
+        matches!(self.proposed_by, RecoveryRule::NewerBackup | RecoveryRule::NewestBackup)
     }
 
     /// Whether the recovered state is built by replaying the WAL of a restored cluster on the
     /// backup that it was restored from.
     pub(crate) fn is_restored_log(&self) -> bool {
-        self.proposed_by == Rule::RestoredLog
+        self.proposed_by == RecoveryRule::RestoredLog
     }
 
     /// Whether the recovered db is far enough below `--quota-backend-bytes` for etcd to accept
@@ -152,13 +152,13 @@ pub struct Choice {
     pub ledger: Vec<LedgerLine>,
     /// The input with its db.
     #[serde(skip)]
-    pub(crate) base: InputIndex,
+    pub(crate) db_input: InputIndex,
     /// The input with its last entry.
     #[serde(skip)]
-    pub(crate) place: InputIndex,
+    pub(crate) input_with_last_entry: InputIndex,
     /// The inputs of `paths`.
     #[serde(skip)]
-    pub(crate) places: Vec<InputIndex>,
+    pub(crate) inputs_to_pass: Vec<InputIndex>,
 }
 
 /// Writes that an input holds and the best state lacks.
@@ -184,7 +184,7 @@ pub struct LeftOut {
 impl LeftOut {
     /// Describes the writes of one input file that the recovered state is proven to lack. `line` is
     /// the result of comparing that file with the state. Returns `None` if it proves no loss.
-    pub(crate) fn of(line: &LedgerLine) -> Option<Self> {
+    pub(crate) fn from_ledger_line(line: &LedgerLine) -> Option<Self> {
         (line.status == LedgerStatus::LeftOut).then(|| Self {
             held_by: line.path.clone(),
             entries: line.entries,

@@ -2,7 +2,7 @@
 
 use std::{cmp::Reverse, path::Path};
 
-use super::best_state::Rule;
+use super::best_state::RecoveryRule;
 use crate::{
     base::collections::SharedSort,
     base::finding::{Code, Finding, Severity},
@@ -17,15 +17,15 @@ use crate::{
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         facts::{Facts, StateFacts},
-        inputs::{Inputs, OpenedInput, open_key_space},
+        inputs::{OpenedInput, RecoveryInputs, open_key_space},
         pair::Pair,
         read_facts::read_state_facts,
         repaired_members::RepairedMembers,
     },
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, compare},
     recovery::input_index::{InputIndex, PerInput},
-    recovery::join::Mending,
-    recovery::ledger::AppliedLog,
+    recovery::join::JoinReport,
+    recovery::ledger::AppliedWal,
 };
 
 /// A state that could be recovered, and how it was built.
@@ -33,7 +33,7 @@ pub(crate) struct RecoveryCandidate {
     /// The input whose db it begins with.
     pub db_input: InputIndex,
     /// The WALs that were applied to another db than their own, in order.
-    pub applied_logs: Vec<AppliedLog>,
+    pub applied_logs: Vec<AppliedWal>,
     pub is_own_wal_applied_first: bool,
     /// `None` if the state is that of `db_input` as it was examined.
     pub built: Option<BuiltState>,
@@ -43,7 +43,7 @@ pub(crate) struct RecoveryCandidate {
     pub repaired_damage: Vec<Finding>,
     pub remaining_damage: Vec<Finding>,
     /// Set if it is joined from several copies. `db_input` then only stands for it.
-    pub join_report: Option<Mending>,
+    pub join_report: Option<JoinReport>,
 }
 
 /// The result of a replay, a repair or a join.
@@ -64,7 +64,7 @@ const DB_DAMAGE_CODES: [Code; 7] = [
 ];
 
 impl RecoveryCandidate {
-    pub fn from_unchanged_input(inputs: &Inputs<'_>, input: InputIndex) -> Self {
+    pub fn from_unchanged_input(inputs: &RecoveryInputs<'_>, input: InputIndex) -> Self {
         Self {
             db_input: input,
             applied_logs: Vec::new(),
@@ -82,14 +82,14 @@ impl RecoveryCandidate {
     }
 
     pub fn wal_inputs(&self) -> impl DoubleEndedIterator<Item = InputIndex> {
-        self.applied_logs.iter().map(|log| InputIndex::new(log.place))
+        self.applied_logs.iter().map(|log| InputIndex::new(log.input_index))
     }
 
     pub fn input_with_last_entry(&self) -> InputIndex {
         self.wal_inputs().next_back().unwrap_or(self.db_input)
     }
 
-    pub fn classify_by_origin(&self, inputs: &Inputs<'_>) -> Rule {
+    pub fn classify_by_origin(&self, inputs: &RecoveryInputs<'_>) -> RecoveryRule {
         let is_member = self.opened(inputs).is_some_and(|opened| {
             let is_data_dir = opened.located().member.is_some();
             let is_wal_replayed = opened.report().is_some();
@@ -97,17 +97,17 @@ impl RecoveryCandidate {
         });
 
         if self.join_report.is_some() {
-            Rule::JoinedCopies
+            RecoveryRule::JoinedCopies
         } else if self.restore_origin.is_some() {
-            Rule::RestoredLog
+            RecoveryRule::RestoredLog
         } else if !self.applied_logs.is_empty() {
-            Rule::ContinuedLog
+            RecoveryRule::ContinuedLog
         } else if is_member {
-            Rule::NewestMember
+            RecoveryRule::NewestMember
         } else if inputs.facts.iter().any(Facts::is_member_with_data) {
-            Rule::NewerBackup
+            RecoveryRule::NewerBackup
         } else {
-            Rule::NewestBackup
+            RecoveryRule::NewestBackup
         }
     }
 
@@ -121,32 +121,32 @@ impl RecoveryCandidate {
         })
     }
 
-    pub fn opened<'s>(&'s self, inputs: &Inputs<'s>) -> Option<&'s Opened> {
+    pub fn opened<'s>(&'s self, inputs: &RecoveryInputs<'s>) -> Option<&'s Opened> {
         match &self.built {
             Some(built) => Some(&built.opened),
             None => inputs.opened(self.db_input),
         }
     }
 
-    pub fn facts<'s>(&'s self, inputs: &'s Inputs<'_>) -> Option<&'s Facts> {
+    pub fn facts<'s>(&'s self, inputs: &'s RecoveryInputs<'_>) -> Option<&'s Facts> {
         match &self.built {
             Some(built) => Some(&built.facts),
             None => inputs.facts.for_input(self.db_input),
         }
     }
 
-    pub fn state_facts<'s>(&'s self, inputs: &'s Inputs<'_>) -> Option<&'s StateFacts> {
+    pub fn state_facts<'s>(&'s self, inputs: &'s RecoveryInputs<'_>) -> Option<&'s StateFacts> {
         self.facts(inputs)?.state.as_ref()
     }
 
-    pub fn is_member_with_data(&self, inputs: &Inputs<'_>) -> bool {
+    pub fn is_member_with_data(&self, inputs: &RecoveryInputs<'_>) -> bool {
         self.facts(inputs).is_some_and(Facts::is_member_with_data)
     }
 
     /// The best state that `input` gives on its own. That is its db as repaired from its WAL; or
     /// its db alone, if the WAL cannot be used; or else the input as it was examined.
     pub fn from_single_input(
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         repaired_members: &mut RepairedMembers,
         input: InputIndex,
     ) -> Result<Self, AgainstError> {
@@ -157,13 +157,13 @@ impl RecoveryCandidate {
         if let Some(repaired) = repaired_members.remove(input) {
             let state = Some(summarize_built_db(&repaired.opened, inputs)?);
             candidate.repaired_damage = repaired.repairs;
-            candidate.remaining_damage = repaired.unsettled;
+            candidate.remaining_damage = repaired.remaining_differences;
             candidate.built = Some(BuiltState {
                 opened: repaired.opened,
                 facts: Facts { state, ..facts.clone() },
             });
-        } else if facts.ways() == [Way::NoWal] {
-            let without_wal = Options { no_wal: true, ..inputs.given.reading.for_file() };
+        } else if facts.recovery_methods() == [Way::NoWal] {
+            let without_wal = Options { no_wal: true, ..inputs.settings.read_options.for_file() };
             let opened = member::open(&facts.path, &without_wal, inputs.progress)?;
             candidate.built = Some(BuiltState { opened, facts: facts.clone() });
         }
@@ -186,7 +186,7 @@ impl RecoveryCandidate {
 
     /// Returns `None` if the WAL does not continue the db, or if the db is known to be wrong.
     pub fn from_db_and_other_wal(
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         pair: Pair,
         contents: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
@@ -217,7 +217,7 @@ impl RecoveryCandidate {
     /// The inner error says why the backup or the revision bump cannot be determined. Returns
     /// `None` if there is no backup, or if the WAL cannot be applied.
     pub fn from_backup_and_restored_wal(
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         wal_input: InputIndex,
     ) -> Result<Option<Result<Self, Unsure>>, AgainstError> {
         let Some(raft_files) = inputs.opened(wal_input).and_then(Opened::raft_files) else {
@@ -229,8 +229,12 @@ impl RecoveryCandidate {
         let backups = distinct_backups_newest_first(inputs)?;
         let backup_dbs: Vec<_> =
             backups.iter().filter_map(|backup| backup.opened.database().ok()).collect();
-        let origin = match restored::origin(&backup_dbs, &wal, inputs.given.bump(), inputs.progress)
-        {
+        let origin = match restored::origin(
+            &backup_dbs,
+            &wal,
+            inputs.settings.restore_revision_bump(),
+            inputs.progress,
+        ) {
             Ok(Ok(origin)) => origin,
             Ok(Err(ambiguity)) if !backup_dbs.is_empty() => return Ok(Some(Err(ambiguity))),
             Err(replay::Error::Interrupted(stop)) => return Err(mvcc::Error::from(stop).into()),
@@ -240,8 +244,12 @@ impl RecoveryCandidate {
 
         let Some(backup) = backups.get(origin.backup) else { return Ok(None) };
         let options = inputs.reopen_options(backup.index);
-        let Some(replayed) =
-            backup.opened.restored(wal_dir, origin.start, &options, inputs.progress)?
+        let Some(replayed) = backup.opened.copy_with_wal_after_restore(
+            wal_dir,
+            origin.start,
+            &options,
+            inputs.progress,
+        )?
         else {
             return Ok(None);
         };
@@ -259,7 +267,7 @@ impl RecoveryCandidate {
     /// input, or if this state's own db and WAL disagree.
     pub fn apply_later_entries_of(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         input: InputIndex,
     ) -> Result<Option<Self>, AgainstError> {
         let Some(opened) = self.opened(inputs) else { return Ok(None) };
@@ -282,8 +290,11 @@ impl RecoveryCandidate {
 
         match wal_dir_of(inputs, input) {
             Some(wal_dir) => {
-                let replayed =
-                    opened.extended(wal_dir, &inputs.reopen_options(input), inputs.progress)?;
+                let replayed = opened.copy_with_wal(
+                    wal_dir,
+                    &inputs.reopen_options(input),
+                    inputs.progress,
+                )?;
                 extended.adopt_wal_replay(inputs, input, replayed)
             }
             // Without a WAL dir, only a continuous archive has entries.
@@ -293,7 +304,7 @@ impl RecoveryCandidate {
 
     fn apply_archived_entries(
         mut self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         archive_input: InputIndex,
         db_before: &Opened,
         state_before: &StateFacts,
@@ -302,12 +313,13 @@ impl RecoveryCandidate {
         let Some(archive) = inputs.opened(archive_input) else { return Ok(None) };
         let options = inputs.reopen_options(archive_input);
         let with_applied_entries = true;
-        let Some(archived_wal) = archive.run_log(with_applied_entries, &options)? else {
+        let Some(archived_wal) = archive.read_archived_wal(with_applied_entries, &options)? else {
             return Ok(None);
         };
 
         let index_before = state_before.contained;
-        let Some(replayed) = archived_wal.applied_to(db_before, index_before, inputs.progress)?
+        let Some(replayed) =
+            archived_wal.apply_to_copy_of(db_before, index_before, inputs.progress)?
         else {
             return Ok(None);
         };
@@ -316,8 +328,8 @@ impl RecoveryCandidate {
         let state_after = summarize_built_db(&replayed, inputs)?;
         let last_index = state_after.contained;
         self.applied_entry_count += last_index.saturating_sub(index_before);
-        self.applied_logs.push(AppliedLog {
-            place: archive_input.as_usize(),
+        self.applied_logs.push(AppliedWal {
+            input_index: archive_input.as_usize(),
             index_before,
             revision_before: state_before.revision,
             last_index,
@@ -342,7 +354,7 @@ impl RecoveryCandidate {
     /// the end of the WAL.
     fn adopt_wal_replay(
         mut self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         wal_input: InputIndex,
         replayed: Opened,
     ) -> Result<Option<Self>, AgainstError> {
@@ -385,7 +397,7 @@ impl RecoveryCandidate {
         };
 
         self.applied_entry_count += replay.applied;
-        self.applied_logs.extend(AppliedLog::of(wal_input.as_usize(), &replayed));
+        self.applied_logs.extend(AppliedWal::from_last_replay(wal_input.as_usize(), &replayed));
         self.built = Some(BuiltState { opened: replayed, facts });
 
         Ok(Some(self))
@@ -393,11 +405,14 @@ impl RecoveryCandidate {
 }
 
 /// Returns `None` if `input` is no member.
-fn wal_dir_of<'i>(inputs: &Inputs<'i>, input: InputIndex) -> Option<&'i Path> {
+fn wal_dir_of<'i>(inputs: &RecoveryInputs<'i>, input: InputIndex) -> Option<&'i Path> {
     Some(&inputs.opened(input)?.files()?.wal_dir)
 }
 
-fn summarize_built_db(opened: &Opened, inputs: &Inputs<'_>) -> Result<StateFacts, mvcc::Error> {
+fn summarize_built_db(
+    opened: &Opened,
+    inputs: &RecoveryInputs<'_>,
+) -> Result<StateFacts, mvcc::Error> {
     let live_key_count = match open_key_space(opened)? {
         Some(key_space) => {
             Some(View::at(&key_space, None, inputs.progress)?.keys(b"").len() as u64)
@@ -410,7 +425,7 @@ fn summarize_built_db(opened: &Opened, inputs: &Inputs<'_>) -> Result<StateFacts
 }
 
 fn distinct_backups_newest_first<'f, 'i>(
-    inputs: &'f Inputs<'i>,
+    inputs: &'f RecoveryInputs<'i>,
 ) -> Result<Vec<OpenedInput<'f, 'i>>, mvcc::Error> {
     let mut backups = Vec::from_iter(inputs.usable_backups());
     backups.shared_sort_by_key(|backup| {
@@ -435,7 +450,7 @@ fn distinct_backups_newest_first<'f, 'i>(
 fn have_same_revision_and_keys(
     a: &Opened,
     b: &Opened,
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
 ) -> Result<bool, mvcc::Error> {
     let (Some(keys_a), Some(keys_b)) = (open_key_space(a)?, open_key_space(b)?) else {
         return Ok(false);

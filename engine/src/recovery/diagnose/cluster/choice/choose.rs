@@ -17,8 +17,8 @@ use crate::{
     recovery::diagnose::AgainstError,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
-        divergence::{Divergence, Evidence},
-        inputs::Inputs,
+        divergence::{DataDivergence, DivergenceEvidence},
+        inputs::RecoveryInputs,
         repaired_members::RepairedMembers,
         survey::Survey,
     },
@@ -37,7 +37,7 @@ pub(crate) struct RecoveryDecision {
     pub survey: Survey,
     /// The comparison of the members' dbs before any repair.
     pub contents: Contents,
-    pub divergence: Option<Divergence>,
+    pub divergence: Option<DataDivergence>,
     pub backup_standings: Vec<FileStanding>,
     /// The chosen state has all their writes nevertheless.
     pub dirs_of_other_histories: Vec<InputIndex>,
@@ -48,9 +48,9 @@ pub(crate) struct RecoveryDecision {
 /// which another one has. If there is none, the result lists the states among which the user must
 /// choose.
 pub(crate) fn choose_best_state(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     contents: Contents,
-    divergence: Option<Divergence>,
+    divergence: Option<DataDivergence>,
 ) -> Result<RecoveryDecision, AgainstError> {
     let repaired_members = RepairedMembers::repair_from_wals(inputs)?;
     let MemberComparison { survey, divergence, excluded_inputs } =
@@ -58,7 +58,7 @@ pub(crate) fn choose_best_state(
 
     let ProposalSearch { mut proposals, mut salvage, ambiguous_restore, .. } =
         ProposalSearch::run(inputs, &survey, &contents, repaired_members, &excluded_inputs)?;
-    if inputs.given.salvage
+    if inputs.settings.prefers_salvage
         && let Some(requested_salvage) = salvage.take()
     {
         proposals = vec![requested_salvage];
@@ -101,16 +101,16 @@ pub(crate) fn choose_best_state(
 
 struct MemberComparison {
     survey: Survey,
-    divergence: Option<Divergence>,
+    divergence: Option<DataDivergence>,
     /// No state may start from these, because they are known to have wrong data.
     excluded_inputs: Vec<InputIndex>,
 }
 
 fn compare_members_after_repair(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     repaired_members: &RepairedMembers,
     contents_before_repair: &Contents,
-    divergence: Option<Divergence>,
+    divergence: Option<DataDivergence>,
 ) -> Result<MemberComparison, AgainstError> {
     let wal_survey = Survey::new(&inputs.facts);
     let contents = if repaired_members.is_empty() {
@@ -148,7 +148,7 @@ struct ShortlistEntry<'p> {
 /// Drops a proposal if another does at least as well at keeping the writes of every input. Of two
 /// equally good ones, the newer stays.
 fn shortlist_newest_first<'p>(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     proposals: &'p [RecoveryProposal],
 ) -> Vec<ShortlistEntry<'p>> {
     let mut newest_first: Vec<_> = proposals
@@ -185,7 +185,7 @@ fn shortlist_newest_first<'p>(
 /// The report compares each backup with one state. That is the members' state if no state wins, or
 /// if a backup that continues it does, so that the report shows what the backup adds.
 fn reference_for_backups<'p>(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     proposals: &'p [RecoveryProposal],
     shortlist: &[ShortlistEntry<'p>],
     winner: Option<&ShortlistEntry<'p>>,
@@ -195,7 +195,7 @@ fn reference_for_backups<'p>(
         first_proposal.candidate.facts(inputs).is_some_and(|facts| !facts.is_file);
     let is_backup_continuing_first = |winner: &ShortlistEntry<'_>| {
         !winner.proposal.candidate.is_member_with_data(inputs)
-            && !first_proposal.possible_losses().any(LedgerLine::is_forked)
+            && !first_proposal.possible_losses().any(LedgerLine::has_diverged)
     };
 
     if is_first_from_member && winner.is_none_or(is_backup_continuing_first) {
@@ -207,8 +207,8 @@ fn reference_for_backups<'p>(
 
 /// Having the writes of all others is not enough, because a member that has applied entries twice
 /// has them too.
-fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &Divergence) -> bool {
-    let are_wrong_members_known = divergence.evidence() != Evidence::Missing;
+fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDivergence) -> bool {
+    let are_wrong_members_known = divergence.evidence() != DivergenceEvidence::Missing;
     let is_repaired =
         proposal.candidate.join_report.is_some() || !proposal.candidate.repaired_damage.is_empty();
     let do_some_members_agree = divergence.contents.groups.iter().any(|group| group.len() > 1);
@@ -221,7 +221,7 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &Divergen
 impl RecoveryDecision {
     fn can_choose(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         proposal: &RecoveryProposal,
         shortlist: &[ShortlistEntry<'_>],
     ) -> bool {
@@ -242,7 +242,7 @@ impl RecoveryDecision {
 
     /// Also updates the survey, so that it compares each WAL of the same history with the chosen
     /// state.
-    fn set_chosen(&mut self, inputs: &Inputs<'_>, proposal: RecoveryProposal) {
+    fn set_chosen(&mut self, inputs: &RecoveryInputs<'_>, proposal: RecoveryProposal) {
         self.dirs_of_other_histories = dirs_of_other_histories(inputs, &self.survey, &proposal);
         let same_history_facts =
             inputs.facts_of_selected_dirs(|dir| !self.dirs_of_other_histories.contains(&dir));
@@ -263,7 +263,11 @@ impl RecoveryDecision {
         self.chosen = Some(proposal);
     }
 
-    fn leave_choice_to_user(&mut self, inputs: &Inputs<'_>, shortlist: &[ShortlistEntry<'_>]) {
+    fn leave_choice_to_user(
+        &mut self,
+        inputs: &RecoveryInputs<'_>,
+        shortlist: &[ShortlistEntry<'_>],
+    ) {
         self.survey.chosen = None;
         self.survey.pair = None;
         if self.ambiguous_restore.is_some() {
@@ -274,7 +278,7 @@ impl RecoveryDecision {
             .iter()
             .filter_map(|entry| describe_choice(inputs, entry.proposal, shortlist))
             .collect();
-        self.choices.shared_sort_by_key(|choice| choice.place);
+        self.choices.shared_sort_by_key(|choice| choice.input_with_last_entry);
 
         let differs_within_one_log =
             self.divergence.as_ref().is_some_and(|divergence| divergence.shares_wal);
@@ -292,7 +296,7 @@ impl RecoveryDecision {
 /// A choice names the inputs to pass for it: those that it is built from, and those of its history
 /// of which no other choice has more.
 fn describe_choice(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
     shortlist: &[ShortlistEntry<'_>],
 ) -> Option<Choice> {
@@ -301,7 +305,7 @@ fn describe_choice(
 
     let inputs_to_pass = Vec::from_iter(inputs.indexes().filter(|&input| {
         let is_source = input == candidate.db_input || input == candidate.input_with_last_entry();
-        let has_diverged = proposal.possible_losses_of(input).any(LedgerLine::is_forked);
+        let has_diverged = proposal.possible_losses_of(input).any(LedgerLine::has_diverged);
         let loses_least = || {
             shortlist
                 .iter()
@@ -311,12 +315,12 @@ fn describe_choice(
     }));
 
     Some(Choice {
-        paths: inputs_to_pass.iter().map(|&input| inputs.path(input)).collect(),
+        paths: inputs_to_pass.iter().map(|&input| inputs.display_path(input)).collect(),
         revision: state.revision,
         keys: state.keys,
         ledger: proposal.ledger.lines.clone(),
-        base: candidate.db_input,
-        place: candidate.input_with_last_entry(),
-        places: inputs_to_pass,
+        db_input: candidate.db_input,
+        input_with_last_entry: candidate.input_with_last_entry(),
+        inputs_to_pass,
     })
 }

@@ -17,9 +17,9 @@ use crate::{
     keyspace::schema::{MetaRecords, Store},
     recovery::diagnose::cluster::comparison::{
         contents::Held,
-        divergence::Divergence,
+        divergence::DataDivergence,
         facts::{Facts, StateFacts},
-        inputs::{Inputs, open_key_space},
+        inputs::{RecoveryInputs, open_key_space},
         survey::{Alone, Discount},
     },
     recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
@@ -29,60 +29,60 @@ use crate::{
 };
 
 /// Bumps are multiples of this, so that nodes with nearly the same inputs choose the same.
-pub(crate) const BUMP: u64 = 1_000_000_000;
+pub(crate) const REVISION_BUMP_UNIT: u64 = 1_000_000_000;
 /// What an earlier bump may have been, if nothing shows it.
-const UNKNOWN_BUMP: u64 = 1000 * BUMP;
-/// Fewer failed transaction conditions do not suggest a wrong backup.
+const UNKNOWN_BUMP: u64 = 1000 * REVISION_BUMP_UNIT;
+/// Fewer unexplained revisions in transaction conditions do not suggest a wrong backup.
 const MIN_SUSPICIOUS_MISMATCHES: usize = 3;
 
 /// Why nothing can be recovered, although the inputs do not contradict each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Obstacle {
+pub(crate) enum RecoveryObstacle {
     /// These inputs could not be read, and may hold more.
-    Unread(Vec<InputIndex>),
+    UnreadableInputs(Vec<InputIndex>),
     /// The log of this input comes from a restore, and cannot be applied.
-    Unsure(InputIndex, Unsure),
+    AmbiguousRestore(InputIndex, Unsure),
     /// The chosen member's db and its log give different states.
-    TwoStates,
+    DbAndWalDisagree,
     /// No key was ever written to the state.
-    Empty,
+    NoKeysWritten,
 }
 
 /// The result of the check.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Checked {
+pub(crate) struct CheckedDecision {
     /// `None` if no state was chosen, or there is an obstacle.
     pub recovery: Option<Recovery>,
     /// A newer state with holes.
     pub salvage: Option<Recovery>,
-    pub obstacle: Option<Obstacle>,
-    pub origin: Option<Origin>,
+    pub obstacle: Option<RecoveryObstacle>,
+    pub restore_origin: Option<Origin>,
     /// The entries that the state lacks or may lack, also those that were never acknowledged.
-    pub alone: Vec<(Alone, Held)>,
+    pub missing_entries: Vec<(Alone, Held)>,
     /// The states among which the user must choose.
     pub choices: Vec<Choice>,
     /// The data dirs with another history, whose writes the state has.
-    pub apart: Vec<InputIndex>,
+    pub dirs_of_other_histories: Vec<InputIndex>,
     /// Set if members hold different data after the same entries.
-    pub divergence: Option<Divergence>,
+    pub divergence: Option<DataDivergence>,
     /// The settings in the db of the state.
     pub meta: MetaRecords,
     /// For each input that is the data dir of a stopped member: what etcd does on it.
-    pub starts: Vec<Option<ServerStart>>,
+    pub start_predictions: Vec<Option<ServerStart>>,
 }
 
-impl Checked {
+impl CheckedDecision {
     /// Whether etcd may fail to start, or start with wrong data, on the unchanged files of `input`.
     /// Returns `false` for an etcd release that was not tested, because the prediction is then
     /// unknown for that reason alone.
     pub fn is_unsafe_to_start(&self, input: InputIndex, facts: &Facts) -> bool {
-        let prediction = self.starts.for_input(input).and_then(Option::as_ref);
+        let prediction = self.start_predictions.for_input(input).and_then(Option::as_ref);
         prediction.is_some_and(|start| !start.is_safe()) && !facts.has(Code::UntestedRelease)
     }
 
     /// Whether the planned recovery has every write of every input, and no suspected damage. Also
     /// `true` if no recovery is planned, because there is then no loss to report.
-    pub fn is_whole(&self) -> bool {
+    pub fn is_recovery_complete(&self) -> bool {
         self.recovery.as_ref().is_none_or(Recovery::is_whole)
     }
 }
@@ -90,13 +90,15 @@ impl Checked {
 /// Predicts what etcd does when it starts on the data dir of a stopped member. The member's own
 /// files give the prediction, and the comparison with the other inputs can downgrade it.
 fn predict_start_in_cluster(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
     input: InputIndex,
 ) -> Option<ServerStart> {
     let findings = inputs.facts.for_input(input)?.findings();
-    let mut prediction =
-        inputs.examined.for_input(input)?.predict_server_start(inputs.given.release, findings)?;
+    let mut prediction = inputs
+        .examined
+        .for_input(input)?
+        .predict_server_start(inputs.settings.release, findings)?;
 
     let contents = match &decision.divergence {
         Some(divergence) => &divergence.contents,
@@ -106,9 +108,9 @@ fn predict_start_in_cluster(
         let reason = "this member's data differs from that of other members";
         let is_correct_group_known = contents.right().is_some();
         if !is_correct_group_known {
-            prediction.unless(StartOutcome::Unknown, reason);
+            prediction.override_if_safe(StartOutcome::Unknown, reason);
         } else if contents.is_in_wrong_group(input) {
-            prediction.unless(StartOutcome::WrongData, reason);
+            prediction.override_if_safe(StartOutcome::WrongData, reason);
         }
     }
 
@@ -118,7 +120,7 @@ fn predict_start_in_cluster(
     );
     if is_outdated_copy || decision.dirs_of_other_histories.contains(&input) {
         let reason = "this member is missing writes found in another input";
-        prediction.unless(StartOutcome::Unknown, reason);
+        prediction.override_if_safe(StartOutcome::Unknown, reason);
     }
 
     Some(prediction)
@@ -127,16 +129,16 @@ fn predict_start_in_cluster(
 /// Turns the `decision` into the facts for the report: the recovery with its bump and its losses,
 /// the alternatives, and whether each member would start.
 pub(crate) fn check_decision(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
-) -> Result<Checked, AgainstError> {
+) -> Result<CheckedDecision, AgainstError> {
     let has_single_history = decision.survey.has_single_history();
-    let mut checked = Checked {
+    let mut checked = CheckedDecision {
         obstacle: find_obstacle_in_inputs(inputs, decision),
         choices: decision.choices.clone(),
-        apart: decision.dirs_of_other_histories.clone(),
+        dirs_of_other_histories: decision.dirs_of_other_histories.clone(),
         divergence: if has_single_history { decision.divergence.clone() } else { None },
-        ..Checked::default()
+        ..CheckedDecision::default()
     };
 
     let may_offer_salvage = checked.obstacle.is_none() && has_single_history;
@@ -149,10 +151,10 @@ pub(crate) fn check_decision(
 
     if let Some(divergence) = &checked.divergence {
         for choice in &mut checked.choices {
-            attribute_losses_to_divergence(divergence, choice.base, &mut choice.ledger);
+            attribute_losses_to_divergence(divergence, choice.db_input, &mut choice.ledger);
         }
     }
-    checked.starts =
+    checked.start_predictions =
         inputs.indexes().map(|input| predict_start_in_cluster(inputs, decision, input)).collect();
 
     if let Some(chosen) = &decision.chosen
@@ -160,26 +162,31 @@ pub(crate) fn check_decision(
     {
         add_chosen_recovery(&mut checked, inputs, chosen, state)?;
     } else {
-        checked.alone = entries_only_in_one_wal(inputs, decision)?;
+        checked.missing_entries = entries_only_in_one_wal(inputs, decision)?;
     }
 
     Ok(checked)
 }
 
-fn find_obstacle_in_inputs(inputs: &Inputs<'_>, decision: &RecoveryDecision) -> Option<Obstacle> {
+fn find_obstacle_in_inputs(
+    inputs: &RecoveryInputs<'_>,
+    decision: &RecoveryDecision,
+) -> Option<RecoveryObstacle> {
     let unreadable_inputs =
-        Vec::from_iter(inputs.given.unread.iter().copied().map(InputIndex::new));
+        Vec::from_iter(inputs.settings.unreadable_inputs.iter().copied().map(InputIndex::new));
     if !unreadable_inputs.is_empty() {
-        return Some(Obstacle::Unread(unreadable_inputs));
+        return Some(RecoveryObstacle::UnreadableInputs(unreadable_inputs));
     }
 
-    decision.ambiguous_restore.map(|restore| Obstacle::Unsure(restore.wal_input, restore.cause))
+    decision
+        .ambiguous_restore
+        .map(|restore| RecoveryObstacle::AmbiguousRestore(restore.wal_input, restore.cause))
 }
 
 /// The recovery is withheld if there is an obstacle.
 fn add_chosen_recovery(
-    checked: &mut Checked,
-    inputs: &Inputs<'_>,
+    checked: &mut CheckedDecision,
+    inputs: &RecoveryInputs<'_>,
     chosen: &RecoveryProposal,
     state: &StateFacts,
 ) -> Result<(), AgainstError> {
@@ -187,22 +194,22 @@ fn add_chosen_recovery(
     let mut recovery = describe_recovery(inputs, chosen, state)?;
     if let Some(divergence) = &checked.divergence {
         attribute_losses_to_divergence(divergence, candidate.db_input, &mut recovery.ledger);
-        recovery.left_out = recovery.ledger.iter().filter_map(LeftOut::of).collect();
+        recovery.left_out = recovery.ledger.iter().filter_map(LeftOut::from_ledger_line).collect();
     }
 
     if checked.obstacle.is_none() {
         let was_never_written_to = state.revision <= 1 && recovery.is_whole();
         if candidate.facts(inputs).is_some_and(Facts::has_ambiguous_state) {
-            checked.obstacle = Some(Obstacle::TwoStates);
+            checked.obstacle = Some(RecoveryObstacle::DbAndWalDisagree);
         } else if was_never_written_to {
-            checked.obstacle = Some(Obstacle::Empty);
+            checked.obstacle = Some(RecoveryObstacle::NoKeysWritten);
         } else {
             checked.recovery = Some(recovery);
         }
     }
 
-    checked.origin = candidate.restore_origin;
-    checked.alone = wal_entries_missing_from(chosen);
+    checked.restore_origin = candidate.restore_origin;
+    checked.missing_entries = wal_entries_missing_from(chosen);
     if let Some(db) = candidate.opened(inputs).and_then(|opened| opened.database().ok()) {
         let (meta, _) = MetaRecords::read(&Store::new(db)).map_err(mvcc::Error::from)?;
         checked.meta = meta;
@@ -218,7 +225,7 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
 
     let mut missing_ranges = Vec::new();
     for line in &proposal.ledger.lines {
-        if line.origin != ledger::Origin::Input || line.status == LedgerStatus::Unknown {
+        if line.origin != ledger::PartOrigin::Input || line.status == LedgerStatus::Unknown {
             continue;
         }
         let Some((first_index, last_index)) = line.entries else { continue };
@@ -245,14 +252,15 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
 /// members it wrongly suspects a restore, or takes the higher revision for the newer one. Reasons
 /// that point to damage are kept.
 fn attribute_losses_to_divergence(
-    divergence: &Divergence,
+    divergence: &DataDivergence,
     recovered_db_input: InputIndex,
     ledger_lines: &mut [LedgerLine],
 ) {
     let possible_losses = ledger_lines.iter_mut().filter(|line| line.is_open());
 
     for loss in possible_losses {
-        let is_in_db = loss.origin == ledger::Origin::Input && loss.kind != ledger::Part::Log;
+        let is_in_db =
+            loss.origin == ledger::PartOrigin::Input && loss.kind != ledger::PartKind::Log;
         let has_diverged =
             divergence.contents.difference_between(recovered_db_input, input_of(loss)).is_some();
         if is_in_db && has_diverged && !loss.cause.suggests_damaged_state() {
@@ -264,7 +272,7 @@ fn attribute_losses_to_divergence(
 /// For a report without a chosen state: each range of entries that one member's WAL has and another
 /// input lacks, with the keys that these entries would change in that other input.
 fn entries_only_in_one_wal(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
 ) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
     let mut unshared_ranges = Vec::new();
@@ -287,7 +295,7 @@ fn entries_only_in_one_wal(
 }
 
 fn view_live_keys<'i>(
-    inputs: &Inputs<'i>,
+    inputs: &RecoveryInputs<'i>,
     input: InputIndex,
 ) -> Result<Option<View<'i>>, mvcc::Error> {
     let has_readable_db = inputs.facts.for_input(input).is_some_and(|facts| facts.state.is_some());
@@ -302,7 +310,7 @@ fn view_live_keys<'i>(
 
 /// Describes `proposal` for the user: what it is made of, what it lacks, and how to restore it.
 fn describe_recovery(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     proposal: &RecoveryProposal,
     state: &StateFacts,
 ) -> Result<Recovery, AgainstError> {
@@ -313,28 +321,28 @@ fn describe_recovery(
     remaining_damage.extend(candidate.restore_origin.and_then(check_for_wrong_backup_or_bump));
 
     let mut recovery = Recovery {
-        taken: join_report.taken,
-        records_from_logs: join_report.from_logs,
-        holes: join_report.holes,
-        doubtful_keys: join_report.doubtful_keys,
+        taken: join_report.contributions,
+        records_from_logs: join_report.records_only_in_wal,
+        holes: join_report.missing_data,
+        doubtful_keys: join_report.unverified_keys,
         rule: rule.as_str(),
         proposed_by: rule,
-        base: inputs.path(candidate.db_input),
-        logs: candidate.wal_inputs().map(|input| inputs.path(input)).collect(),
+        base: inputs.display_path(candidate.db_input),
+        logs: candidate.wal_inputs().map(|input| inputs.display_path(input)).collect(),
         entries_applied: candidate.applied_entry_count,
         revision: state.revision,
         keys: state.keys,
         restored_with_bump: candidate.restore_origin.and_then(|origin| origin.bump),
         repairs: [candidate.repaired_damage.as_slice(), &inputs.lost_write_findings].concat(),
         unsettled: remaining_damage,
-        left_out: ledger.lines.iter().filter_map(LeftOut::of).collect(),
+        left_out: ledger.lines.iter().filter_map(LeftOut::from_ledger_line).collect(),
         ledger: ledger.lines.clone(),
         initial_cluster: String::new(),
-        highest_revision: ledger.highest,
+        highest_revision: ledger.highest_revision,
         bump_revision: choose_revision_bump(proposal, state.revision),
         db_bytes: state.bytes,
-        quota_bytes: inputs.given.quota_bytes.unwrap_or(DEFAULT_QUOTA),
-        quota_assumed: inputs.given.quota_bytes.is_none(),
+        quota_bytes: inputs.settings.quota_bytes.unwrap_or(DEFAULT_QUOTA),
+        quota_assumed: inputs.settings.quota_bytes.is_none(),
     };
 
     if !recovery.fits_quota()
@@ -349,16 +357,16 @@ fn describe_recovery(
 /// The bump passes the highest revision of any input. It is much larger if that revision is
 /// unknown.
 fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) -> u64 {
-    let mut gap_to_highest_revision = proposal.ledger.highest.abs_diff(recovered_revision);
+    let mut gap_to_highest_revision = proposal.ledger.highest_revision.abs_diff(recovered_revision);
     let is_earlier_bump_unknown =
         proposal.candidate.restore_origin.is_some_and(|origin| origin.bump.is_none());
-    if proposal.ledger.is_top_revision_unknown || is_earlier_bump_unknown {
+    if proposal.ledger.is_highest_revision_unknown || is_earlier_bump_unknown {
         gap_to_highest_revision += UNKNOWN_BUMP;
     }
 
-    let safety_margin = BUMP / 2;
+    let safety_margin = REVISION_BUMP_UNIT / 2;
     let min_bump = gap_to_highest_revision.saturating_add(safety_margin);
-    min_bump.div_ceil(BUMP).saturating_mul(BUMP)
+    min_bump.div_ceil(REVISION_BUMP_UNIT).saturating_mul(REVISION_BUMP_UNIT)
 }
 
 /// Returns a finding if the WAL of a restored cluster seems to have been replayed on the wrong
@@ -390,7 +398,7 @@ fn check_for_wrong_backup_or_bump(origin: Origin) -> Option<Finding> {
 /// `None` if it cannot be opened or rewritten.
 fn measure_db_without_history(
     opened: &Opened,
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
 ) -> Result<Option<u64>, mvcc::Error> {
     let Ok(db) = opened.database() else { return Ok(None) };
     let Some(key_space) = open_key_space(opened)? else { return Ok(None) };

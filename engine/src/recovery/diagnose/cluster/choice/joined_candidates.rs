@@ -17,12 +17,12 @@ use crate::{
     keyspace::{mvcc, schema::Store},
     recovery::diagnose::cluster::comparison::{
         facts::{Facts, StateFacts},
-        inputs::{Inputs, OpenedInput, open_key_space},
+        inputs::{OpenedInput, RecoveryInputs, open_key_space},
         read_facts::read_state_facts,
     },
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, replayed::has_emptied_leaf},
     recovery::input_index::{InputIndex, PerInput},
-    recovery::join::{Copy, Digest, Family, Files, Joined},
+    recovery::join::{CopyFamily, FileChecksum, InputFiles, JoinedDb, ReadableCopy},
 };
 
 /// Maximum number of keys in one sentence.
@@ -65,7 +65,7 @@ fn has_damage(input: &Facts) -> bool {
 /// bbolt has no checksums for values, so no check of pages notices that. The search only runs if
 /// some input is damaged, and the candidate's db does not come from a file with a checksum.
 pub(super) fn find_overwritten_values(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
 ) -> Result<Option<Finding>, mvcc::Error> {
     let has_checksum = inputs.opened(candidate.db_input).is_some_and(|input| {
@@ -86,7 +86,7 @@ pub(super) fn find_overwritten_values(
     let key_list = listed(affected_keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS);
     let message = format!(
         "a sector of {} appears to be overwritten, affecting the value of {key_list}",
-        inputs.path(candidate.db_input)
+        inputs.display_path(candidate.db_input)
     );
     Ok(Some(Finding::damage(Code::NotSettled, Place::File, message)))
 }
@@ -95,7 +95,7 @@ pub(super) fn find_overwritten_values(
 /// several copies of the data. Each group of inputs with one history is joined if one of them is
 /// suspected. The remaining groups are skipped once a state lacks nothing.
 pub(super) fn join_damaged_inputs(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     suspected: SuspectedInputs,
 ) -> Result<Vec<RecoveryProposal>, AgainstError> {
     if !can_join(inputs) || !inputs.facts.iter().any(|input| suspected.includes(input)) {
@@ -104,24 +104,27 @@ pub(super) fn join_damaged_inputs(
 
     let progress = inputs.progress;
     let joinable = open_joinable_inputs(inputs)?;
-    let (readable_inputs, copies): (Vec<&JoinableInput<'_>>, Vec<Copy<'_>>) =
-        parallel::filter_map(&joinable, |input| Some((input, Copy::read(&input.files, progress)?)))
-            .into_iter()
-            .unzip();
+    let (readable_inputs, copies): (Vec<&JoinableInput<'_>>, Vec<ReadableCopy<'_>>) =
+        parallel::filter_map(&joinable, |input| {
+            Some((input, ReadableCopy::read(&input.files, progress)?))
+        })
+        .into_iter()
+        .unzip();
     progress.go_on().map_err(mvcc::Error::from)?;
 
     let mut proposals = Vec::new();
-    for history in Family::all(&copies) {
-        let has_suspected_input =
-            history.numbers().any(|copy| suspected.includes(readable_inputs[copy].facts));
+    for history in CopyFamily::group_by_history(&copies) {
+        let has_suspected_input = history
+            .positions_sharing_raft_log()
+            .any(|copy| suspected.includes(readable_inputs[copy].facts));
         if !has_suspected_input || proposals.iter().any(RecoveryProposal::is_complete_and_intact) {
             continue;
         }
 
-        let newest_copy = history.numbers().max_by_key(|&copy| {
+        let newest_copy = history.positions_sharing_raft_log().max_by_key(|&copy| {
             let facts = readable_inputs[copy].facts;
             let is_data_dir = !facts.is_file;
-            let last_raft_index = copies[copy].reach();
+            let last_raft_index = copies[copy].last_raft_index();
             (is_data_dir, last_raft_index, !may_lack_last_entries(facts), Reverse(&facts.path))
         });
         let Some(newest_copy) = newest_copy else { continue };
@@ -134,11 +137,11 @@ pub(super) fn join_damaged_inputs(
     Ok(proposals)
 }
 
-fn can_join(inputs: &Inputs<'_>) -> bool {
+fn can_join(inputs: &RecoveryInputs<'_>) -> bool {
     // A single db has nothing to join, so it is only read this way on request.
     if let [only_input] = inputs.facts.as_slice() {
         let has_no_wal = only_input.is_file || only_input.has(Code::WalMissing);
-        let should_salvage = inputs.given.salvage && only_input.usable().is_none();
+        let should_salvage = inputs.settings.prefers_salvage && only_input.usable().is_none();
         if has_no_wal && !should_salvage {
             return false;
         }
@@ -153,9 +156,9 @@ fn can_join(inputs: &Inputs<'_>) -> bool {
 }
 
 fn evaluate_joined_db(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     newest_input: &JoinableInput<'_>,
-    mut joined: Joined<'_>,
+    mut joined: JoinedDb<'_>,
 ) -> Result<Option<RecoveryProposal>, AgainstError> {
     let wal_entries = std::mem::take(&mut joined.entries);
     let mut candidate = candidate_from_joined_db(inputs, newest_input, joined)?;
@@ -175,7 +178,7 @@ fn evaluate_joined_db(
 /// `Generation`), a page has missed a write. That may be the root page, which holds the leases and
 /// users. An intact input with the same raft index and revision removes this suspicion.
 fn check_for_stale_root_page(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
 ) -> Option<Finding> {
     let db_facts = inputs.facts.for_input(candidate.db_input)?;
@@ -197,7 +200,7 @@ fn check_for_stale_root_page(
     let message = format!(
         "a page of {} is stale, and no other input confirms that the leases and users in this db \
          are up to date",
-        inputs.path(candidate.db_input)
+        inputs.display_path(candidate.db_input)
     );
     Some(Finding::damage(Code::NotSettled, Place::File, message))
 }
@@ -214,7 +217,7 @@ fn check_for_lost_writes(
     entries: &[EntryRef<'_>],
 ) -> Result<Option<Finding>, mvcc::Error> {
     let seems_intact = candidate.remaining_damage.is_empty()
-        && candidate.join_report.as_ref().is_some_and(|report| report.holes.is_empty());
+        && candidate.join_report.as_ref().is_some_and(|report| report.missing_data.is_empty());
     if !seems_intact {
         return Ok(None);
     }
@@ -241,11 +244,11 @@ fn check_for_lost_writes(
 struct JoinableInput<'i> {
     index: InputIndex,
     facts: &'i Facts,
-    files: Files<'i>,
+    files: InputFiles<'i>,
 }
 
 fn open_joinable_inputs<'i>(
-    inputs: &'i Inputs<'_>,
+    inputs: &'i RecoveryInputs<'_>,
 ) -> Result<Vec<JoinableInput<'i>>, AgainstError> {
     let mut joinable = Vec::new();
     for OpenedInput { index, facts, opened } in inputs.all_opened() {
@@ -254,9 +257,9 @@ fn open_joinable_inputs<'i>(
         }
 
         let options = inputs.reopen_options(index);
-        let db_file = opened.db_file(options.access)?;
+        let db_file = opened.reopen_db_file(options.access)?;
         let with_applied_entries = true;
-        let archived_wal = opened.run_log(with_applied_entries, &options)?;
+        let archived_wal = opened.read_archived_wal(with_applied_entries, &options)?;
 
         // The records of an emptied leaf would count as compacted, so only the WAL is used.
         let has_empty_leaf_page =
@@ -264,12 +267,12 @@ fn open_joinable_inputs<'i>(
         let pages_look_intact = facts.usable().is_some() || facts.differs_from_log();
         let must_ignore_db = has_empty_leaf_page && pages_look_intact;
 
-        let files = Files {
+        let files = InputFiles {
             path: &facts.path,
             db: if must_ignore_db { Source::from_bytes(Vec::new()) } else { db_file },
-            digest: checksum_status(facts, opened),
+            checksum: checksum_status(facts, opened),
             wal: opened.raft_files(),
-            archived: archived_wal,
+            archived_wal,
         };
         joinable.push(JoinableInput { index, facts, files });
     }
@@ -284,27 +287,27 @@ fn has_db_and_wal_of_different_histories(input: &Facts) -> bool {
     has_two_states || input.has(Code::ForeignWal) || input.has(Code::MixedHistories)
 }
 
-fn checksum_status(facts: &Facts, opened: &Opened) -> Digest {
+fn checksum_status(facts: &Facts, opened: &Opened) -> FileChecksum {
     let has_checksum_mismatch = facts.has(Code::Digest);
 
     if has_checksum_mismatch {
-        Digest::Fails
+        FileChecksum::Fails
     } else if opened.is_snapshot() && facts.usable().is_some() {
-        Digest::Matches
+        FileChecksum::Matches
     } else {
-        Digest::Absent
+        FileChecksum::Absent
     }
 }
 
 /// The candidate takes its path and ids from `newest_input`.
 fn candidate_from_joined_db(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     newest_input: &JoinableInput<'_>,
-    joined: Joined<'_>,
+    joined: JoinedDb<'_>,
 ) -> Result<RecoveryCandidate, mvcc::Error> {
-    let Joined { db, verification, start: start_index, mending: join_report, .. } = joined;
+    let JoinedDb { db, verification, replay_start_index: start_index, join_report, .. } = joined;
     let input_facts = newest_input.facts;
-    let opened = Opened::alone(Located::file(&input_facts.path), db);
+    let opened = Opened::without_wal(Located::file(&input_facts.path), db);
     let state = read_state_facts(
         &Store::new(opened.database()?),
         &opened,
@@ -331,7 +334,7 @@ fn candidate_from_joined_db(
     Ok(RecoveryCandidate {
         built: Some(BuiltState { opened, facts }),
         applied_entry_count: applied_index.saturating_sub(start_index),
-        remaining_damage: join_report.unsettled.clone(),
+        remaining_damage: join_report.unverified_data.clone(),
         join_report: Some(join_report),
         ..RecoveryCandidate::from_unchanged_input(inputs, newest_input.index)
     })

@@ -8,14 +8,14 @@ use crate::recovery::{
     diagnose::cluster::comparison::{
         facts::Facts,
         history::{Relation, relate},
-        inputs::Inputs,
+        inputs::RecoveryInputs,
         survey::{Kinship, Parting, Survey},
     },
     input_index::{InputIndex, PerInput},
 };
 
 pub(super) fn dirs_of_other_histories(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     survey: &Survey,
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
@@ -29,7 +29,10 @@ pub(super) fn dirs_of_other_histories(
 }
 
 /// The dirs whose writes the state has without sharing their raft log.
-fn dirs_separated_by_restore(inputs: &Inputs<'_>, proposal: &RecoveryProposal) -> Vec<InputIndex> {
+fn dirs_separated_by_restore(
+    inputs: &RecoveryInputs<'_>,
+    proposal: &RecoveryProposal,
+) -> Vec<InputIndex> {
     let Some(proposed) = proposal.candidate.facts(inputs) else { return Vec::new() };
     let comes_from_backup = proposed.is_file || proposal.candidate.restore_origin.is_some();
 
@@ -46,7 +49,7 @@ fn dirs_separated_by_restore(inputs: &Inputs<'_>, proposal: &RecoveryProposal) -
 }
 
 fn dirs_outside_proposed_history(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     histories: &[Vec<InputIndex>],
     proposal: &RecoveryProposal,
 ) -> Vec<InputIndex> {
@@ -73,7 +76,7 @@ fn dirs_outside_proposed_history(
 }
 
 fn select_dirs_with_log(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     is_selected: impl Fn(InputIndex, &Facts) -> bool,
 ) -> Vec<InputIndex> {
     let mut selected = Vec::new();
@@ -90,21 +93,32 @@ fn shares_raft_log(proposal: &RecoveryProposal, input: InputIndex) -> bool {
     input == proposal.candidate.input_with_last_entry()
         || proposal
             .ledger_lines_of(input)
-            .any(|line| line.shares_log_entries() && !line.is_forked())
+            .any(|line| line.shares_log_entries() && !line.has_diverged())
 }
 
 /// Returns the histories if two data dirs that the user could recover from have diverged. Comparing
 /// their WALs misses this if those have no entry in common.
-pub(super) fn find_diverged_histories(inputs: &Inputs<'_>, choices: &[Choice]) -> Option<Kinship> {
+pub(super) fn find_diverged_histories(
+    inputs: &RecoveryInputs<'_>,
+    choices: &[Choice],
+) -> Option<Kinship> {
     let is_data_dir =
         |input: &InputIndex| inputs.facts.for_input(*input).is_some_and(|facts| !facts.is_file);
-    let dir_choices = Vec::from_iter(choices.iter().filter(|choice| is_data_dir(&choice.place)));
+    let dir_choices =
+        Vec::from_iter(choices.iter().filter(|choice| is_data_dir(&choice.input_with_last_entry)));
 
     let mut splits = Vec::new();
     for first in &dir_choices {
-        for second in dir_choices.iter().filter(|second| first.place < second.place) {
+        for second in dir_choices
+            .iter()
+            .filter(|second| first.input_with_last_entry < second.input_with_last_entry)
+        {
             if has_diverged_from(first, second) || has_diverged_from(second, first) {
-                splits.push(Parting::between(first.place, second.place, None));
+                splits.push(Parting::between(
+                    first.input_with_last_entry,
+                    second.input_with_last_entry,
+                    None,
+                ));
             }
         }
     }
@@ -114,15 +128,16 @@ pub(super) fn find_diverged_histories(inputs: &Inputs<'_>, choices: &[Choice]) -
 
     let dirs_by_history: Vec<Vec<InputIndex>> = dir_choices
         .iter()
-        .map(|choice| choice.places.iter().copied().filter(is_data_dir).collect())
+        .map(|choice| choice.inputs_to_pass.iter().copied().filter(is_data_dir).collect())
         .collect();
     Some(Kinship::from_histories(&dirs_by_history, splits))
 }
 
 fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
     choice.ledger.iter().any(|line| {
-        let may_lack_writes_of_other = input_of(line) == other.place && line.is_open();
+        let may_lack_writes_of_other =
+            input_of(line) == other.input_with_last_entry && line.is_open();
         let is_from_another_raft_log = !line.shares_log_entries() && line.entries.is_some();
-        may_lack_writes_of_other && (line.is_forked() || is_from_another_raft_log)
+        may_lack_writes_of_other && (line.has_diverged() || is_from_another_raft_log)
     })
 }

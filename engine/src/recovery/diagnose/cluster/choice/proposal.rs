@@ -5,9 +5,11 @@ use crate::{
     formats::pb::wire::EntryRef,
     input::member::Opened,
     recovery::diagnose::AgainstError,
-    recovery::diagnose::cluster::comparison::inputs::Inputs,
+    recovery::diagnose::cluster::comparison::inputs::RecoveryInputs,
     recovery::input_index::InputIndex,
-    recovery::ledger::{self, Ledger, LedgerLine, LedgerStatus, Origin, Part, Reason},
+    recovery::ledger::{
+        self, Ledger, LedgerLine, LedgerReason, LedgerStatus, PartKind, PartOrigin,
+    },
 };
 
 /// A state that could be recovered, and what that would lose.
@@ -40,7 +42,7 @@ impl RecoveryProposal {
     /// Returns `None` if `candidate` cannot be read, or combines a db and a WAL of different
     /// histories.
     pub fn evaluate(
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         candidate: RecoveryCandidate,
     ) -> Result<Option<Self>, AgainstError> {
         Self::evaluate_with_joined_entries(inputs, candidate, None)
@@ -49,7 +51,7 @@ impl RecoveryProposal {
     /// If the state was joined from damaged inputs, `joined_entries` are the WAL entries that it
     /// claims to contain.
     pub fn evaluate_with_joined_entries(
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         mut candidate: RecoveryCandidate,
         joined_entries: Option<&[EntryRef<'_>]>,
     ) -> Result<Option<Self>, AgainstError> {
@@ -58,7 +60,7 @@ impl RecoveryProposal {
         let is_ambiguous = facts.has_ambiguous_state();
 
         let ledger = build_ledger(inputs, &candidate, opened, joined_entries)?;
-        let mixes_histories = ledger.is_misjoined;
+        let mixes_histories = ledger.has_mismatched_wal;
         if mixes_histories {
             return Ok(None);
         }
@@ -83,10 +85,10 @@ impl RecoveryProposal {
     /// Whether this state was joined from damaged inputs, and lacks data of which none of them has
     /// an intact copy.
     pub fn has_holes(&self) -> bool {
-        self.candidate.join_report.as_ref().is_some_and(|report| !report.holes.is_empty())
+        self.candidate.join_report.as_ref().is_some_and(|report| !report.missing_data.is_empty())
     }
 
-    pub(super) fn recency(&self, inputs: &Inputs<'_>) -> Option<StateRecency> {
+    pub(super) fn recency(&self, inputs: &RecoveryInputs<'_>) -> Option<StateRecency> {
         let state = self.candidate.state_facts(inputs)?;
         Some(StateRecency { revision: state.revision, applied_index: state.contained })
     }
@@ -102,7 +104,7 @@ impl RecoveryProposal {
 
     /// The files with acknowledged writes that the state lacks or may lack.
     pub fn possible_losses(&self) -> impl Iterator<Item = &LedgerLine> {
-        self.ledger.open()
+        self.ledger.possible_losses()
     }
 
     pub fn possible_losses_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
@@ -123,8 +125,11 @@ impl RecoveryProposal {
             };
             score.all_files += weight;
 
-            let is_in_db = loss.origin == Origin::Input
-                && matches!(loss.kind, Part::Db | Part::DbAndLog | Part::History);
+            let is_in_db = loss.origin == PartOrigin::Input
+                && matches!(
+                    loss.kind,
+                    PartKind::Db | PartKind::DbAndWal | PartKind::ArchivedTimeline
+                );
             if is_in_db {
                 score.db_only += weight;
             }
@@ -146,11 +151,11 @@ impl RecoveryProposal {
 }
 
 pub(super) fn input_of(line: &LedgerLine) -> InputIndex {
-    InputIndex::new(line.place)
+    InputIndex::new(line.input_index)
 }
 
 fn build_ledger(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     candidate: &RecoveryCandidate,
     opened: &Opened,
     joined_entries: Option<&[EntryRef<'_>]>,
@@ -159,30 +164,30 @@ fn build_ledger(
     // taken to be that backup if the user gave the restore's revision bump, or if the cluster id
     // proves that an earlier recovery produced it.
     let is_restore_confirmed =
-        inputs.given.restored_with_bump.is_some() || inputs.given.is_source_proven();
-    let state = ledger::State {
+        inputs.settings.restored_with_bump.is_some() || inputs.settings.is_restore_source_proven();
+    let state = ledger::RecoveredData {
         opened,
-        base: candidate.db_input.as_usize(),
-        applied_logs: &candidate.applied_logs,
-        is_vouched: is_restore_confirmed,
-        joined: joined_entries,
+        base_input_index: candidate.db_input.as_usize(),
+        applied_wals: &candidate.applied_logs,
+        is_restore_confirmed,
+        joined_entries,
     };
-    let read_options = inputs.given.reading.for_file();
+    let read_options = inputs.settings.read_options.for_file();
     let ledger_result =
-        Ledger::of(&state, &inputs.to_ledger_inputs(), &read_options, inputs.progress);
+        Ledger::check_inputs(&state, &inputs.to_ledger_inputs(), &read_options, inputs.progress);
 
     // If the files changed, an error may only be a consequence of that.
     opened.check()?;
     let mut ledger = ledger_result.map_err(|error| match error {
-        ledger::Error::Open(error) => AgainstError::Open(error),
-        ledger::Error::KeySpace(error) => AgainstError::KeySpace(error),
+        ledger::LedgerError::Open(error) => AgainstError::Open(error),
+        ledger::LedgerError::KeySpace(error) => AgainstError::KeySpace(error),
     })?;
 
     // The backup may have been rebuilt by repeating an earlier recovery. Carry over what that left
     // out, and the highest revision in its inputs, which the next revision bump must exceed.
-    if let Some(earlier_recovery) = &inputs.given.source {
+    if let Some(earlier_recovery) = &inputs.settings.restore_source {
         ledger.lines.extend_from_slice(&earlier_recovery.ledger);
-        ledger.highest = ledger.highest.max(earlier_recovery.highest);
+        ledger.highest_revision = ledger.highest_revision.max(earlier_recovery.highest_revision);
     }
 
     Ok(ledger)
@@ -190,10 +195,11 @@ fn build_ledger(
 
 fn is_db_contained_in_same_raft_log(ledger: &Ledger, input: InputIndex) -> bool {
     let mut db_lines =
-        ledger.lines.iter().filter(|line| input_of(line) == input && line.kind != Part::Log);
+        ledger.lines.iter().filter(|line| input_of(line) == input && line.kind != PartKind::Log);
 
     db_lines.any(|line| {
-        let reports_loss_or_damage = line.is_open() || line.cause == Reason::DiffersOnlyByDamage;
+        let reports_loss_or_damage =
+            line.is_open() || line.cause == LedgerReason::DiffersOnlyByDamage;
         line.shares_log_entries() && !reports_loss_or_damage
     })
 }

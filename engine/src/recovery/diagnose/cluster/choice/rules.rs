@@ -13,11 +13,11 @@ use crate::{
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         facts::{Facts, LogFacts},
-        inputs::Inputs,
+        inputs::RecoveryInputs,
         repaired_members::RepairedMembers,
         survey::Survey,
     },
-    recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::Origin},
+    recovery::{diagnose::AgainstError, input_index::InputIndex, ledger::PartOrigin},
 };
 
 type ProposalRule = fn(&mut ProposalSearch<'_>) -> Result<(), AgainstError>;
@@ -31,7 +31,7 @@ const RULES: [ProposalRule; 4] = [
 ];
 
 pub(crate) struct ProposalSearch<'p> {
-    inputs: &'p Inputs<'p>,
+    inputs: &'p RecoveryInputs<'p>,
     survey: &'p Survey,
     contents: &'p Contents,
     repaired_members: RepairedMembers,
@@ -53,7 +53,7 @@ pub(crate) struct AmbiguousRestore {
 
 impl<'p> ProposalSearch<'p> {
     pub fn run(
-        inputs: &'p Inputs<'p>,
+        inputs: &'p RecoveryInputs<'p>,
         survey: &'p Survey,
         contents: &'p Contents,
         repaired_members: RepairedMembers,
@@ -122,7 +122,7 @@ impl<'p> ProposalSearch<'p> {
     ) -> Result<Option<RecoveryProposal>, AgainstError> {
         let mut wals_with_missing_entries =
             Vec::from_iter(proposal.possible_losses().filter(|line| {
-                line.entries.is_some() && !line.is_forked() && line.origin == Origin::Input
+                line.entries.is_some() && !line.has_diverged() && line.origin == PartOrigin::Input
             }));
         wals_with_missing_entries.shared_sort_by_key(|&wal| {
             let last_index = wal.entries.map(|(_, last_index)| last_index);
@@ -184,7 +184,7 @@ impl<'p> ProposalSearch<'p> {
 }
 
 /// Ties are broken by path, so that the order of the arguments decides nothing.
-fn usable_inputs_newest_first(inputs: &Inputs<'_>) -> Vec<InputIndex> {
+fn usable_inputs_newest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut usable =
         Vec::from_iter(inputs.all_opened().filter(|input| input.facts.usable().is_some()));
     usable.shared_sort_by_key(|input| {
@@ -230,7 +230,9 @@ fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result
     for wal_input in restored_wals_without_db(search.inputs) {
         let accounts_for_wal = |proposal: &RecoveryProposal| {
             let is_in_same_raft_log = proposal.ledger_lines_of(wal_input).any(|line| {
-                line.origin == Origin::Input && line.shares_log_entries() && line.entries.is_some()
+                line.origin == PartOrigin::Input
+                    && line.shares_log_entries()
+                    && line.entries.is_some()
             });
             is_in_same_raft_log || proposal.has_all_writes_of(wal_input)
         };
@@ -253,7 +255,7 @@ fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result
 }
 
 /// The most advanced WAL comes first.
-fn restored_wals_without_db(inputs: &Inputs<'_>) -> Vec<InputIndex> {
+fn restored_wals_without_db(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     let mut wal_inputs = Vec::from_iter(inputs.all_opened().filter(|input| {
         let begins_with_restore =
             input.facts.log.as_ref().is_some_and(|log| log.restored.is_some());
@@ -322,7 +324,7 @@ struct ProposalRank {
     possible_loss_count: Reverse<usize>,
 }
 
-fn rank_proposal(inputs: &Inputs<'_>, proposal: &RecoveryProposal) -> ProposalRank {
+fn rank_proposal(inputs: &RecoveryInputs<'_>, proposal: &RecoveryProposal) -> ProposalRank {
     ProposalRank {
         recency: proposal.recency(inputs),
         has_no_holes: !proposal.has_holes(),

@@ -116,7 +116,7 @@ impl<'a> Content<'a> {
         }
 
         // After the same entry, members also have the same leases, users and roles.
-        let differing_keys = records::differing(&self.store, &newer.store)?;
+        let differing_keys = records::differing_non_key_records(&self.store, &newer.store)?;
         Ok(difference_in_keys(differing_keys, newer_revision)
             .map_or(DataComparison::Equal, DataComparison::Different))
     }

@@ -8,8 +8,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    divergence::Divergence,
-    inputs::{DbDisagreement, Inputs},
+    divergence::DataDivergence,
+    inputs::{DbDisagreement, RecoveryInputs},
     replay_check::{DamagedDb, ReplayConflict, ReplayOutcome, compare_by_wal_replay},
 };
 use crate::{
@@ -19,15 +19,15 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// Maximum number of older dbs that one db is replayed from.
+/// After this many unexplained differences, a db is not checked against further dbs.
 const MAX_DISAGREEMENTS_PER_DB: usize = 3;
 
 /// Finds dbs that have lost writes, by comparing each db with the result of replaying the WAL on an
 /// older db. Marks them as damaged in `inputs.facts`, and returns their input indexes. A difference
 /// that cannot be blamed on one db goes into `inputs.disagreements` instead.
 pub(crate) fn mark_dbs_with_lost_writes(
-    inputs: &mut Inputs<'_>,
-    divergence: Option<&Divergence>,
+    inputs: &mut RecoveryInputs<'_>,
+    divergence: Option<&DataDivergence>,
 ) -> Result<Vec<InputIndex>, AgainstError> {
     let oldest_first = checkable_inputs_oldest_first(inputs);
     let mut search = LostWriteSearch {
@@ -65,11 +65,11 @@ pub(crate) fn mark_dbs_with_lost_writes(
     Ok(damaged_inputs)
 }
 
-fn checkable_inputs_oldest_first(inputs: &Inputs<'_>) -> Vec<InputIndex> {
+fn checkable_inputs_oldest_first(inputs: &RecoveryInputs<'_>) -> Vec<InputIndex> {
     // Deltas add revisions without their entries. A complete WAL has replaced a db that differs
     // from it.
     let mut checkable = Vec::from_iter(inputs.all_opened().filter(|input| {
-        let is_rebuilt_from_wal = input.facts.ways().first() == Some(&Way::FromWal);
+        let is_rebuilt_from_wal = input.facts.recovery_methods().first() == Some(&Way::FromWal);
         input.facts.usable().is_some() && !input.opened.has_applied_deltas() && !is_rebuilt_from_wal
     }));
 
@@ -84,7 +84,7 @@ fn checkable_inputs_oldest_first(inputs: &Inputs<'_>) -> Vec<InputIndex> {
 }
 
 fn has_other_member_same_mismatch(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     damaged_dbs: &BTreeMap<InputIndex, ReplayConflict>,
     input: InputIndex,
     conflict: &ReplayConflict,
@@ -96,13 +96,14 @@ fn has_other_member_same_mismatch(
         let is_other_member = member_of(other_input).is_some_and(|other| other != member);
         is_other_member
             && other_conflict.mismatch.keys == conflict.mismatch.keys
-            && other_conflict.mismatch.others == conflict.mismatch.others
+            && other_conflict.mismatch.leases_users_and_roles
+                == conflict.mismatch.leases_users_and_roles
     })
 }
 
 struct LostWriteSearch<'s> {
-    inputs: &'s Inputs<'s>,
-    divergence: Option<&'s Divergence>,
+    inputs: &'s RecoveryInputs<'s>,
+    divergence: Option<&'s DataDivergence>,
     damaged_dbs: BTreeMap<InputIndex, ReplayConflict>,
     disagreements: Vec<DbDisagreement>,
 }
@@ -167,9 +168,9 @@ impl LostWriteSearch<'_> {
 
 /// Returns the report that a db differs from the WAL replay on an older db, for when neither of the
 /// two can be blamed.
-fn describe_disagreement(inputs: &Inputs<'_>, conflict: &ReplayConflict) -> DbDisagreement {
+fn describe_disagreement(inputs: &RecoveryInputs<'_>, conflict: &ReplayConflict) -> DbDisagreement {
     let ReplayConflict { older_input, newer_input, .. } = *conflict;
-    let cause = match conflict.mismatch.ambiguous {
+    let cause = match conflict.mismatch.first_ambiguous_index {
         Some(raft_index) => format!(
             "etcd can apply entry {raft_index} in more than one way, but replaying the WAL does \
              not confirm that this entry caused the difference"
@@ -178,9 +179,9 @@ fn describe_disagreement(inputs: &Inputs<'_>, conflict: &ReplayConflict) -> DbDi
     };
     let message = format!(
         "{} differs from {} (with the later WAL entries applied) in {}. {cause}",
-        inputs.path(newer_input),
-        inputs.path(older_input),
-        conflict.mismatch.in_words()
+        inputs.display_path(newer_input),
+        inputs.display_path(older_input),
+        conflict.mismatch.describe()
     );
 
     let finding = Finding::damage(Code::NotSettled, Place::File, message);
@@ -189,16 +190,20 @@ fn describe_disagreement(inputs: &Inputs<'_>, conflict: &ReplayConflict) -> DbDi
 
 /// The db is then only good for salvage: it is not chosen for recovery, and no step starts etcd on
 /// it.
-fn mark_db_as_damaged(inputs: &mut Inputs<'_>, input: InputIndex, conflict: &ReplayConflict) {
+fn mark_db_as_damaged(
+    inputs: &mut RecoveryInputs<'_>,
+    input: InputIndex,
+    conflict: &ReplayConflict,
+) {
     let reference_db = if input == conflict.newer_input {
-        format!("{} with the later WAL entries applied", inputs.path(conflict.older_input))
+        format!("{} with the later WAL entries applied", inputs.display_path(conflict.older_input))
     } else {
-        inputs.path(conflict.newer_input)
+        inputs.display_path(conflict.newer_input)
     };
     let message = format!(
         "the db of {} has lost writes: it differs from {reference_db} in {}",
-        inputs.path(input),
-        conflict.mismatch.in_words()
+        inputs.display_path(input),
+        conflict.mismatch.describe()
     );
     let lost_writes = Finding::damage(Code::WriteNotInDb, Place::File, message);
     inputs.lost_write_findings.push(lost_writes.clone());

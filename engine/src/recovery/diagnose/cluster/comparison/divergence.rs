@@ -13,7 +13,7 @@ use super::{
     contents::{Content, Contents, DataComparison},
     facts::{Facts, StateFacts},
     history::share_entries,
-    inputs::Inputs,
+    inputs::RecoveryInputs,
     repaired_members::RepairedMembers,
     snapshot_pair::{ComparedDb, RaftPoint, compare_without_wal},
     snapshot_source::guess_source_member,
@@ -32,7 +32,7 @@ const FIRST_LEADER_ENTRIES: usize = 2;
 
 /// What shows which data is right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Evidence {
+pub(crate) enum DivergenceEvidence {
     /// So many voters agree, which is a quorum.
     Quorum(usize),
     /// The WAL contradicts the db of each member outside one group, or of every member.
@@ -43,7 +43,7 @@ pub(crate) enum Evidence {
 
 /// Inputs from members that should hold the same data, but do not.
 #[derive(Clone, Debug)]
-pub(crate) struct Divergence {
+pub(crate) struct DataDivergence {
     /// The inputs that agree with each other, and the differences between these groups.
     pub contents: Contents,
     pub voters: Vec<MemberId>,
@@ -62,29 +62,29 @@ struct MemberSnapshot<'a> {
     content: Content<'a>,
 }
 
-impl Divergence {
+impl DataDivergence {
     /// Looks for members that applied the same raft entries but hold different data. Returns `None`
     /// if there are none.
     ///
     /// `dir_contents` is the comparison of the data dirs as they are on disk. Snapshot files are
     /// compared too, unless the WALs show several clusters or histories.
     pub fn find(
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         survey: &Survey,
         dir_contents: &Contents,
     ) -> Result<Option<Self>, AgainstError> {
-        let mut divergence = Self::of_dirs(&inputs.facts, survey, dir_contents);
+        let mut divergence = Self::between_data_dirs(&inputs.facts, survey, dir_contents);
         if survey.has_single_history() {
             divergence.regroup_with_snapshots(inputs, survey)?;
         }
 
-        Ok(divergence.if_any())
+        Ok(divergence.into_confirmed())
     }
 
     /// Combines `contents`, the grouping of the data dirs by equal data, with what is needed to
     /// tell which group is right: the voters, the member of each dir, and whether every two dirs
     /// that differ share a WAL entry. Snapshot files are left out.
-    pub fn of_dirs(facts: &[Facts], survey: &Survey, contents: &Contents) -> Self {
+    pub fn between_data_dirs(facts: &[Facts], survey: &Survey, contents: &Contents) -> Self {
         let voters = survey.quorum.iter().flat_map(|quorum| quorum.conf.voter_ids()).collect();
         let data_dirs = facts.with_input_indexes().filter(|(_, input)| !input.is_file);
         let member_by_input =
@@ -107,14 +107,14 @@ impl Divergence {
 
     /// Returns `self` if the inputs fall into several groups with different data, and `None` if no
     /// divergence was found.
-    pub fn if_any(self) -> Option<Self> {
+    pub fn into_confirmed(self) -> Option<Self> {
         self.contents.has_differing_groups().then_some(self)
     }
 
     /// If no data dir names the voters, the newest snapshot does.
     fn regroup_with_snapshots(
         &mut self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         survey: &Survey,
     ) -> Result<(), AgainstError> {
         let has_dirs = !self.contents.groups.is_empty();
@@ -157,7 +157,7 @@ impl Divergence {
     /// archive. If there are data dirs, it must also come from a known member that has none.
     fn find_member_snapshots<'a>(
         &self,
-        inputs: &'a Inputs<'_>,
+        inputs: &'a RecoveryInputs<'_>,
     ) -> Result<Vec<MemberSnapshot<'a>>, mvcc::Error> {
         let has_dirs = !self.contents.groups.is_empty();
         let member_has_dir = |member| self.member_by_input.values().any(|&id| id == member);
@@ -188,7 +188,7 @@ impl Divergence {
     /// the same member, or if uncommitted entries of the data dir can explain it.
     fn compare_data(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         first: &Content<'_>,
         second: &Content<'_>,
     ) -> Result<DataComparison, mvcc::Error> {
@@ -212,8 +212,9 @@ impl Divergence {
         )?;
         let DataComparison::Different(difference) = &comparison else { return Ok(comparison) };
 
-        let first_member = self.member(first.input());
-        let is_same_member = first_member.is_some() && first_member == self.member(second.input());
+        let first_member = self.member_of(first.input());
+        let is_same_member =
+            first_member.is_some() && first_member == self.member_of(second.input());
         // The data dirs come before the snapshots.
         let may_be_uncommitted = inputs
             .facts
@@ -224,7 +225,7 @@ impl Divergence {
     }
 
     /// The member that `input` comes from, if that is known.
-    pub fn member(&self, input: InputIndex) -> Option<MemberId> {
+    pub fn member_of(&self, input: InputIndex) -> Option<MemberId> {
         self.member_by_input.get(&input).copied()
     }
 
@@ -234,14 +235,14 @@ impl Divergence {
     }
 
     /// The indexes of all inputs that were sorted into a group of equal data, ascending.
-    pub fn places(&self) -> Vec<InputIndex> {
+    pub fn compared_inputs(&self) -> Vec<InputIndex> {
         Vec::from_iter(self.contents.input_groups().flatten().collect_set())
     }
 
     /// Whether a snapshot file (a backup, as from `etcdctl snapshot save`) is among the inputs that
     /// were grouped by their data. If not, the divergence is between data dirs alone.
     pub fn has_snapshots(&self) -> bool {
-        self.places().into_iter().any(|input| self.is_snapshot(input))
+        self.compared_inputs().into_iter().any(|input| self.is_snapshot(input))
     }
 
     /// Whether two snapshot files that differ were taken many raft entries apart. The cluster may
@@ -265,7 +266,7 @@ impl Divergence {
     /// the newest one does not count, because it may come from the same member as a later one.
     fn voter_count(&self, group: &[InputIndex]) -> usize {
         let snapshot_points =
-            self.places().into_iter().filter_map(|input| self.snapshot_points.get(&input));
+            self.compared_inputs().into_iter().filter_map(|input| self.snapshot_points.get(&input));
         let newest_snapshot = snapshot_points.max_by_key(|point| point.index);
 
         let mut voter_ids = BTreeSet::new();
@@ -277,7 +278,7 @@ impl Divergence {
                 continue;
             }
 
-            match self.member(input) {
+            match self.member_of(input) {
                 Some(id) if self.voters.contains(&id) => {
                     voter_ids.insert(id);
                 }
@@ -315,17 +316,17 @@ impl Divergence {
 
     /// Says what shows which of the diverged members hold the correct data: a quorum that agrees,
     /// or else the WAL, if it contradicts all groups of members but at most one.
-    pub fn evidence(&self) -> Evidence {
+    pub fn evidence(&self) -> DivergenceEvidence {
         match self.quorum_group() {
-            Some(group) => Evidence::Quorum(self.voter_count(&group)),
-            None if self.plausible_groups().count() <= 1 => Evidence::Wal,
-            None => Evidence::Missing,
+            Some(group) => DivergenceEvidence::Quorum(self.voter_count(&group)),
+            None if self.plausible_groups().count() <= 1 => DivergenceEvidence::Wal,
+            None => DivergenceEvidence::Missing,
         }
     }
 
     /// The indexes of the inputs with the correct data: the group that has a quorum, or else the
     /// only group that the WAL does not contradict. Empty if neither exists.
-    pub fn right(&self) -> Vec<InputIndex> {
+    pub fn correct_inputs(&self) -> Vec<InputIndex> {
         if let Some(group) = self.quorum_group() {
             return group;
         }
@@ -338,19 +339,19 @@ impl Divergence {
 
     /// The indexes of the compared inputs outside the group with the correct data. Empty if no
     /// group is known to be correct.
-    pub fn wrong(&self) -> Vec<InputIndex> {
-        let correct_inputs = self.right();
+    pub fn wrong_inputs(&self) -> Vec<InputIndex> {
+        let correct_inputs = self.correct_inputs();
         if correct_inputs.is_empty() {
             return Vec::new();
         }
 
-        self.places().into_iter().filter(|input| !correct_inputs.contains(input)).collect()
+        self.compared_inputs().into_iter().filter(|input| !correct_inputs.contains(input)).collect()
     }
 
     /// The indexes of the inputs whose data cannot be trusted: those outside the correct group, or
     /// all compared inputs if no group is known to be correct.
-    pub fn suspects(&self) -> Vec<InputIndex> {
-        if self.right().is_empty() { self.places() } else { self.wrong() }
+    pub fn suspect_inputs(&self) -> Vec<InputIndex> {
+        if self.correct_inputs().is_empty() { self.compared_inputs() } else { self.wrong_inputs() }
     }
 
     /// The indexes of the diverged inputs that no recovery may start from.
@@ -358,10 +359,10 @@ impl Divergence {
     /// If a quorum agrees, these are all that differ from it. Otherwise they are only the wrong
     /// inputs that are further ahead of a correct one in revisions than their raft entries allow.
     pub fn inputs_excluded_from_recovery(&self, facts: &[Facts]) -> Vec<InputIndex> {
-        let mut wrong_inputs = self.wrong();
+        let mut wrong_inputs = self.wrong_inputs();
 
         if self.quorum_group().is_none() {
-            let correct_inputs = self.right();
+            let correct_inputs = self.correct_inputs();
             wrong_inputs.retain(|&wrong| {
                 correct_inputs
                     .iter()
@@ -402,8 +403,10 @@ impl Divergence {
         }
 
         match self.evidence() {
-            Evidence::Missing => has_unexplained_revisions(facts, base, checked_input),
-            Evidence::Quorum(_) | Evidence::Wal => self.wrong().contains(&base),
+            DivergenceEvidence::Missing => has_unexplained_revisions(facts, base, checked_input),
+            DivergenceEvidence::Quorum(_) | DivergenceEvidence::Wal => {
+                self.wrong_inputs().contains(&base)
+            }
         }
     }
 }
@@ -451,7 +454,11 @@ fn has_unexplained_revisions(facts: &[Facts], suspect: InputIndex, reference: In
 /// An entry creates at most one revision. So the current revision minus the entries that can have
 /// written is a lower bound for the revision at which the log began, and a bound above 1 suggests a
 /// restore.
-fn infer_raft_point(inputs: &Inputs<'_>, state: &StateFacts, content: &Content<'_>) -> RaftPoint {
+fn infer_raft_point(
+    inputs: &RecoveryInputs<'_>,
+    state: &StateFacts,
+    content: &Content<'_>,
+) -> RaftPoint {
     let applied_index = content.applied.unwrap_or(state.contained);
 
     // Every log begins with entries that write no key: one adds each member, and one publishes each

@@ -25,9 +25,9 @@ use crate::{
     keyspace::snapshot::{Verification, verify},
     recovery::diagnose::{
         AgainstError, Diagnosis, Evidence, Verdict, Way, against_log, downgrade,
-        founded::newly_founded,
-        in_the_way::{in_the_way, is_renamed},
-        member::{advised, without_stray_notes},
+        founded::recent_bootstrap_finding,
+        in_the_way::{files_blocking_start, has_renamed_member_or_wal_dir},
+        member::{diagnose_without_unused_files, with_usage_advice},
     },
 };
 
@@ -58,10 +58,11 @@ impl Examined {
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
         let with_revision_times = true;
-        let mut examined = Self::of(path, opened, (options, with_revision_times), progress)?;
+        let mut examined =
+            Self::verify_and_diagnose(path, opened, (options, with_revision_times), progress)?;
 
         let requested_release = None;
-        examined.hold_against(requested_release);
+        examined.check_release_compatibility(requested_release);
 
         Ok(examined)
     }
@@ -69,7 +70,7 @@ impl Examined {
     /// Verifies and diagnoses the data dir or snapshot file that was opened from `path` with
     /// `options`. Fails if its files changed meanwhile. `with_revision_times` also estimates when
     /// each revision was written, which takes another pass over all records.
-    pub(crate) fn of(
+    pub(crate) fn verify_and_diagnose(
         path: &Path,
         opened: Opened,
         (options, with_revision_times): (&Options, bool),
@@ -88,7 +89,7 @@ impl Examined {
 
     /// Returns the etcd release that the cluster ran, such as `3.6`: the cluster version in the db,
     /// or else the release that the WAL entries suggest. Returns `None` if neither shows it.
-    pub(crate) fn version(&self) -> Option<String> {
+    pub(crate) fn etcd_version(&self) -> Option<String> {
         let opened = self.opened.as_ref()?;
 
         // The first cluster version is 3.0, until the leader has asked all members.
@@ -111,7 +112,7 @@ impl Examined {
     /// change, so a member may appear twice. This supplies the name and URLs of a member that was
     /// removed or has a damaged db. The list is empty if there is no WAL, or if the name of this
     /// data dir's member is already known.
-    pub(crate) fn logged_members(&self) -> Vec<Member> {
+    pub(crate) fn members_in_wal(&self) -> Vec<Member> {
         let Some(raft_files) = self.opened.as_ref().and_then(Opened::raft_files) else {
             return Vec::new();
         };
@@ -219,7 +220,7 @@ impl InputExaminer<'_> {
 
         diagnosis.findings.extend_from_slice(clock.findings());
         if is_data_dir {
-            diagnosis.findings.extend(newly_founded(opened, &clock, progress)?);
+            diagnosis.findings.extend(recent_bootstrap_finding(opened, &clock, progress)?);
         }
         finding::sort(&mut diagnosis.findings);
 
@@ -286,12 +287,12 @@ impl InputExaminer<'_> {
             received: &received_dbs,
             strays: &unused_files,
         };
-        let diagnosis = without_stray_notes(&evidence).map_err(Error::from)?;
+        let diagnosis = diagnose_without_unused_files(&evidence).map_err(Error::from)?;
 
         // For an empty member, the diagnosis uses the received db.
         if diagnosis.verdict != Verdict::Empty {
             let newer_dbs = received_dbs.iter().filter(|db| db.is_newer);
-            unused_files.extend(newer_dbs.filter_map(ReceivedDb::as_stray));
+            unused_files.extend(newer_dbs.filter_map(ReceivedDb::as_unused_file));
         }
 
         Ok(InitialDiagnosis {
@@ -313,7 +314,7 @@ impl InputExaminer<'_> {
         let is_wal_replayed = self.opened.report().is_some();
 
         let mut diagnosis =
-            salvage_only_diagnosis(verification.findings.iter().map(advised).collect());
+            salvage_only_diagnosis(verification.findings.iter().map(with_usage_advice).collect());
         if verification.is_usable() {
             let recovery_method = match self.opened.files() {
                 Some(files) if is_wal_replayed => {
@@ -368,7 +369,7 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 
     diagnosis.findings.extend_from_slice(opened.remarks());
 
-    let has_lost_delta_snapshots = opened.deltas_lost_to.is_some();
+    let has_lost_delta_snapshots = opened.last_lost_revision.is_some();
     if has_lost_delta_snapshots {
         diagnosis.verdict = diagnosis.verdict.max(Verdict::RecoverableWithLoss);
     }
@@ -377,11 +378,11 @@ fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
 /// Returns `None` if no server can start on this input with all of its data.
 fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<PathBuf>> {
     let has_all_data = facts.verdict()? <= Verdict::Recoverable;
-    if !has_all_data || is_renamed(opened) {
+    if !has_all_data || has_renamed_member_or_wal_dir(opened) {
         return None;
     }
 
-    let recovery_methods = facts.ways();
+    let recovery_methods = facts.recovery_methods();
     let is_rebuilt_from_wal = recovery_methods.first() == Some(&Way::FromWal);
     let would_serve_wrong_values =
         facts.differs_from_log() && !is_rebuilt_from_wal && recovery_methods.len() == 1;
@@ -389,7 +390,7 @@ fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<Path
         return None;
     }
 
-    in_the_way(opened, is_rebuilt_from_wal)
+    files_blocking_start(opened, is_rebuilt_from_wal)
 }
 
 fn stored_cluster_version(opened: &Opened) -> Option<Version> {

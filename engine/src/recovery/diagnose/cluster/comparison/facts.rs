@@ -95,7 +95,7 @@ impl Facts {
 
     /// Returns the methods by which this input's data can be recovered, such as with or without its
     /// WAL, the best first. The list is empty if there is none or the input is unreadable.
-    pub(crate) fn ways(&self) -> &[Way] {
+    pub(crate) fn recovery_methods(&self) -> &[Way] {
         self.judged.as_ref().map_or(&[], |diagnosis| &diagnosis.ways)
     }
 
@@ -123,7 +123,7 @@ impl Facts {
 
     /// Whether the db and the WAL give different states, and the files do not show which is right.
     pub(crate) fn has_ambiguous_state(&self) -> bool {
-        self.ways().len() > 1
+        self.recovery_methods().len() > 1
     }
 
     /// Returns whether the diagnosis found that the db contradicts the member's own WAL, through
@@ -146,8 +146,8 @@ impl Facts {
     /// Returns whether this data dir is empty and offers nothing to recover, not even a db received
     /// from a leader. This is what etcd leaves when it is started on a wiped data dir and gets no
     /// data.
-    pub(crate) fn is_emptied(&self) -> bool {
-        self.verdict() == Some(Verdict::Empty) && self.ways().is_empty()
+    pub(crate) fn is_wiped(&self) -> bool {
+        self.verdict() == Some(Verdict::Empty) && self.recovery_methods().is_empty()
     }
 
     /// Whether this is the dir of a new member that never had a leader or a key.
@@ -165,7 +165,8 @@ impl Facts {
     /// Returns the facts about this input's db if its data can be recovered without salvage. `None`
     /// means that the input is unreadable, is too damaged, or has nothing to recover.
     pub fn usable(&self) -> Option<&StateFacts> {
-        let is_recoverable = self.verdict()? < Verdict::SalvageOnly && !self.ways().is_empty();
+        let is_recoverable =
+            self.verdict()? < Verdict::SalvageOnly && !self.recovery_methods().is_empty();
         if is_recoverable { self.state.as_ref() } else { None }
     }
 

@@ -93,7 +93,7 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
         return Some(ReplayStart::DbAlone { applied_index: log.db.index });
     }
 
-    let own_wal_replays_normally = db_input.ways().first() == Some(&Way::Plain);
+    let own_wal_replays_normally = db_input.recovery_methods().first() == Some(&Way::Plain);
     let applied_index = db_input.reach()?.index;
     (own_wal_replays_normally && can_replay_from(applied_index))
         .then_some(ReplayStart::AfterOwnWal { applied_index })

@@ -2,40 +2,40 @@
 
 use std::path::PathBuf;
 
-use super::{facts::Facts, launch::Launch};
+use super::{facts::Facts, launch::NodeLaunchSettings};
 use crate::{
     input::member::Options,
     keyspace::schema::servers::Server,
-    recovery::ledger::{LedgerLine, Sibling},
+    recovery::ledger::{LedgerLine, SiblingFile},
 };
 
 /// What no file shows.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Given {
+pub(crate) struct RecoverySettings {
     /// How to read files.
-    pub reading: Options,
+    pub read_options: Options,
     /// The bump of the restore that created the members' logs.
     pub restored_with_bump: Option<u64>,
     /// The quota of the new cluster's servers.
     pub quota_bytes: Option<u64>,
     /// Whether the caller prefers the newest state, even with holes.
-    pub salvage: bool,
+    pub prefers_salvage: bool,
     /// Whether the answer names the neighbouring releases that refuse a data dir.
-    pub with_neighbours: bool,
+    pub checks_adjacent_releases: bool,
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
     pub release: Option<Server>,
     /// The inputs that could not be read, and may hold more than the others.
-    pub unread: Vec<usize>,
+    pub unreadable_inputs: Vec<usize>,
     /// Whether the caller will write the state, rather than describe it.
     pub is_recovery: bool,
     /// The caller's paths, or none if they are those of the inputs.
     pub paths: Vec<GivenPath>,
     /// Set if the only backup was built from earlier inputs.
-    pub source: Option<RestoreSource>,
+    pub restore_source: Option<RestoreSource>,
     /// The settings of one node.
-    pub launch: Option<Launch>,
+    pub node_launch: Option<NodeLaunchSettings>,
     /// For each input that was taken from a folder: the other files there.
-    pub siblings: Vec<Vec<Sibling>>,
+    pub unselected_backups: Vec<Vec<SiblingFile>>,
 }
 
 /// A path as the caller gave it.
@@ -44,7 +44,7 @@ pub(crate) struct GivenPath {
     pub path: PathBuf,
     pub wal_dir: Option<PathBuf>,
     /// The inputs that it gave.
-    pub taken: Vec<PathBuf>,
+    pub input_paths: Vec<PathBuf>,
 }
 
 /// The state with which an earlier recovery may have begun the members' logs.
@@ -57,29 +57,29 @@ pub(crate) struct RestoreSource {
     /// What it has of its own inputs.
     pub ledger: Vec<LedgerLine>,
     /// The highest revision in those inputs.
-    pub highest: i64,
+    pub highest_revision: i64,
 }
 
-impl Given {
+impl RecoverySettings {
     /// By how much the restore that created the members' WALs raised the revision
     /// (`--bump-revision`). A value that the cluster id proves takes precedence over the one that
     /// the user stated. Returns `None` if neither is there.
-    pub(crate) fn bump(&self) -> Option<u64> {
-        self.source.as_ref().and_then(|source| source.bump).or(self.restored_with_bump)
+    pub(crate) fn restore_revision_bump(&self) -> Option<u64> {
+        self.restore_source.as_ref().and_then(|source| source.bump).or(self.restored_with_bump)
     }
 
     /// Whether the members are proven to have been restored from `source`, a state that this tool
     /// may have recovered earlier, so that their WALs continue it. The proof is a mark that a
     /// recovery leaves in the new cluster's id. False if the restore is only assumed, or there is
     /// no such state.
-    pub(crate) fn is_source_proven(&self) -> bool {
-        self.source.as_ref().is_some_and(|source| source.is_proven)
+    pub(crate) fn is_restore_source_proven(&self) -> bool {
+        self.restore_source.as_ref().is_some_and(|source| source.is_proven)
     }
 
     /// The paths as the user gave them, for repeating them in suggested commands. One of them, such
     /// as a folder, can stand for several inputs. If none were recorded, each input in `facts`
     /// stands for itself.
-    pub(crate) fn paths(&self, facts: &[Facts]) -> Vec<GivenPath> {
+    pub(crate) fn paths_as_given(&self, facts: &[Facts]) -> Vec<GivenPath> {
         if !self.paths.is_empty() {
             return self.paths.clone();
         }
@@ -87,7 +87,7 @@ impl Given {
         let path_of_input = |input: &Facts| GivenPath {
             path: input.path.clone(),
             wal_dir: input.given_wal_dir.clone(),
-            taken: vec![input.path.clone()],
+            input_paths: vec![input.path.clone()],
         };
         facts.iter().map(path_of_input).collect()
     }

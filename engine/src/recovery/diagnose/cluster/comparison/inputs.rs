@@ -1,6 +1,6 @@
 //! The examined inputs together.
 
-use super::{examined::Examined, facts::Facts, given::Given};
+use super::{examined::Examined, facts::Facts, given::RecoverySettings};
 use crate::{
     base::finding::Finding,
     base::ids::ClusterId,
@@ -14,11 +14,11 @@ use crate::{
 };
 
 /// The data dirs and backups of one recovery.
-pub(crate) struct Inputs<'i> {
+pub(crate) struct RecoveryInputs<'i> {
     pub examined: &'i [Examined],
     /// A copy of the facts in `examined`, with what the inputs show about each other.
     pub facts: Vec<Facts>,
-    pub given: &'i Given,
+    pub settings: &'i RecoverySettings,
     pub progress: &'i dyn Progress,
     /// One finding for each db that a replay shows to be damaged.
     pub lost_write_findings: Vec<Finding>,
@@ -40,15 +40,19 @@ pub(crate) struct DbDisagreement {
     pub finding: Finding,
 }
 
-impl<'i> Inputs<'i> {
-    pub fn new(examined: &'i [Examined], given: &'i Given, progress: &'i dyn Progress) -> Self {
+impl<'i> RecoveryInputs<'i> {
+    pub fn new(
+        examined: &'i [Examined],
+        given: &'i RecoverySettings,
+        progress: &'i dyn Progress,
+    ) -> Self {
         let mut facts: Vec<Facts> = examined.iter().map(|input| input.facts.clone()).collect();
         infer_missing_ids(&mut facts);
 
         Self {
             examined,
             facts,
-            given,
+            settings: given,
             progress,
             lost_write_findings: Vec::new(),
             disagreements: Vec::new(),
@@ -65,7 +69,7 @@ impl<'i> Inputs<'i> {
     }
 
     /// The path for messages. Empty if there is no such input.
-    pub fn path(&self, input: InputIndex) -> String {
+    pub fn display_path(&self, input: InputIndex) -> String {
         self.facts
             .for_input(input)
             .map(|facts| facts.path.display().to_string())
@@ -89,7 +93,7 @@ impl<'i> Inputs<'i> {
         copies
     }
 
-    pub fn to_ledger_inputs(&self) -> Vec<ledger::Input<'i>> {
+    pub fn to_ledger_inputs(&self) -> Vec<ledger::LedgerInput<'i>> {
         let mut ledger_inputs = Vec::new();
         for (input, examined) in self.examined.with_input_indexes() {
             let Examined { opened, facts, verification, .. } = examined;
@@ -99,14 +103,18 @@ impl<'i> Inputs<'i> {
                 self.facts.for_input(input).is_some_and(Facts::differs_from_log);
             let has_intact_state = facts.state.is_some() && !is_contradicted_by_wal;
             let is_intact_and_empty =
-                facts.is_emptied() && verification.as_ref().is_some_and(Verification::is_usable);
+                facts.is_wiped() && verification.as_ref().is_some_and(Verification::is_usable);
             let open_error = facts.judged.as_ref().err().map_or("", String::as_str);
 
-            ledger_inputs.push(ledger::Input {
+            ledger_inputs.push(ledger::LedgerInput {
                 path: &facts.path,
                 opened: opened.as_ref().ok_or(open_error),
-                is_sound: has_intact_state || is_intact_and_empty,
-                siblings: self.given.siblings.for_input(input).map_or(&[], Vec::as_slice),
+                is_intact: has_intact_state || is_intact_and_empty,
+                siblings: self
+                    .settings
+                    .unselected_backups
+                    .for_input(input)
+                    .map_or(&[], Vec::as_slice),
             });
         }
 
@@ -128,7 +136,7 @@ impl<'i> Inputs<'i> {
     /// directory that the user gave for this input, if any.
     pub fn reopen_options(&self, input: InputIndex) -> Options {
         let wal_dir = self.facts.for_input(input).and_then(|facts| facts.given_wal_dir.clone());
-        Options { wal_dir, ..self.given.reading.for_file() }
+        Options { wal_dir, ..self.settings.read_options.for_file() }
     }
 }
 

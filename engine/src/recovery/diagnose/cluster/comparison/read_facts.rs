@@ -158,7 +158,7 @@ pub(crate) fn read_state_facts(
     Ok(StateFacts {
         applied: if has_member_files { applied_index } else { None },
         term: meta.term,
-        bytes: opened.plain_bytes(),
+        bytes: opened.uncompressed_size(),
         contained: meta.consistent_index.unwrap_or_default(),
         revision: key_space.current_revision(),
         written: clock.written(key_space.current_revision()),

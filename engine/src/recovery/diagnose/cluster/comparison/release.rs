@@ -33,7 +33,7 @@ impl Examined {
     /// may not, adds a finding, makes the verdict at best `Recoverable`, and marks a stopped member
     /// as unable to start. `None` stands for the release that last wrote the files. If that is
     /// newer than any tested release, it gets a note and is not itself checked.
-    pub(crate) fn hold_against(&mut self, requested_release: Option<Server>) {
+    pub(crate) fn check_release_compatibility(&mut self, requested_release: Option<Server>) {
         if let Some(untested_version) = self.opened.as_ref().and_then(Opened::newer_release) {
             let message = format!(
                 "this data was written by etcd {untested_version}, which etcdsnap has not been \
@@ -85,7 +85,7 @@ impl Examined {
 
         let version = match self.release_that_wrote_files() {
             Some(release) => release.to_string(),
-            None => self.version()?,
+            None => self.etcd_version()?,
         };
         Some(ServerStart::on_data_dir(opened, findings, Server::of_version(&version)?))
     }

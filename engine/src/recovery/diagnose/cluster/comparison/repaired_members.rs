@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use super::{
     contents::{Content, Contents, DataComparison, newest_first},
     facts::Facts,
-    inputs::Inputs,
+    inputs::RecoveryInputs,
     survey::Survey,
 };
 use crate::{
     input::member::{self, Opened, Options},
     keyspace::mvcc,
-    recovery::diagnose::{AgainstError, Way, proven::Proven},
+    recovery::diagnose::{AgainstError, Way, proven::RepairedMember},
     recovery::input_index::{InputIndex, PerInput},
 };
 
 /// The members whose db differs from their own WAL, with the values that the WAL proves.
 #[derive(Default)]
 pub(crate) struct RepairedMembers {
-    by_input: BTreeMap<InputIndex, Proven>,
+    by_input: BTreeMap<InputIndex, RepairedMember>,
 }
 
 struct DirToCompare {
@@ -29,11 +29,16 @@ struct DirToCompare {
 
 impl RepairedMembers {
     /// The members' files are not changed.
-    pub fn repair_from_wals(inputs: &Inputs<'_>) -> Result<Self, AgainstError> {
+    pub fn repair_from_wals(inputs: &RecoveryInputs<'_>) -> Result<Self, AgainstError> {
         let mut by_input = BTreeMap::new();
         for input in inputs.all_opened().filter(|input| is_repairable_from_wal(input.facts)) {
             let options = inputs.reopen_options(input.index);
-            let repaired = Proven::new(&input.facts.path, input.opened, options, inputs.progress)?;
+            let repaired = RepairedMember::reopen_with_wal_values(
+                &input.facts.path,
+                input.opened,
+                options,
+                inputs.progress,
+            )?;
             by_input.insert(input.index, repaired);
         }
 
@@ -48,14 +53,14 @@ impl RepairedMembers {
         self.by_input.contains_key(&input)
     }
 
-    pub fn remove(&mut self, input: InputIndex) -> Option<Proven> {
+    pub fn remove(&mut self, input: InputIndex) -> Option<RepairedMember> {
         self.by_input.remove(&input)
     }
 
     /// A member that was repaired from its WAL is compared in its repaired state.
     pub fn group_dirs_by_data(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         survey: &Survey,
     ) -> Result<Contents, AgainstError> {
         let no_snapshots = [];
@@ -66,7 +71,7 @@ impl RepairedMembers {
 
     pub fn group_dirs_and_snapshots_by_data(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         survey: &Survey,
         snapshots: &[Content<'_>],
         compare_data: impl Fn(&Content<'_>, &Content<'_>) -> Result<DataComparison, mvcc::Error>,
@@ -102,7 +107,7 @@ impl RepairedMembers {
 
     fn open_dirs_to_compare(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         survey: &Survey,
     ) -> Result<Vec<DirToCompare>, AgainstError> {
         let mut dirs = Vec::new();
@@ -121,7 +126,7 @@ impl RepairedMembers {
     /// If the member was repaired from its WAL, the repairs apply again.
     fn reopen_up_to(
         &self,
-        inputs: &Inputs<'_>,
+        inputs: &RecoveryInputs<'_>,
         input: InputIndex,
         last_raft_index: u64,
     ) -> Result<Option<Opened>, AgainstError> {
@@ -136,9 +141,9 @@ impl RepairedMembers {
         Ok(Some(member::open(&facts.path, &options, inputs.progress)?))
     }
 
-    fn still_contradicts_wal(&self, inputs: &Inputs<'_>, input: InputIndex) -> bool {
+    fn still_contradicts_wal(&self, inputs: &RecoveryInputs<'_>, input: InputIndex) -> bool {
         match self.by_input.get(&input) {
-            Some(repaired) => !repaired.unsettled.is_empty(),
+            Some(repaired) => !repaired.remaining_differences.is_empty(),
             None => inputs.facts.for_input(input).is_some_and(Facts::differs_from_log),
         }
     }
@@ -146,7 +151,8 @@ impl RepairedMembers {
 
 /// With two ways to read the member, the files do not show which is right.
 fn is_repairable_from_wal(input: &Facts) -> bool {
-    let only_way_uses_own_wal = matches!(input.ways(), [Way::Plain | Way::FromWal | Way::To(_)]);
+    let only_way_uses_own_wal =
+        matches!(input.recovery_methods(), [Way::Plain | Way::FromWal | Way::To(_)]);
     input.differs_from_log() && input.usable().is_some() && only_way_uses_own_wal
 }
 

@@ -3,7 +3,7 @@
 use super::{
     facts::Facts,
     history::relate_inputs,
-    inputs::Inputs,
+    inputs::RecoveryInputs,
     replay_route::{IndexedDb, ReplayRoute},
 };
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     keyspace::snapshot::Image,
     recovery::diagnose::{
         AgainstError,
-        replayed::{Mismatch, Newer, has_emptied_leaf, if_applied},
+        replayed::{CheckedDb, ReplayMismatch, has_emptied_leaf, none_if_wal_unusable},
     },
     recovery::input_index::{InputIndex, PerInput},
 };
@@ -38,7 +38,7 @@ pub(super) enum ReplayOutcome<D> {
 pub(super) struct ReplayConflict {
     pub older_input: InputIndex,
     pub newer_input: InputIndex,
-    pub mismatch: Mismatch,
+    pub mismatch: ReplayMismatch,
     pub damaged_db: DamagedDb,
 }
 
@@ -64,7 +64,7 @@ impl ReplayConflict {
 /// Checks the newer db for lost writes, by replaying the WAL entries between the two on the older
 /// db.
 pub(super) fn compare_by_wal_replay(
-    inputs: &Inputs<'_>,
+    inputs: &RecoveryInputs<'_>,
     older_input: InputIndex,
     newer_input: InputIndex,
 ) -> Result<ReplayOutcome<ReplayConflict>, AgainstError> {
@@ -83,7 +83,7 @@ pub(super) fn compare_by_wal_replay(
     };
 
     let older_file = if older_file_index.is_some() {
-        Some(older.db_file(inputs.given.reading.access)?)
+        Some(older.reopen_db_file(inputs.settings.read_options.access)?)
     } else {
         None
     };
@@ -108,7 +108,7 @@ pub(super) fn compare_by_wal_replay(
 
     // Pages that the disk did not deliver look like damage.
     if let Some(file) = &older_file {
-        file.check().map_err(|source| older.moved(source))?;
+        file.check().map_err(|source| older.file_changed_error(source))?;
     }
 
     Ok(outcome?)
@@ -128,7 +128,7 @@ fn is_rebuilt_from_wal(input: &Opened) -> bool {
 
 /// Two dbs, and the WAL entries that should turn the older into the newer.
 struct ReplayCheck<'a> {
-    inputs: &'a Inputs<'a>,
+    inputs: &'a RecoveryInputs<'a>,
     older_input: InputIndex,
     newer_input: InputIndex,
     older: &'a Opened,
@@ -190,17 +190,18 @@ impl ReplayCheck<'_> {
         indexed: &IndexedDb<'_>,
         wal: &Log<'_>,
     ) -> Result<bool, mvcc::Error> {
-        Ok(if_applied(require_kin(&indexed.db, wal, self.inputs.progress))?.is_some())
+        Ok(none_if_wal_unusable(require_kin(&indexed.db, wal, self.inputs.progress))?.is_some())
     }
 
-    fn identify_damaged_db(&self, mismatch: &Mismatch) -> Result<DamagedDb, mvcc::Error> {
+    fn identify_damaged_db(&self, mismatch: &ReplayMismatch) -> Result<DamagedDb, mvcc::Error> {
         if has_emptied_leaf(&self.older_db.store)? {
             let is_older_at_fault =
                 self.can_loss_in_older_db_explain(mismatch) && !self.newer_db_shows_damage()?;
             return Ok(if is_older_at_fault { DamagedDb::Older } else { DamagedDb::Unknown });
         }
 
-        let newer_may_have_lost_writes = mismatch.is_loss() && !is_rebuilt_from_wal(self.newer);
+        let newer_may_have_lost_writes =
+            mismatch.is_explained_by_lost_writes() && !is_rebuilt_from_wal(self.newer);
         if !newer_may_have_lost_writes {
             return Ok(DamagedDb::Unknown);
         }
@@ -214,8 +215,9 @@ impl ReplayCheck<'_> {
             return Ok(DamagedDb::Unknown);
         }
 
-        let older_may_lack_records = mismatch.has_older;
-        let older_may_have_stale_records = mismatch.lacks_older;
+        let older_may_lack_records = mismatch.has_record_missing_from_base;
+        // A stale page may have brought back, in the older db, what the newer one lacks.
+        let older_may_have_stale_records = mismatch.may_lack_stale_record_of_base;
         if is_rebuilt_from_wal(self.older)
             || !(older_may_lack_records || older_may_have_stale_records)
         {
@@ -227,11 +229,12 @@ impl ReplayCheck<'_> {
         }
     }
 
-    fn can_loss_in_older_db_explain(&self, mismatch: &Mismatch) -> bool {
-        let older_may_lack_records = mismatch.has_older;
+    fn can_loss_in_older_db_explain(&self, mismatch: &ReplayMismatch) -> bool {
+        let older_may_lack_records = mismatch.has_record_missing_from_base;
         let older_revision = self.older_db.key_space.current_revision();
-        let shares_older_revisions =
-            mismatch.foreign.is_none_or(|unexpected_revision| unexpected_revision > older_revision);
+        let shares_older_revisions = mismatch
+            .first_unexpected_revision
+            .is_none_or(|unexpected_revision| unexpected_revision > older_revision);
 
         let older_state = self.inputs.facts.for_input(self.older_input).and_then(Facts::usable);
         let is_older_input_ahead =
@@ -242,7 +245,7 @@ impl ReplayCheck<'_> {
 
     /// Replays the WAL of a restored member (the newer db) on a backup (the older db) that it may
     /// have been restored from. Returns `None` if no loss is proven.
-    fn find_writes_lost_since_restore(&self) -> Result<Option<Mismatch>, mvcc::Error> {
+    fn find_writes_lost_since_restore(&self) -> Result<Option<ReplayMismatch>, mvcc::Error> {
         let is_older_a_backup = self.older.report().is_none();
         if !is_older_a_backup {
             return Ok(None);
@@ -267,8 +270,8 @@ impl ReplayCheck<'_> {
         };
 
         let has_written_since_restore = member_replay.revision_before > start_revision;
-        let backup_may_lack_records = mismatch.has_older;
-        let has_member_lost_writes = mismatch.is_loss()
+        let backup_may_lack_records = mismatch.has_record_missing_from_base;
+        let has_member_lost_writes = mismatch.is_explained_by_lost_writes()
             && !backup_may_lack_records
             && has_written_since_restore
             && (start_revision - backup_revision) % ROUND_REVISION_BUMP == 0;
@@ -289,7 +292,7 @@ impl ReplayCheck<'_> {
         &self,
         entries: &[EntryRef<'_>],
         revision_after_restore: Option<i64>,
-    ) -> Result<ReplayOutcome<Mismatch>, mvcc::Error> {
+    ) -> Result<ReplayOutcome<ReplayMismatch>, mvcc::Error> {
         let Self { older_db, newer_db, route, .. } = *self;
         let newer_wal_replay = self.newer.report();
         let etcd_release = match newer_wal_replay {
@@ -301,11 +304,11 @@ impl ReplayCheck<'_> {
             _ => newer_db.key_space.current_revision(),
         };
 
-        let expected = Newer {
+        let expected = CheckedDb {
             store: &newer_db.store,
-            stored_to: revision_in_db_file,
-            stored_index: newer_wal_replay.map_or(u64::MAX, |replay| replay.consistent_index),
-            knows_leases: self.are_leases_comparable(etcd_release),
+            last_revision_in_file: revision_in_db_file,
+            last_index_in_file: newer_wal_replay.map_or(u64::MAX, |replay| replay.consistent_index),
+            are_leases_comparable: self.are_leases_comparable(etcd_release),
         };
         let rerun = Rerun {
             base: &older_db.store,
@@ -316,11 +319,17 @@ impl ReplayCheck<'_> {
             with_values: false,
         };
 
-        Ok(match if_applied(Mismatch::of(rerun, &expected, self.inputs.progress))? {
-            None => ReplayOutcome::Inconclusive,
-            Some(None) => ReplayOutcome::Matches,
-            Some(Some(mismatch)) => ReplayOutcome::Differs(mismatch),
-        })
+        Ok(
+            match none_if_wal_unusable(ReplayMismatch::find(
+                rerun,
+                &expected,
+                self.inputs.progress,
+            ))? {
+                None => ReplayOutcome::Inconclusive,
+                Some(None) => ReplayOutcome::Matches,
+                Some(Some(mismatch)) => ReplayOutcome::Differs(mismatch),
+            },
+        )
     }
 
     /// Whether both dbs have the leases of exactly their entries. etcd 3.4 stores a lease without
@@ -345,7 +354,7 @@ impl ReplayCheck<'_> {
         Ok(contradicts_own_wal || has_emptied_leaf(&self.newer_db.store)?)
     }
 
-    fn conflict(&self, mismatch: Mismatch, damaged_db: DamagedDb) -> ReplayConflict {
+    fn conflict(&self, mismatch: ReplayMismatch, damaged_db: DamagedDb) -> ReplayConflict {
         ReplayConflict {
             older_input: self.older_input,
             newer_input: self.newer_input,

@@ -1,6 +1,6 @@
 //! Finds the WAL entries that lead from one db to another.
 
-use super::{inputs::Inputs, log_facts::decode_entry};
+use super::{inputs::RecoveryInputs, log_facts::decode_entry};
 use crate::{
     base::collections::SharedSort,
     base::ids::MemberId,
@@ -66,7 +66,7 @@ impl<'a> ReplayRoute<'a> {
     /// The entries come from the WAL that was replayed on this db or, for a backup, from the first
     /// WAL whose term fits. Other WALs that share a request with them add earlier entries.
     pub fn find_leading_to(
-        inputs: &Inputs<'a>,
+        inputs: &RecoveryInputs<'a>,
         target_input: &'a Opened,
         target_db: &IndexedDb<'_>,
     ) -> Option<Self> {

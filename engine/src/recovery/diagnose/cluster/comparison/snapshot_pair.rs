@@ -137,7 +137,8 @@ fn find_unexplained_difference(
     let are_shared_revisions_compacted = new_keys.compact_revision() > old_keys.current_revision();
     let mut differing_keys = Vec::new();
     if entries_between == 0 && is_index_reliable {
-        differing_keys = records::differing(&earlier.content.store, &later.content.store)?;
+        differing_keys =
+            records::differing_non_key_records(&earlier.content.store, &later.content.store)?;
         // A recovery writes its snapshot without the alarms.
         differing_keys.retain(|key| !key.starts_with(bucket::ALARM.as_bytes()));
     } else if are_shared_revisions_compacted {

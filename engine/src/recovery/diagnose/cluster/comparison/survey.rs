@@ -383,7 +383,8 @@ impl Survey {
             last_applied,
             is_current_copy: !is_outdated_copy,
             is_wal_intact: dir.is_wal_intact(),
-            replays_normally: dir.ways().first() == Some(&Way::Plain) && !dir.differs_from_log(),
+            replays_normally: dir.recovery_methods().first() == Some(&Way::Plain)
+                && !dir.differs_from_log(),
             verdict: Reverse(dir.verdict().max(Some(Verdict::Recoverable))),
         })
     }
