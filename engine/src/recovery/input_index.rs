@@ -5,8 +5,8 @@ use std::fmt;
 /// The position of a data dir or a backup among the inputs of one recovery. Every list that has an
 /// element for each input is in this order.
 ///
-/// Released fields and functions use a `usize` for it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// Released fields and functions use a `usize` for it. The default is the first input.
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct InputIndex(usize);
 
 impl InputIndex {

@@ -7,7 +7,7 @@ use std::{
 
 use crate::input::{
     archive::{self, Stored, Unapplied, Unpacking},
-    shelf::{ChainFileName, DeltaChain, group_into_chains},
+    shelf::{ChainFileName, DeltaChain, GroupedChainFiles, group_into_chains},
 };
 
 /// The files of that program in a directory, and below it in `v2` or `v1/Backup-TIME`.
@@ -54,7 +54,7 @@ impl ChainDirectory {
             }
         }
 
-        let (chains, orphaned_deltas) = group_into_chains(&files);
+        let GroupedChainFiles { chains, orphaned_deltas } = group_into_chains(&files);
         (!chains.is_empty()).then_some(Self { chains, orphaned_deltas, upload_chunk_dirs })
     }
 
@@ -110,8 +110,7 @@ pub(super) fn list_chains(
     unpacking: &Unpacking,
 ) -> Result<Vec<DeltaChain>, archive::Error> {
     let with_subdirs = false;
-    let (chains, _orphaned_deltas) = group_into_chains(&unpacking.folder(dir, with_subdirs)?.files);
-    Ok(chains)
+    Ok(group_into_chains(&unpacking.folder(dir, with_subdirs)?.files).chains)
 }
 
 pub(super) fn chain_ending_with_delta(

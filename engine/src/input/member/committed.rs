@@ -5,6 +5,19 @@ use serde::Serialize;
 use super::Opened;
 use crate::keyspace::{mvcc::KeySpace, schema::Store};
 
+/// The revisions between which a key space can be read.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct RevisionBounds {
+    pub current: i64,
+    pub compacted: i64,
+}
+
+impl RevisionBounds {
+    pub fn from_key_space(key_space: &KeySpace<'_>) -> Self {
+        Self { current: key_space.current_revision(), compacted: key_space.compact_revision() }
+    }
+}
+
 /// How much of the state the member's own files prove to be committed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -50,16 +63,16 @@ impl Opened {
         Committed { entries_uncommitted: 0, revision_committed: revision }
     }
 
-    pub(super) fn known_current_revision(&self) -> Option<i64> {
-        self.known_revisions().map(|(current, _compacted)| current)
+    pub(crate) fn known_current_revision(&self) -> Option<i64> {
+        self.known_revisions().map(|revisions| revisions.current)
     }
 
     /// The current and the compacted revision, if the key space can be opened. They are read only
     /// once.
-    pub(crate) fn known_revisions(&self) -> Option<(i64, i64)> {
+    pub(crate) fn known_revisions(&self) -> Option<RevisionBounds> {
         *self.cached_revisions.get_or_init(|| {
             let keyspace = KeySpace::open(&Store::new(self.database().ok()?)).ok()?;
-            Some((keyspace.current_revision(), keyspace.compact_revision()))
+            Some(RevisionBounds::from_key_space(&keyspace))
         })
     }
 }

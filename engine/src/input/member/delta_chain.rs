@@ -202,10 +202,19 @@ fn replay_until_target_or_damage(
     Ok(AppliedDeltas { paths, snapshot_revision, reached_revision: replay.revision, damage })
 }
 
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct RevisionTime {
+    pub revision: i64,
+    pub written_by: Time,
+}
+
 /// The last revision of each file, and the end of the second in which the file was named.
-fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = (i64, Time)> {
+fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
     let names = chain.files().filter_map(|file| ChainFileName::parse(&file.path));
-    names.map(|name| (name.last_revision, Time::from_seconds(name.created.saturating_add(1))))
+    names.map(|name| RevisionTime {
+        revision: name.last_revision,
+        written_by: Time::from_seconds(name.created.saturating_add(1)),
+    })
 }
 
 /// A warning for objects, which can have the tag. A copy in a file system has lost it.

@@ -63,6 +63,7 @@ pub(crate) use backups::{
     set_times_from_paths,
 };
 pub use committed::Committed;
+pub(crate) use committed::RevisionBounds;
 pub use db_check::DbState;
 pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kept_open::{open_shared, open_shared_by};

@@ -7,15 +7,14 @@ use std::{
 };
 
 use super::{
-    Error, WalComparison, on_disk::BaseFile, origin::StateOrigin, read_cache::ReadCache,
-    wal_state::WalState,
+    Error, RevisionBounds, WalComparison, delta_chain::RevisionTime, on_disk::BaseFile,
+    origin::StateOrigin, read_cache::ReadCache, wal_state::WalState,
 };
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
     base::sha256::States,
     base::source::{self, Access, Source},
-    base::time::Time,
     formats::bolt::{self, Db, patch::Patched},
     input::archive::{PackedMember, PackedSeries, PackedTree, Unapplied, Unpacked, Unpacking},
     input::datadir::{Kind, Located, size_bytes},
@@ -40,14 +39,14 @@ pub struct Opened {
     pub(super) unpacked: Option<Unpacked>,
     /// Set if `source` is only the outline of a compressed snapshot, perhaps with a log applied.
     pub(super) outline: Option<Arc<Outline>>,
-    pub(super) cached_revisions: OnceLock<Option<(i64, i64)>>,
+    pub(super) cached_revisions: OnceLock<Option<RevisionBounds>>,
     pub(crate) read_cache: ReadCache,
     /// What was chosen, undone or applied to get the state.
     pub(super) remarks: Vec<Finding>,
     /// If a delta or a WAL chunk is lost: the last revision that those after it can have.
     pub(crate) last_lost_revision: Option<i64>,
     /// Revisions, each with a time by which the name of a delta shows that it was written.
-    pub(crate) revision_times_from_names: Vec<(i64, Time)>,
+    pub(crate) revision_times_from_names: Vec<RevisionTime>,
     /// The parts of the input that may hold data, and were not read or not applied. Sidecar files
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.

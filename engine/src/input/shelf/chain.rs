@@ -87,12 +87,17 @@ struct ChainFile<'f> {
     stored: &'f Stored,
 }
 
+pub(crate) struct GroupedChainFiles {
+    pub chains: Vec<DeltaChain>,
+    pub orphaned_deltas: Vec<Stored>,
+}
+
 /// Returns the chains among `files` in the order of their last revisions, and the deltas that no
 /// full snapshot comes before.
 ///
 /// Times cannot order the files: the compactor stores an old state as a full snapshot while new
 /// deltas arrive.
-pub(crate) fn group_into_chains(files: &[Stored]) -> (Vec<DeltaChain>, Vec<Stored>) {
+pub(crate) fn group_into_chains(files: &[Stored]) -> GroupedChainFiles {
     let mut all_chains = Vec::new();
     let mut orphaned_deltas = Vec::new();
 
@@ -123,7 +128,7 @@ pub(crate) fn group_into_chains(files: &[Stored]) -> (Vec<DeltaChain>, Vec<Store
     }
 
     all_chains.shared_sort_by_key(|chain| *chain.revisions().end());
-    (all_chains, orphaned_deltas)
+    GroupedChainFiles { chains: all_chains, orphaned_deltas }
 }
 
 /// Splits the files where the cluster was restored or emptied. Revisions repeat after that, and
@@ -191,7 +196,7 @@ mod tests {
             files.push(Stored { path, bytes: 0, modified: Time::from_seconds(0) });
         }
 
-        let (chains, _orphaned_deltas) = group_into_chains(&files);
+        let chains = group_into_chains(&files).chains;
 
         let revisions_of = |file: &Stored| {
             let time = ChainFileName::parse(&file.path).unwrap().created;

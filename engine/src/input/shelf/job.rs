@@ -52,8 +52,8 @@ fn has_numeric_value(dir_name: &str) -> bool {
     value.bytes().all(|byte| byte.is_ascii_digit() || b"-_:".contains(&byte))
 }
 
-/// What a job's names have in common. Unlike [`shape`], it keeps every number that may tell two
-/// clusters apart: one job too many raises an alarm, but one too few hides a dead cluster.
+/// What a job's names have in common. Unlike [`mask_varying_parts`], it keeps every number that may
+/// tell two clusters apart: one job too many raises an alarm, but one too few hides a dead cluster.
 fn name_pattern(name: &str) -> String {
     let name = strip_compression_and_rotation(name);
     let words = Vec::from_iter(name.split_inclusive(is_separator));

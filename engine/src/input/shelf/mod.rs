@@ -17,7 +17,9 @@ mod state;
 #[cfg(test)]
 mod years;
 
-pub(crate) use chain::{ChainFileName, DeltaChain, group_into_chains, last_revision_by_name};
+pub(crate) use chain::{
+    ChainFileName, DeltaChain, GroupedChainFiles, group_into_chains, last_revision_by_name,
+};
 pub(crate) use dates::{DateOrder, day_in_file_name, day_in_path};
 pub(crate) use generated_name::GeneratedName;
 pub use generated_name::Suspect;

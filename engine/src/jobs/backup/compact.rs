@@ -130,7 +130,7 @@ fn compact_input(
     let (written, verification) = write(input, target, stream, options, progress)?;
     let files = vec![(out.to_path_buf(), written.bytes)];
     let planned = Planned::new(files, Space::of(on.iter().map(|on| (on, written.bytes))));
-    let (revision, compacted) = input.revisions()?;
+    let revisions = input.revisions()?;
     if options.dry_run {
         planned.check()?;
         input.settle()?;
@@ -141,8 +141,8 @@ fn compact_input(
         bytes: written.bytes,
         digest: written.digest,
         source_bytes,
-        revision,
-        compact_revision: options.revision.unwrap_or(compacted),
+        revision: revisions.current,
+        compact_revision: options.revision.unwrap_or(revisions.compacted),
         removed: Removed { records: written.records_removed, ..Removed::default() },
         planned,
         committed: input.committed(),

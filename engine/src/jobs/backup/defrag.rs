@@ -110,7 +110,7 @@ fn copy_db(
         (input.publish(staged?, progress)?.bytes, verification)
     };
     let (meta, _) = MetaRecords::read(&Store::new(db))?;
-    let (revision, _) = input.revisions()?;
+    let revision = input.revisions()?.current;
     input.settle()?;
     Ok(Defragmented {
         dry_run: options.dry_run,

@@ -22,11 +22,18 @@ impl SaveJob<'_> {
     pub(super) fn generate_file_name(
         &self,
         input: &Input,
-        (time, cluster): (Time, ClusterId),
+        time: Time,
+        cluster: ClusterId,
         suspect: Option<Suspect>,
     ) -> Result<GeneratedName, Error> {
         let is_encrypted = self.options.packing.recipients.is_some();
-        Ok(GeneratedName { time, cluster, revision: input.revisions()?.0, suspect, is_encrypted })
+        Ok(GeneratedName {
+            time,
+            cluster,
+            revision: input.revisions()?.current,
+            suspect,
+            is_encrypted,
+        })
     }
 
     /// The order for a file in this folder.

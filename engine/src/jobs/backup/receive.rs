@@ -357,7 +357,8 @@ impl Transfer<'_> {
             Landing::Temporary(_) if order.is_output_a_directory => {
                 let name = order.generate_file_name(
                     &input,
-                    (time, sender.cluster_id),
+                    time,
+                    sender.cluster_id,
                     sender.suspect(&input),
                 )?;
                 order.write_under_unused_name(name, write)

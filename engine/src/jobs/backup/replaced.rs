@@ -88,7 +88,7 @@ impl SaveJob<'_> {
         let old = self.read_existing(file, now)?;
 
         // The verification reports an input without a revision.
-        let (revision, _) = input.revisions().ok()?;
+        let revision = input.revisions().ok()?.current;
         let member = input.manifest().and_then(|it| it.facts.member_id).or(member);
         let new = RetentionCandidate { time: now, revision: Some(revision), member, ..old };
 
@@ -109,7 +109,7 @@ impl SaveJob<'_> {
         let facts = facts.ok()?.map(|facts| facts.answer);
         let revision = match &facts {
             Some(facts) => facts.revision,
-            None => Input::open(file, &reading.for_file(), &Silent).ok()?.revisions().ok()?.0,
+            None => Input::open(file, &reading.for_file(), &Silent).ok()?.revisions().ok()?.current,
         };
 
         let stored = Time::from(FileStamp::of(file)?.modified);

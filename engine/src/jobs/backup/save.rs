@@ -194,7 +194,7 @@ fn save_under_generated_name(
     } else {
         Suspect::of(input_path)
     };
-    let file_name = job.generate_file_name(input, (created, cluster_id), suspect)?;
+    let file_name = job.generate_file_name(input, created, cluster_id, suspect)?;
 
     let write = |named_job: &SaveJob<'_>, created| {
         named_job.verify_and_write(input, &|| {

@@ -132,8 +132,8 @@ pub(crate) fn choose(
     let stored = input
         .revision_times_from_names
         .iter()
-        .filter(|(_, by)| *by <= time)
-        .map(|(revision, _)| *revision)
+        .filter(|file| file.written_by <= time)
+        .map(|file| file.revision)
         .max();
     // A name only shows that a revision is early enough. On that alone, every later one would be possible.
     let stored = stored.filter(|_| !matches!(wanted, Wanted::Possible));

@@ -139,12 +139,15 @@ impl HistoryCoverage {
 
 /// Returns `None` if the answer does not come from a db.
 fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
-    let (current_revision, compact_revision) = opened.known_revisions()?;
+    let revisions = opened.known_revisions()?;
     if opened.is_wal_only() {
         return None;
     }
 
-    Some(CoveredRange { first: compact_revision.max(0).saturating_add(1), last: current_revision })
+    Some(CoveredRange {
+        first: revisions.compacted.max(0).saturating_add(1),
+        last: revisions.current,
+    })
 }
 
 fn has_only_lost_end_of_wal(opened: &Opened) -> bool {

@@ -335,7 +335,7 @@ impl Input {
     }
 
     fn require_complete_backup_series(&self) -> Result<(), Error> {
-        let Some((last_intact_revision, _)) = self.known_revisions() else { return Ok(()) };
+        let Some(last_intact_revision) = self.known_current_revision() else { return Ok(()) };
         let has_lost_deltas = self.last_lost_revision.is_some();
         if !has_lost_deltas {
             return Ok(());
@@ -418,12 +418,12 @@ impl Input {
 
     /// Returns the current and the compacted revision. After [`Input::settle`], this does not read
     /// a sound file again.
-    pub(crate) fn revisions(&self) -> Result<(i64, i64), Error> {
+    pub(crate) fn revisions(&self) -> Result<member::RevisionBounds, Error> {
         if let Some(known) = self.known_revisions() {
             return Ok(known);
         }
         let key_space = KeySpace::open(&Store::new(self.db()?))?;
-        Ok((key_space.current_revision(), key_space.compact_revision()))
+        Ok(member::RevisionBounds::from_key_space(&key_space))
     }
 
     /// Returns raft's configuration by the log. Without a log, returns the db's copy in `meta`,

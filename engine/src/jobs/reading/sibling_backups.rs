@@ -64,7 +64,7 @@ impl Opened {
     pub(crate) fn sibling_backups(&self) -> Vec<PathBuf> {
         let Some((_, member_dir)) = &self.located().member else { return Vec::new() };
 
-        let has_written_keys = self.known_revisions().is_some_and(|(revision, _)| revision > 1);
+        let has_written_keys = self.known_current_revision().is_some_and(|revision| revision > 1);
         if has_written_keys || self.unapplied_wal_implies_keys() {
             return Vec::new();
         }

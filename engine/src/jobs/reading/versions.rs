@@ -131,7 +131,7 @@ pub(crate) fn count_missing_versions(
     u64::try_from(missing).unwrap_or_default()
 }
 
-/// Like [`missing_versions`], if all records of the db were read. A compaction keeps the last
+/// Like [`count_missing_versions`], if all records of the db were read. A compaction keeps the last
 /// version of each key that exists.
 pub(crate) fn count_versions_missing_from_db(
     previous: Option<KeyVersion>,

@@ -8,6 +8,7 @@ use crate::recovery::diagnose::cluster::NodeLaunchSettings;
 #[cfg(feature = "kube")]
 pub(super) fn launch(manifest: &Path) -> Option<NodeLaunchSettings> {
     use super::restore_nodes::launcher::Launcher;
+    use crate::recovery::diagnose::cluster::CertificateAndKey;
 
     // No later command could read a pipe again.
     let launcher = manifest.is_file().then(|| Launcher::read(manifest).ok())??;
@@ -23,12 +24,13 @@ pub(super) fn launch(manifest: &Path) -> Option<NodeLaunchSettings> {
         member_name: launcher.setting("--name").ok()?,
         peer_urls: launcher.setting("--initial-advertise-peer-urls").ok()?,
         client_certificate_and_key: server
-            .map(|server| peer.filter(|_| ca == peer_ca).unwrap_or(server)),
+            .map(|server| peer.filter(|_| ca == peer_ca).unwrap_or(server))
+            .map(|(certificate, key)| CertificateAndKey { certificate, key }),
         ca_certificate: ca.or(peer_ca),
     })
 }
 
 #[cfg(not(feature = "kube"))]
-pub(super) fn launch(_: &Path) -> Option<Launch> {
+pub(super) fn launch(_: &Path) -> Option<NodeLaunchSettings> {
     None
 }

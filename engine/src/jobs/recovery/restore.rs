@@ -264,7 +264,7 @@ pub(crate) fn restore_opened_input(
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
     let handover =
-        ClusterHandover::new((input, &options.reading), &store, (plan, &options.plan), known)?;
+        ClusterHandover::new(input, &options.reading, &store, plan, &options.plan, known)?;
     let input_summary = InputSummary::read(input, options, known);
 
     let writer =

@@ -171,7 +171,8 @@ fn compare_with_complete_wal(
         turn_unconfirmed_notes_into_damage(comparison, opened, replay, progress)?;
     }
 
-    let db_may_have_extra_writes = current_revision(opened) > current_revision(&rebuilt)
+    let db_may_have_extra_writes = opened.known_current_revision()
+        > rebuilt.known_current_revision()
         || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
     if db_may_have_extra_writes && forced_start_position(opened, replay).is_some() {
         return compare_newest_records(opened, replay);
@@ -293,10 +294,6 @@ fn turn_unconfirmed_notes_into_damage(
     Ok(())
 }
 
-fn current_revision(opened: &Opened) -> Option<i64> {
-    opened.known_revisions().map(|(revision, _)| revision)
-}
-
 fn compare_with_rebuilt_db(
     opened: &Opened,
     rebuilt: &Opened,
@@ -416,7 +413,7 @@ impl DifferenceExplainer<'_> {
 
         // One request more or less shifts the revisions. It cannot change a value alone.
         let only_values_differ = finding.code == Code::ValueChanged
-            && current_revision(self.opened) == current_revision(self.rebuilt);
+            && self.opened.known_current_revision() == self.rebuilt.known_current_revision();
         if only_values_differ {
             return None;
         }

@@ -86,11 +86,6 @@ fn verdict_for_unused_data(finding: &Finding) -> Verdict {
     }
 }
 
-pub(super) fn needed(opened: &Opened, unused_file: &Stray) -> (Verdict, Finding) {
-    let finding = unused_data_finding(opened, unused_file);
-    (verdict_for_unused_data(&finding), finding)
-}
-
 /// The finding about data that no server reads, and that the member lacks.
 pub(super) fn unused_data_finding(opened: &Opened, unused_file: &Stray) -> Finding {
     let contents = describe_contents(unused_file);
@@ -172,7 +167,7 @@ fn unused_file_finding(opened: &Opened, entry: &Entry) -> Option<Finding> {
         return None;
     };
 
-    let (code, description) = describe_leftover_file(opened, path);
+    let LeftoverFile { code, description } = describe_leftover_file(opened, path);
     Some(Finding::note(code, Place::File, description + advice))
 }
 
@@ -197,8 +192,13 @@ pub(super) fn is_in_member_or_wal_dir(opened: &Opened, path: &Path) -> bool {
     path.starts_with(&files.member) || path.parent() == Some(&files.wal_dir)
 }
 
+pub(super) struct LeftoverFile {
+    pub code: Code,
+    pub description: String,
+}
+
 /// Says who left the file at `path`, by its name.
-pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> (Code, String) {
+pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> LeftoverFile {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let is_in_temporary_wal_dir = path.ancestors().take(2).any(|dir| dir.ends_with("wal.tmp"));
 
@@ -214,7 +214,7 @@ pub(super) fn describe_leftover_file(opened: &Opened, path: &Path) -> (Code, Str
     } else {
         (Code::UnknownFile, "etcd does not read it")
     };
-    (code, format!("{}: {origin}", path_with_size(opened, path)))
+    LeftoverFile { code, description: format!("{}: {origin}", path_with_size(opened, path)) }
 }
 
 fn path_with_size(opened: &Opened, path: &Path) -> String {

@@ -45,7 +45,7 @@ impl Ledger {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if line.has_diverged() {
-                line.kind != PartKind::Log
+                line.kind != PartKind::Wal
             } else {
                 line.contradicts_recovered_data()
             }

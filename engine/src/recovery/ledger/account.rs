@@ -28,7 +28,7 @@ use crate::{
 pub struct RecoveredData<'s> {
     pub opened: &'s Opened,
     /// Index of the input whose db it begins with.
-    pub base_input_index: usize,
+    pub base_input: InputIndex,
     /// The logs of other inputs that were applied, in order.
     pub applied_wals: &'s [AppliedWal],
     /// Whether the caller says that the cluster was restored from that db.
@@ -39,15 +39,11 @@ pub struct RecoveredData<'s> {
 }
 
 impl RecoveredData<'_> {
-    pub(super) fn base_input(&self) -> InputIndex {
-        InputIndex::new(self.base_input_index)
-    }
-
     fn is_rebuilt_from_wal(&self, inputs: &[DbAndWal<'_>]) -> bool {
         let was_replayed_on_empty_db =
             self.opened.report().is_some_and(|replay| replay.base == Base::Empty);
         let is_base_rebuilt =
-            inputs.for_input(self.base_input()).is_some_and(|base| base.is_rebuilt_from_wal);
+            inputs.for_input(self.base_input).is_some_and(|base| base.is_rebuilt_from_wal);
         was_replayed_on_empty_db || (self.joined_entries.is_none() && is_base_rebuilt)
     }
 }
@@ -159,7 +155,7 @@ impl Ledger {
             }
 
             for line in &mut ledger.lines[first_line..] {
-                line.input_index = input_index.as_usize();
+                line.input_index = input_index;
                 line.input = input.path.display().to_string();
             }
         }
@@ -309,9 +305,9 @@ fn may_depend_on_replay_of(
     input: &Opened,
 ) -> bool {
     if recovered.joined_entries.is_none() {
-        return input_index == recovered.base_input();
+        return input_index == recovered.base_input;
     }
-    input.known_revisions().is_some_and(|(revision, _)| revision == recovered_db.revision)
+    input.known_current_revision().is_some_and(|revision| revision == recovered_db.revision)
 }
 
 /// Checks whether the recovered data has the writes of each intact db, and returns these results by
@@ -326,7 +322,7 @@ fn check_intact_dbs(
 ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
     let mut intact_dbs = Vec::from_iter(proof.inputs.iter().filter_map(DbAndWal::with_intact_db));
     intact_dbs.shared_sort_by_key(|InputWithDb { input, db }| {
-        let base_first = input.input_index != recovered.base_input();
+        let base_first = input.input_index != recovered.base_input;
         let newest_first = Reverse((db.revision, db.applied_index));
         (base_first, newest_first, &input.path)
     });
@@ -342,7 +338,7 @@ fn check_intact_dbs(
         // was joined from several inputs, and data in which another WAL has replaced the last
         // entries that were replayed onto that db.
         let is_base =
-            input.input_index == recovered.base_input() && recovered.joined_entries.is_none();
+            input.input_index == recovered.base_input && recovered.joined_entries.is_none();
         let is_fully_used = !input.is_wal_replayed || covers_entries_of_db(contained_wal);
         let line = if is_base && is_fully_used {
             LedgerLine::new(LedgerReason::BaseOfRecoveredData)

@@ -31,7 +31,7 @@ const USUAL_BUMP_UNIT: i64 = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct AppliedWal {
     /// Index of the input.
-    pub input_index: usize,
+    pub input_index: InputIndex,
     /// The consistent index and the revision of the db before the first applied entry.
     pub index_before: u64,
     pub revision_before: i64,
@@ -42,7 +42,7 @@ pub struct AppliedWal {
 impl AppliedWal {
     /// Records the last WAL replay on `opened`, for a later check that the WAL belongs to that db.
     /// Returns `None` if no WAL was replayed.
-    pub fn from_last_replay(wal_input_index: usize, opened: &Opened) -> Option<Self> {
+    pub fn from_last_replay(wal_input_index: InputIndex, opened: &Opened) -> Option<Self> {
         let replay = opened.report()?;
         Some(Self {
             input_index: wal_input_index,
@@ -50,10 +50,6 @@ impl AppliedWal {
             revision_before: replay.revision_before,
             last_index: replay.applied_to(),
         })
-    }
-
-    fn wal_input(self) -> InputIndex {
-        InputIndex::new(self.input_index)
     }
 
     fn starts_at_restore_of(self, wal: &WalEntries<'_>) -> bool {
@@ -75,7 +71,7 @@ impl Ledger {
         given_inputs: &[LedgerInput<'_>],
     ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
         let inputs = proof.inputs;
-        let base = inputs.for_input(recovered.base_input());
+        let base = inputs.for_input(recovered.base_input);
         let mut warnings = BTreeMap::new();
 
         if let Some(joined_entries) = recovered.joined_entries {
@@ -100,7 +96,7 @@ impl Ledger {
         }
 
         for &replay in replay_on_db_file.iter().chain(recovered.applied_wals) {
-            let Some(input) = inputs.for_input(replay.wal_input()) else { continue };
+            let Some(input) = inputs.for_input(replay.input_index) else { continue };
             let Some(wal) = &input.wal else { continue };
 
             let mut wal_match = proof.check_wal_continues_db(
@@ -115,7 +111,7 @@ impl Ledger {
                 wal_match = WalMatch::Confirmed;
             }
             if let Some(warning) = warning_about_replay(replay, wal, wal_match) {
-                warnings.insert(replay.wal_input(), warning);
+                warnings.insert(replay.input_index, warning);
             }
 
             self.has_mismatched_wal |= wal_match == WalMatch::Contradicted;
@@ -124,7 +120,7 @@ impl Ledger {
             if wal_match != WalMatch::Confirmed || wal.restore_index.is_some() {
                 self.raise_highest_revision(highest_revision_seen_by_clients(wal));
             }
-            proof.record_applied_wal(replay.wal_input(), replay.last_index);
+            proof.record_applied_wal(replay.input_index, replay.last_index);
         }
         Ok(warnings)
     }
@@ -172,9 +168,9 @@ fn replay_on_standalone_db_file(
     recovered: &RecoveredData<'_>,
     given_inputs: &[LedgerInput<'_>],
 ) -> Option<AppliedWal> {
-    let base = given_inputs.for_input(recovered.base_input())?.opened.ok()?;
+    let base = given_inputs.for_input(recovered.base_input)?.opened.ok()?;
     let is_data_dir = base.located().member.is_some();
-    if is_data_dir { None } else { AppliedWal::from_last_replay(recovered.base_input_index, base) }
+    if is_data_dir { None } else { AppliedWal::from_last_replay(recovered.base_input, base) }
 }
 
 /// Warns about entries that were applied to another db than their own, unless they are proven to
@@ -213,7 +209,7 @@ impl<'a> ContainmentProof<'_, 'a> {
     fn record_wal_of_base(&mut self, base: &DbAndWal<'_>, next_replay: Option<&AppliedWal>) {
         let is_followed_by_restore = next_replay.is_some_and(|replay| {
             let next_wal =
-                self.inputs.for_input(replay.wal_input()).and_then(|input| input.wal.as_ref());
+                self.inputs.for_input(replay.input_index).and_then(|input| input.wal.as_ref());
             next_wal.is_some_and(|wal| replay.starts_at_restore_of(wal))
         });
 

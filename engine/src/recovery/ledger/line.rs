@@ -8,7 +8,7 @@ use super::{
     reason::{LedgerReason, LedgerStatus},
     sentences::explanation_of,
 };
-use crate::keyspace::mvcc::KeyName;
+use crate::{keyspace::mvcc::KeyName, recovery::input_index::InputIndex};
 
 /// Maximum number of keys to list.
 pub(super) const MAX_LISTED: usize = 20;
@@ -18,7 +18,7 @@ pub(super) const MAX_LISTED: usize = 20;
 pub(crate) enum PartKind {
     #[default]
     Db,
-    Log,
+    Wal,
     DbAndWal,
     ArchivedTimeline,
     Delta,
@@ -26,11 +26,11 @@ pub(crate) enum PartKind {
 }
 
 impl PartKind {
-    /// The name in the JSON report. `History` is a timeline in a continuous archive.
+    /// The name in the JSON report.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Db => "db",
-            Self::Log => "log",
+            Self::Wal => "log",
             Self::DbAndWal => "db and log",
             Self::ArchivedTimeline => "history",
             Self::Delta => "delta",
@@ -119,7 +119,7 @@ pub struct LedgerLine {
     pub(crate) origin: PartOrigin,
     /// Index of the input.
     #[serde(skip)]
-    pub(crate) input_index: usize,
+    pub(crate) input_index: InputIndex,
     #[serde(skip)]
     pub(crate) timeline: TimelineRelation,
     /// What `status` and `reason` are derived from.
@@ -208,7 +208,7 @@ impl LedgerLine {
     /// This assigns it to the input at position `input_index` of the new recovery. That cluster
     /// began a new raft log, so the file no longer shares entries with it; whether the file has
     /// diverged stays as it was.
-    pub(crate) fn move_to_recovered_cluster(&mut self, input_index: usize) {
+    pub(crate) fn move_to_recovered_cluster(&mut self, input_index: InputIndex) {
         let shares_log_entries = false;
         self.input_index = input_index;
         self.timeline = TimelineRelation::new(shares_log_entries, self.has_diverged());

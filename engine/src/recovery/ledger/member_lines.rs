@@ -43,7 +43,7 @@ impl Ledger {
 
         self.report_db(proof, input, earlier_results, has_all_writes)?;
         for line in wal_lines {
-            self.add_line(&input.path, PartKind::Log, line);
+            self.add_line(&input.path, PartKind::Wal, line);
         }
         Ok(has_all_writes)
     }

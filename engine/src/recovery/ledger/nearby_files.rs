@@ -224,7 +224,7 @@ impl<'s> NearbyFiles<'s> {
     ///
     /// If it is from before a deliberate restore, its writes are no loss. One note then replaces
     /// the result, and it no longer casts doubt on the highest revision that clients may have seen
-    /// (`is_top_revision_unknown`).
+    /// (`is_highest_revision_unknown`).
     fn report_opened_input(
         &self,
         ledger: &mut Ledger,

@@ -43,6 +43,7 @@ pub struct LedgerInput<'a> {
 }
 
 /// A db and the log that belongs to it. Either may be missing.
+#[derive(Default)]
 pub struct DbAndWal<'a> {
     /// Has no meaning for a file that was only found near an input.
     pub input_index: InputIndex,
@@ -65,23 +66,6 @@ pub struct DbAndWal<'a> {
 pub struct InputWithDb<'i, 'a> {
     pub input: &'i DbAndWal<'a>,
     pub db: &'i IntactDb<'a>,
-}
-
-impl Default for DbAndWal<'_> {
-    fn default() -> Self {
-        Self {
-            input_index: InputIndex::new(0),
-            path: PathBuf::new(),
-            db: None,
-            is_wal_replayed: false,
-            raw_db_file: None,
-            position_before_uncommitted: None,
-            damaged_db: None,
-            is_rebuilt_from_wal: false,
-            is_continuous_archive: false,
-            wal: None,
-        }
-    }
 }
 
 impl<'a> DbAndWal<'a> {

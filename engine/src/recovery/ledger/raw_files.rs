@@ -157,7 +157,7 @@ impl NearbyFiles<'_> {
                 ledger.replace_lines_from(
                     first_line,
                     path,
-                    PartKind::Log,
+                    PartKind::Wal,
                     LedgerReason::SegmentContradictsDb,
                 );
             }

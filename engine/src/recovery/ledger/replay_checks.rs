@@ -109,7 +109,7 @@ impl Ledger {
         // etcd would refuse to start on such a raft snapshot.
         let is_raft_snapshot_ahead_of_db = replay.refused_at.is_some();
         if index_may_have_gone_backwards || is_raft_snapshot_ahead_of_db {
-            self.add_line_with_reason(&input.path, PartKind::Log, LedgerReason::MayBeAppliedTwice);
+            self.add_line_with_reason(&input.path, PartKind::Wal, LedgerReason::MayBeAppliedTwice);
         }
         Ok(())
     }

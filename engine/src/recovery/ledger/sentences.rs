@@ -293,7 +293,7 @@ impl LedgerLine {
 
         let part_name = match self.kind {
             PartKind::File => return path.clone(),
-            PartKind::Log => "WAL",
+            PartKind::Wal => "WAL",
             PartKind::DbAndWal => "db and WAL",
             PartKind::ArchivedTimeline => "timeline",
             PartKind::Db | PartKind::Delta => self.part,

@@ -20,8 +20,8 @@ impl NearbyFiles<'_> {
     ///
     /// Two things then change that result. An unreadable file is no loss if the members' WALs have
     /// every write anyway. And if the revision goes backwards between this backup and its neighbour
-    /// (`Fall`), that is given as the reason for a possible loss. If one member sent both backups
-    /// (`StepBack`), it was rolled back, which is reported even without a loss.
+    /// (`RevisionDrop`), that is given as the reason for a possible loss. If one member sent both
+    /// backups (`MemberRollback`), it was rolled back, which is reported even without a loss.
     pub fn report_sibling(
         &self,
         ledger: &mut Ledger,
@@ -243,8 +243,7 @@ impl NearbyFiles<'_> {
     fn is_recovered_db_past(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.proof.recovered_db;
         let Some(revision) = backup.revision else { return false };
-        let chosen_backup_revision =
-            self.main_input.known_revisions().map(|(revision, _)| revision);
+        let chosen_backup_revision = self.main_input.known_current_revision();
 
         // Leases and users change without a new revision. So at the recovered data's own revision,
         // only a raft index shows that nothing is newer.

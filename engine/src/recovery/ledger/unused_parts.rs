@@ -132,7 +132,7 @@ impl Ledger {
 
         // A compaction can erase each trace of a rollback from the recovered data, but not from the
         // archive.
-        if let Some((final_revision, _)) = final_data.known_revisions()
+        if let Some(final_revision) = final_data.known_current_revision()
             && final_revision < proof.recovered_db.compact_revision
             && !self.has_possible_loss_from(first_line)
             && let Some(next_run_revision) = archive.first_revision_of_next_timeline(run, options)

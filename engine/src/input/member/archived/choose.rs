@@ -125,7 +125,7 @@ impl BaseChooser<'_> {
         let has_revision = replayed
             .opened
             .known_revisions()
-            .is_some_and(|(_, compact_revision)| compact_revision <= wanted_revision);
+            .is_some_and(|revisions| revisions.compacted <= wanted_revision);
         Ok(has_revision.then_some(replayed))
     }
 

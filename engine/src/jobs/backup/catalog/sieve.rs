@@ -13,7 +13,8 @@ use crate::{
     base::staging::{final_name, in_use},
     input::archive::{Folder, Stored},
     input::shelf::{
-        ChainFileName, DeltaChain, backup_of, group_into_chains, is_node_files, is_unfinished,
+        ChainFileName, DeltaChain, GroupedChainFiles, backup_of, group_into_chains, is_node_files,
+        is_unfinished,
     },
 };
 
@@ -57,8 +58,8 @@ impl Sieve<'_> {
         let mut skip = |path: &Path, Skip { reason, may_hold_data }| {
             taken.companions.push(Companion::new(path, reason, may_hold_data));
         };
-        let (chains, orphans) = group_into_chains(&folder.files);
-        for delta in orphans {
+        let GroupedChainFiles { chains, orphaned_deltas } = group_into_chains(&folder.files);
+        for delta in orphaned_deltas {
             if chains.is_empty() {
                 taken.orphans.push(delta);
             } else {

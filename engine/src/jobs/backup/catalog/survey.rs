@@ -257,9 +257,10 @@ impl Survey<'_> {
         self.shelf.companions.push(Companion::new(path, reason, may_hold_data));
     }
 
-    /// Whether no key was ever written to the member dir `member`, while a backup lies beside it. `etcdctl backup` leaves such
-    /// dirs, and they must not count as backups. `instead_of` returns the backups to use in place of such a dir, and none for any
-    /// other.
+    /// Whether no key was ever written to the member dir `member`, while a backup lies beside it.
+    /// `etcdctl backup` leaves such dirs, and they must not count as backups.
+    /// `backups_beside_empty_member` returns the backups to use in place of such a dir, and none
+    /// for any other.
     fn is_empty_beside_backup(&self, member: &Path) -> bool {
         !sibling_backups::backups_beside_empty_member(member, self.reading, self.sieve.progress)
             .is_empty()

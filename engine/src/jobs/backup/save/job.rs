@@ -155,7 +155,7 @@ impl<'o> SaveJob<'o> {
         verification: Verification,
     ) -> Result<Saved, Error> {
         let required_space = self.outlet.planned(self.output_filesystem.as_ref(), written.bytes);
-        let (revision, _) = input.revisions()?;
+        let revision = input.revisions()?.current;
 
         if self.options.dry_run {
             // The size after compression is not known.

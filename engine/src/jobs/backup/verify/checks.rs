@@ -62,9 +62,9 @@ impl InputVerifier<'_> {
         let is_backup = input.located().member.is_none();
         if is_db_usable
             && is_backup
-            && let Ok((revision, _)) = input.revisions()
+            && let Ok(revisions) = input.revisions()
         {
-            verification.add_findings(empty_store_warning(revision));
+            verification.add_findings(empty_store_warning(revisions.current));
         }
 
         let file_kind = input.unpacked().and_then(|unpacked| unpacked.kind);

@@ -241,9 +241,11 @@ impl Salvaging<'_> {
             ..member::Options::new(self.options.access)
         };
         let handover = ClusterHandover::new(
-            (self.input, &reading),
+            self.input,
+            &reading,
             &store,
-            (plan, options),
+            plan,
+            options,
             &KnownInputFacts::default(),
         )?;
         let prepared = Prepared::new(plan, store.db(), self.progress).map_err(restore_error)?;

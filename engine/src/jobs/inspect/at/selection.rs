@@ -185,7 +185,7 @@ fn by_revision(
         && earlier
             .iter()
             .any(|it| it.timeline == newest.timeline && it.revisions().contains(&revision))
-        && ask(path, &reading, progress, Input::revisions)?.answer.1 > revision
+        && ask(path, &reading, progress, Input::revisions)?.answer.compacted > revision
     {
         reading.to = Some(revision.unsigned_abs());
     }

@@ -121,8 +121,8 @@ fn earlier_than(time: Time, input: &Input, clock: &Clock) -> Option<i64> {
     let stored = input
         .revision_times_from_names
         .iter()
-        .filter(|(_, by)| *by < time)
-        .map(|(revision, _)| *revision);
+        .filter(|file| file.written_by < time)
+        .map(|file| file.revision);
     let evident = clock.known_by(time.minus(Duration::from_nanos(1))).max(stored.max());
     let Some(archived) = input.archived() else { return evident };
     // Other evidence only counts where the archive has measured nothing: in its first base, and in a WAL that continues it.

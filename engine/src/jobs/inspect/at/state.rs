@@ -37,7 +37,7 @@ impl Input {
             }
             _ => 0,
         };
-        if revision == 0 || revision == self.revisions()?.0 {
+        if revision == 0 || revision == self.revisions()?.current {
             return Ok(Self(Arc::clone(&self.0)));
         }
         let (db, path) = (self.db()?, &self.located().path);
@@ -46,7 +46,7 @@ impl Input {
         let part = Part { revision: Some(revision), ..Part::whole() };
         let cut = Cut::part(&Store::new(db), &self.key_space(progress)?, &part, progress)
             .map_err(|error| self.name(error))?;
-        let remark = later_leases(revision, self.revisions()?.0, cut.summary().orphans.len());
+        let remark = later_leases(revision, self.revisions()?.current, cut.summary().orphans.len());
         let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let written = snapshot::compact_stream(&Rewrite::with_cut(db, cut)?, &mut spool, progress)?;
         self.settle()?;
@@ -103,7 +103,7 @@ pub(crate) fn exactly(
 
 /// Refuses a `moment` that the newest state of a continuous archive cannot go back to. A time may lie in another history.
 pub(crate) fn require_within_newest(opened: &Opened, moment: Moment) -> Result<(), Error> {
-    let has_it = matches!((moment, opened.known_revisions()), (Moment::Revision(wanted), Some((_, compacted))) if compacted <= wanted);
+    let has_it = matches!((moment, opened.known_revisions()), (Moment::Revision(wanted), Some(revisions)) if revisions.compacted <= wanted);
     if has_it || !opened.is_continuous_archive() {
         return Ok(());
     }

@@ -172,7 +172,7 @@ fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
     let is_from_intact_wal =
         input.report().is_some_and(|replay| replay.base == Base::Empty && replay.broken.is_none());
     is_from_intact_wal
-        && input.known_revisions().is_some_and(|(revision, _)| revision >= db_revision)
+        && input.known_current_revision().is_some_and(|revision| revision >= db_revision)
 }
 
 /// Sets no new compaction mark, because that would hide the records from a reader.

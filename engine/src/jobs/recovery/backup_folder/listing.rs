@@ -77,8 +77,9 @@ impl BackupFolder {
     ) -> Option<Self> {
         let options = reading.for_file();
         let mut entries = Inventory::new(&reading.unpacking, progress).below(path).ok()?;
-        // `etcdctl backup` leaves a member dir without any v3 key, and scripts put a snapshot beside it. `instead_of` returns those
-        // snapshots, and such a member dir is dropped.
+        // `etcdctl backup` leaves a member dir without any v3 key, and scripts put a snapshot
+        // beside it. `backups_beside_empty_member` returns those snapshots, and such a member dir
+        // is dropped.
         entries.retain(|entry| {
             entry.kind != EntryKind::Member
                 || sibling_backups::backups_beside_empty_member(&entry.path, &options, progress)

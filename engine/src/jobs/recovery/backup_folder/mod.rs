@@ -140,7 +140,7 @@ impl BackupFolder {
                 true
             }
             // These have another history than the next backup for certain, which their role explains better than their records.
-            // In a `Fall`, the revision goes down from one backup to the next.
+            // In a `RevisionDrop`, the revision goes down from one backup to the next.
             SiblingRole::RevisionDrop {
                 cause: RevisionDropCause::Restore | RevisionDropCause::Unknown,
                 ..

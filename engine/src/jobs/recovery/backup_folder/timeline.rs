@@ -70,9 +70,10 @@ impl Timeline<'_> {
     /// Says why the backup at `position` was not taken for the recovery, given that the one at `taken` was. The check for lost
     /// writes decides by this role how much of it to compare with the recovered state.
     ///
-    /// Revisions only rise within one history, so a backup is judged by the next one. If it has no next one, or its revision is
-    /// unknown, it is judged by the one that was taken. `Fall` means that the revision goes down. `Later` is the role when
-    /// nothing else applies: it may be newer, and must be compared in full.
+    /// Revisions only rise within one history, so a backup is judged by the next one. If it has no
+    /// next one, or its revision is unknown, it is judged by the one that was taken. `RevisionDrop`
+    /// means that the revision goes down. `Later` is the role when nothing else applies: it may be
+    /// newer, and must be compared in full.
     pub fn role_of(&self, position: usize, taken: usize) -> SiblingRole {
         let (backup, chosen) = (self.backups[position], self.backups[taken]);
         if self.unusable.contains(&position) {
@@ -143,8 +144,10 @@ impl Timeline<'_> {
     }
 }
 
-/// Says why the revision goes backwards from the backup `higher` to the next one, `lower`, if no restore explains it. If `lower` is clearly
-/// later, the cluster really went back, for an `Unknown` reason. Otherwise copying may have changed the files' times, and so their `Order`.
+/// Says why the revision goes backwards from the backup `higher` to the next one, `lower`, if no
+/// restore explains it. If `lower` is clearly later, the cluster really went back, for an `Unknown`
+/// reason. Otherwise copying may have changed the files' times, and so their order
+/// (`UnreliableFileTimes`).
 fn unexplained_fall(higher: &BackupFacts, lower: &BackupFacts) -> RevisionDropCause {
     if lower.order_to(higher).is_later() {
         RevisionDropCause::Unknown

@@ -236,7 +236,7 @@ impl Node {
                 // A leader may overrule the end of the log.
                 Ok((
                     identity.cluster,
-                    input.committed().revision_committed.unwrap_or(input.revisions()?.1),
+                    input.committed().revision_committed.unwrap_or(input.revisions()?.compacted),
                 ))
             });
         checked.map_err(|error| match error.kind() {

@@ -118,7 +118,7 @@ impl Node {
                         }
                     }
                     // The verification describes a db that has no revision.
-                    let newest = input.revisions().unwrap_or_default().0;
+                    let newest = input.revisions().unwrap_or_default().current;
                     let highest =
                         input.archived().map_or(newest, |it| it.highest_revision.max(newest));
                     bump = order.bump(newest, highest, now());

@@ -51,6 +51,7 @@ use crate::{
     },
     keyspace::{schema::members::Member, snapshot::Verification},
     recovery::diagnose::cluster::KubernetesDistribution,
+    recovery::input_index::PerInput,
     recovery::voters::Stored,
 };
 
@@ -155,7 +156,8 @@ fn build_state(
     };
     let checks = sources::checks(&examined, &recovered);
     let rebuilt = sources::rebuilt(&examined, &recovered);
-    let base = examined.get_mut(recovered.db_input).filter(|_| recovered.built_state.is_none());
+    let base =
+        examined.for_input_mut(recovered.db_input).filter(|_| recovered.built_state.is_none());
     let (mut opened, verification) = match base {
         Some(base) => (base.opened.take(), base.verification.take()),
         None => (recovered.built_state, None),
@@ -174,7 +176,7 @@ fn build_state(
         rebuilt,
         #[cfg(feature = "kube")]
         voters,
-        reading: readings.get(recovered.db_input).unwrap_or(&options.reading).clone(),
+        reading: readings.for_input(recovered.db_input).unwrap_or(&options.reading).clone(),
         sources: paths.into_iter().map(protected).chain(others.cloned()).collect(),
         cluster: recovered.cluster,
         members: recovered.members,

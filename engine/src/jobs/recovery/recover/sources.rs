@@ -7,6 +7,7 @@ use crate::{
     input::member::{Base, DbState, Opened, Rebuilt},
     jobs::recovery::restore::InputChecks,
     recovery::diagnose::cluster::{Examined, RecoveryOutcome},
+    recovery::input_index::PerInput,
 };
 
 /// The checks that ran on the inputs of the recovered data.
@@ -69,5 +70,5 @@ fn from_wal_alone(recovered: &RecoveryOutcome) -> Option<&Opened> {
 
 /// The input whose db the recovered data begins with.
 fn base<'e>(examined: &'e [Examined], recovered: &RecoveryOutcome) -> Option<&'e Opened> {
-    examined.get(recovered.db_input)?.opened.as_ref()
+    examined.for_input(recovered.db_input)?.opened.as_ref()
 }

@@ -37,9 +37,11 @@ impl<'h> ClusterHandover<'h> {
     /// # Errors
     /// If a page is damaged, or the plan makes one member of several.
     pub fn new(
-        (input, reading): (&Input, &member::Options),
+        input: &Input,
+        reading: &member::Options,
         store: &'h Store<'h>,
-        (plan, options): (&'h Plan, &'h restore::Options),
+        plan: &'h Plan,
+        options: &'h restore::Options,
         known: &KnownInputFacts<'_>,
     ) -> Result<Self, Error> {
         let members_in_db = members::members(store).map_err(|error| input.explain(error))?.records;

@@ -100,7 +100,7 @@ impl Examiner<'_> {
             state
                 .ledger
                 .iter()
-                .any(|line| line.kind == PartKind::Log && line.origin == PartOrigin::Input)
+                .any(|line| line.kind == PartKind::Wal && line.origin == PartOrigin::Input)
                 && !state.is_backup_alone()
         });
         if !has_log {
@@ -202,7 +202,7 @@ impl Examiner<'_> {
             self.slots.iter().filter_map(|slot| Some((slot, slot.folder.as_ref()?)))
         {
             let logs = possible_losses()
-                .filter(|line| matches!(line.kind, PartKind::Log | PartKind::DbAndWal));
+                .filter(|line| matches!(line.kind, PartKind::Wal | PartKind::DbAndWal));
             let packed =
                 logs.map(|line| Path::new(&line.path)).filter(|path| folder.has_backup(path));
             for member in folder.member_dirs().filter(is_needed).chain(packed) {

@@ -22,6 +22,7 @@ use crate::{
     input::member::{Opened, Options},
     jobs::{reading::input::explain_open_error, recovery::recover::founding},
     recovery::diagnose::cluster::{Examined, GivenPath, LedgerStatus, RestoreSource},
+    recovery::input_index::{InputIndex, PerInput},
     recovery::ledger::{PartOrigin, SiblingFile, SiblingRole},
 };
 
@@ -62,7 +63,7 @@ impl Rebuilt {
     ) -> Result<WithSiblings, Error> {
         let backup =
             self.state.copy_as_backup(path).map_err(|error| explain_open_error(path, error))?;
-        let examined = Examined::verify_and_diagnose(path, backup, (reading, diagnoses), progress)?;
+        let examined = Examined::verify_and_diagnose(path, backup, reading, diagnoses, progress)?;
         Ok(WithSiblings { examined, siblings: self.later.clone() })
     }
 }
@@ -77,20 +78,20 @@ pub(super) fn restored_members_without_db(attempt: &Attempt) -> Vec<&Examined> {
     let ledger_lines = || {
         recovery(attempt).into_iter().filter(|it| !it.is_restored_log()).flat_map(|it| &it.ledger)
     };
-    let lacks_base = |(place, member): &(usize, &Examined)| {
+    let lacks_base = |(input_index, member): &(InputIndex, &Examined)| {
         !member.facts.is_file
             && member.facts.log.as_ref().is_some_and(|log| log.restored.is_some())
             && !examined
                 .iter()
                 .any(|it| it.facts.cluster == member.facts.cluster && !it.facts.has_lost_db())
             && !ledger_lines().any(|line| {
-                line.input_index == *place
+                line.input_index == *input_index
                     && line.origin == PartOrigin::Input
                     && line.shares_log_entries()
             })
     };
     let mut members =
-        Vec::from_iter(examined.iter().enumerate().filter(lacks_base).map(|(_, member)| member));
+        Vec::from_iter(examined.with_input_indexes().filter(lacks_base).map(|(_, member)| member));
     members.shared_sort_by_key(|member| {
         (
             examined.iter().filter(|it| member.facts.path.starts_with(&it.facts.path)).count(),
@@ -147,7 +148,7 @@ impl Examiner<'_> {
         let mut unproven = None;
         for member in restored_members_without_db(first) {
             let dirs = self.old_dirs(first, member)?;
-            if !self.unread().is_empty() || (dirs.is_empty() && is_whole(first)) {
+            if !self.unreadable_inputs().is_empty() || (dirs.is_empty() && is_whole(first)) {
                 break;
             }
             for older in (0..=dirs.len()).filter_map(|start| dirs.get(start..)) {
@@ -266,7 +267,7 @@ impl Examiner<'_> {
         }));
         let old_dir = older.first().filter(|dir| !self.is_input(dir));
         // The caller appends the rebuilt state to the inputs of the present cluster, so this will be its index.
-        let place = present_paths.len();
+        let rebuilt_input = InputIndex::new(present_paths.len());
         slots.extend(old_dir.map(|dir| Slot::new(dir.clone(), self.reading())));
         if slots.is_empty() || self.search.states >= MOST_STATES {
             return Ok(None);
@@ -293,7 +294,7 @@ impl Examiner<'_> {
         let state = recovered
             .built_state
             .take()
-            .or_else(|| examined.get_mut(recovered.db_input)?.opened.take());
+            .or_else(|| examined.for_input_mut(recovered.db_input)?.opened.take());
         let (Some(state), Some(recovery)) = (state, &recovered.answer.recovery) else {
             return Ok(None);
         };
@@ -315,7 +316,7 @@ impl Examiner<'_> {
         });
         ledger.retain(|line| later.iter().all(|it| it.entry.path != Path::new(&line.path)));
         for line in &mut ledger {
-            line.move_to_recovered_cluster(place);
+            line.move_to_recovered_cluster(rebuilt_input);
             if line.is_open()
                 && proof.is_some()
                 && old_dir.is_some_and(|dir| Path::new(&line.path).starts_with(dir))

@@ -32,6 +32,7 @@ use crate::{
         Answer, Examined, GivenPath, NodeLaunchSettings, RecoveryOutcome, RecoverySettings,
         diagnose_and_choose_state,
     },
+    recovery::input_index::{InputIndex, PerInput},
     recovery::ledger::{LedgerReason, SiblingFile},
 };
 
@@ -181,19 +182,19 @@ impl<'e> Examiner<'e> {
 
     /// The error of the first input that was refused and may hold data.
     pub fn into_unread(mut self) -> Option<Error> {
-        let place = self.unread().into_iter().next()?;
-        self.slots.get_mut(place)?.refused.take()
+        let input = self.unreadable_inputs().into_iter().next()?;
+        self.slots.for_input_mut(input)?.refused.take()
     }
 
     /// The indexes of the inputs that could not be read and may hold data, for example for lack of a permission or a key. An empty
     /// directory does not count, nor does a file that was read and is damaged.
-    fn unread(&self) -> Vec<usize> {
-        let may_hold = |(_, slot): &(usize, &Slot)| {
+    fn unreadable_inputs(&self) -> Vec<InputIndex> {
+        let may_hold = |(_, slot): &(InputIndex, &Slot)| {
             slot.refused.as_ref().is_some_and(|error| {
                 error.kind() == ErrorKind::Cannot && !datadir::is_empty_dir(&slot.path)
             })
         };
-        self.slots.iter().enumerate().filter(may_hold).map(|(place, _)| place).collect()
+        self.slots.with_input_indexes().filter(may_hold).map(|(input, _)| input).collect()
     }
 
     /// Examines all inputs, and returns one result for each, in order. An input that cannot be opened gets a result that says so. One that
@@ -458,7 +459,7 @@ impl<'e> Examiner<'e> {
             quota_bytes,
             prefers_salvage: salvage,
             is_recovery: !self.diagnoses,
-            unreadable_inputs: self.unread(),
+            unreadable_inputs: self.unreadable_inputs(),
             node_launch: self.launch.clone(),
             unselected_backups: self.slots.iter().map(|slot| slot.siblings.clone()).collect(),
         };
@@ -518,7 +519,8 @@ impl<'e> Examiner<'e> {
         let mut examined = Examined::verify_and_diagnose(
             path,
             input.into_opened(),
-            (reading, self.diagnoses),
+            reading,
+            self.diagnoses,
             self.progress,
         )?;
         if self.diagnoses {
@@ -565,11 +567,10 @@ fn is_packed(input: &Examined) -> bool {
 /// Whether the `recovered` result can be trusted without unpacking the compressed snapshots among the `examined` inputs. The state must
 /// lack nothing. And no difference may have been put down to damage while either side was still packed, because that needs the values.
 ///
-/// The ledger has one line for each comparison of the state with an input. `place` is the index of that input, and `base` that of
-/// the input on which the state was built.
+/// The ledger has one line for each comparison of the state with an input.
 fn is_undisputed(recovered: &RecoveryOutcome, examined: &[Examined]) -> bool {
     let Some(recovery) = &recovered.answer.recovery else { return false };
-    let is_packed_at = |place: usize| examined.get(place).is_some_and(is_packed);
+    let is_packed_at = |input: InputIndex| examined.for_input(input).is_some_and(is_packed);
     let mut damaged =
         recovery.ledger.iter().filter(|line| line.cause == LedgerReason::DiffersOnlyByDamage);
     recovery.is_whole()

@@ -21,7 +21,7 @@ use crate::{
     input::member::{self, Opened},
     keyspace::schema::members::Member,
     recovery::diagnose::AgainstError,
-    recovery::input_index::PerInput,
+    recovery::input_index::{InputIndex, PerInput},
     recovery::ledger::SiblingFile,
     recovery::voters::Stored,
 };
@@ -30,7 +30,7 @@ use crate::{
 pub(crate) struct RecoveryOutcome {
     pub answer: Answer,
     /// The index of the input that is the state, unless it was built.
-    pub db_input: usize,
+    pub db_input: InputIndex,
     pub built_state: Option<Opened>,
     /// The cluster that the state comes from, if an input names it.
     pub cluster: Option<ClusterId>,
@@ -108,7 +108,7 @@ pub(crate) fn diagnose_and_choose_state(
             .and_then(|facts| facts.member)
             .map(|id| new_roster.name(id)),
         distribution: KubernetesDistribution::detect(&inputs.facts),
-        db_input: chosen_candidate.map_or(0, |candidate| candidate.db_input.as_usize()),
+        db_input: chosen_candidate.map(|candidate| candidate.db_input).unwrap_or_default(),
         built_state: decision
             .chosen
             .and_then(|proposal| proposal.candidate.built)

@@ -32,6 +32,8 @@ pub use comparison::examined::Examined;
 pub use comparison::facts::{Conf, Facts, LastChange, LogFacts, Mark, Position, StateFacts};
 pub(crate) use comparison::given::{GivenPath, RecoverySettings, RestoreSource};
 pub use comparison::history::{Relation, relate};
+#[cfg(feature = "kube")]
+pub(crate) use comparison::launch::CertificateAndKey;
 pub(crate) use comparison::launch::NodeLaunchSettings;
 pub use comparison::pair::{Again, Lent, Pair};
 pub use comparison::release::Refusal;

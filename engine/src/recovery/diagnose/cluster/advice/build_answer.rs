@@ -22,6 +22,7 @@ use super::{
 use crate::{
     base::finding::Finding,
     keyspace::schema::members::Member,
+    recovery::input_index::PerInput,
     recovery::{
         diagnose::{
             Verdict,
@@ -147,7 +148,7 @@ fn collect_findings(
     given: &RecoverySettings,
 ) -> Vec<Finding> {
     let unread_inputs =
-        given.unreadable_inputs.iter().filter_map(|position| gathered.facts.get(*position));
+        given.unreadable_inputs.iter().filter_map(|input| gathered.facts.for_input(*input));
     let mut findings: Vec<Finding> = unread_inputs.filter_map(unreadable_input_finding).collect();
     findings.extend(findings_about_cluster(gathered, checked));
     findings.extend(findings_about_each_input(gathered));

@@ -79,8 +79,8 @@ pub(super) fn snapshot_findings(
     let mut findings = Vec::new();
     for snapshot in gathered.files {
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-        let has_reported_loss =
-            file_reports.any(|report| report.input_index == snapshot.place && report.is_open());
+        let has_reported_loss = file_reports
+            .any(|report| report.input_index.as_usize() == snapshot.place && report.is_open());
         if has_reported_loss || have_diverged(checked, snapshot.place, snapshot.beside) {
             continue;
         }

@@ -110,9 +110,9 @@ fn tls_variables(settings: &NodeLaunchSettings) -> String {
     if let Some(ca) = &settings.ca_certificate {
         variables += &assignment("CACERT", ca);
     }
-    if let Some((certificate, key)) = &settings.client_certificate_and_key {
-        variables += &assignment("CERT", certificate);
-        variables += &assignment("KEY", key);
+    if let Some(client) = &settings.client_certificate_and_key {
+        variables += &assignment("CERT", &client.certificate);
+        variables += &assignment("KEY", &client.key);
     }
     variables
 }

@@ -6,6 +6,7 @@ use super::{
 };
 use crate::{
     base::finding::{Code, Finding, Place, counted, joined_with_and, listed},
+    recovery::input_index::InputIndex,
     recovery::{
         diagnose::cluster::choice::{
             best_state::{Choice, LeftOut, Recovery},
@@ -129,7 +130,7 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
         let loss = LedgerLine {
             input: String::new(),
             path: String::new(),
-            input_index: 0,
+            input_index: InputIndex::default(),
             ..report.clone()
         };
         match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss)) {

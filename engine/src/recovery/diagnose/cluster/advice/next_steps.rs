@@ -227,7 +227,8 @@ fn nested_data_dir_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Op
 /// earlier one if the rollback was a mistake.
 fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Vec<Step> {
     let input_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-    // `Part::History` is a timeline, and `Origin::Input` marks the one that was read as the input.
+    // `PartKind::ArchivedTimeline` is a timeline, and `PartOrigin::Input` marks the one that was
+    // read as the input.
     let timelines = input_reports.filter(|report| {
         report.is_open()
             && report.kind == PartKind::ArchivedTimeline

@@ -201,7 +201,7 @@ impl PossibleLossAdvisor<'_> {
     fn move_old_segments_step(&self) -> Option<Step> {
         let unrelated_wals = self
             .unverified_reports(PartOrigin::UnusedFile)
-            .filter(|report| report.kind == PartKind::Log && !report.shares_log_entries());
+            .filter(|report| report.kind == PartKind::Wal && !report.shares_log_entries());
         // An entry of an archive cannot be moved.
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
         let paths: Vec<&str> = unrelated_wals

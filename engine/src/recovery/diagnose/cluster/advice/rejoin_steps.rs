@@ -66,7 +66,7 @@ impl<'r> RemainingCluster<'r> {
     }
 
     /// Returns the readable data dirs that no etcd is using, each with its role in the cluster.
-    /// Older copies of a member's dir are left out. A wiped dir (`is_emptied`) is included, because
+    /// Older copies of a member's dir are left out. A wiped dir (`is_wiped`) is included, because
     /// its member must rejoin. A dir that counts as empty but still has something to save, such as
     /// a db received from a leader, is not.
     fn stopped_data_dirs(&self) -> impl Iterator<Item = ComparedInput<'r>> + use<'r> {

@@ -43,11 +43,11 @@ pub(crate) fn with_unused_file_notes(
 
     if let Some(recovery) = recovery {
         let reports = Vec::from_iter(
-            recovery.ledger.iter().filter(|report| report.input_index == input_index.as_usize()),
+            recovery.ledger.iter().filter(|report| report.input_index == input_index),
         );
         revise_backup_warnings(findings, recovery, &reports);
         for file in needed_files.extract_if(.., |file| has_no_missing_writes(file, recovery)) {
-            let (_, obsolete_warning) = leftovers::needed(opened, &file);
+            let obsolete_warning = leftovers::unused_data_finding(opened, &file);
             findings.retain(|finding| *finding != obsolete_warning);
         }
 
@@ -147,8 +147,8 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
         return None;
     }
 
-    let (code, mut message) = leftovers::describe_leftover_file(opened, path);
-    message += &format!(" ({})", report.reason);
+    let leftover = leftovers::describe_leftover_file(opened, path);
+    let mut message = format!("{} ({})", leftover.description, report.reason);
 
     // A link leads out of the data dir, and an entry of an archive has no path.
     let exists_without_symlinks = || {
@@ -167,5 +167,5 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
         message +=
             &format!(". To remove it, run: {}", shell::line(["rm", "-r", "--", &report.path]));
     }
-    Some(Finding::note(code, Place::File, message))
+    Some(Finding::note(leftover.code, Place::File, message))
 }

@@ -113,7 +113,7 @@ fn compare_backup(
     // damage in this backup's db.
     let db_line = proposal
         .ledger_lines_of(backup)
-        .find(|line| line.origin == PartOrigin::Input && line.kind != PartKind::Log);
+        .find(|line| line.origin == PartOrigin::Input && line.kind != PartKind::Wal);
     if let Some(line) = db_line
         && (line.is_open() || line.cause == LedgerReason::DiffersOnlyByDamage)
     {

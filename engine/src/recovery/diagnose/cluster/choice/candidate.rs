@@ -82,7 +82,7 @@ impl RecoveryCandidate {
     }
 
     pub fn wal_inputs(&self) -> impl DoubleEndedIterator<Item = InputIndex> {
-        self.applied_logs.iter().map(|log| InputIndex::new(log.input_index))
+        self.applied_logs.iter().map(|log| log.input_index)
     }
 
     pub fn input_with_last_entry(&self) -> InputIndex {
@@ -329,7 +329,7 @@ impl RecoveryCandidate {
         let last_index = state_after.contained;
         self.applied_entry_count += last_index.saturating_sub(index_before);
         self.applied_logs.push(AppliedWal {
-            input_index: archive_input.as_usize(),
+            input_index: archive_input,
             index_before,
             revision_before: state_before.revision,
             last_index,
@@ -397,7 +397,7 @@ impl RecoveryCandidate {
         };
 
         self.applied_entry_count += replay.applied;
-        self.applied_logs.extend(AppliedWal::from_last_replay(wal_input.as_usize(), &replayed));
+        self.applied_logs.extend(AppliedWal::from_last_replay(wal_input, &replayed));
         self.built = Some(BuiltState { opened: replayed, facts });
 
         Ok(Some(self))

@@ -6,7 +6,7 @@
 use super::{
     best_state::{Choice, LeftOut, Recovery},
     choose::RecoveryDecision,
-    proposal::{RecoveryProposal, input_of},
+    proposal::RecoveryProposal,
 };
 use crate::{
     base::finding::{Code, Finding, Place},
@@ -172,8 +172,7 @@ fn find_obstacle_in_inputs(
     inputs: &RecoveryInputs<'_>,
     decision: &RecoveryDecision,
 ) -> Option<RecoveryObstacle> {
-    let unreadable_inputs =
-        Vec::from_iter(inputs.settings.unreadable_inputs.iter().copied().map(InputIndex::new));
+    let unreadable_inputs = inputs.settings.unreadable_inputs.clone();
     if !unreadable_inputs.is_empty() {
         return Some(RecoveryObstacle::UnreadableInputs(unreadable_inputs));
     }
@@ -232,7 +231,7 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
         let Some(key_count) = line.keys_written else { continue };
 
         let entry_range = Alone {
-            place: input_of(line).as_usize(),
+            place: line.input_index.as_usize(),
             lacking: proposed_input.as_usize(),
             from: first_index,
             to: last_index,
@@ -260,9 +259,9 @@ fn attribute_losses_to_divergence(
 
     for loss in possible_losses {
         let is_in_db =
-            loss.origin == ledger::PartOrigin::Input && loss.kind != ledger::PartKind::Log;
+            loss.origin == ledger::PartOrigin::Input && loss.kind != ledger::PartKind::Wal;
         let has_diverged =
-            divergence.contents.difference_between(recovered_db_input, input_of(loss)).is_some();
+            divergence.contents.difference_between(recovered_db_input, loss.input_index).is_some();
         if is_in_db && has_diverged && !loss.cause.suggests_damaged_state() {
             loss.blame_divergence();
         }

@@ -1,9 +1,6 @@
 //! Finds the data dirs that belong to another cluster or history than a proposed state.
 
-use super::{
-    best_state::Choice,
-    proposal::{RecoveryProposal, input_of},
-};
+use super::{best_state::Choice, proposal::RecoveryProposal};
 use crate::recovery::{
     diagnose::cluster::comparison::{
         facts::Facts,
@@ -136,7 +133,7 @@ pub(super) fn find_diverged_histories(
 fn has_diverged_from(choice: &Choice, other: &Choice) -> bool {
     choice.ledger.iter().any(|line| {
         let may_lack_writes_of_other =
-            input_of(line) == other.input_with_last_entry && line.is_open();
+            line.input_index == other.input_with_last_entry && line.is_open();
         let is_from_another_raft_log = !line.shares_log_entries() && line.entries.is_some();
         may_lack_writes_of_other && (line.has_diverged() || is_from_another_raft_log)
     })

@@ -99,7 +99,7 @@ impl RecoveryProposal {
     }
 
     pub fn ledger_lines_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
-        self.ledger.lines.iter().filter(move |line| input_of(line) == input)
+        self.ledger.lines.iter().filter(move |line| line.input_index == input)
     }
 
     /// The files with acknowledged writes that the state lacks or may lack.
@@ -108,7 +108,7 @@ impl RecoveryProposal {
     }
 
     pub fn possible_losses_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
-        self.possible_losses().filter(move |line| input_of(line) == input)
+        self.possible_losses().filter(move |line| line.input_index == input)
     }
 
     pub fn has_all_writes_of(&self, input: InputIndex) -> bool {
@@ -146,12 +146,10 @@ impl RecoveryProposal {
     pub fn loses_writes_kept_by(&self, other: &Self) -> bool {
         let proven_losses =
             self.possible_losses().filter(|line| line.status == LedgerStatus::LeftOut);
-        proven_losses.map(input_of).any(|input| self.loss_score(input) > other.loss_score(input))
+        proven_losses
+            .map(|line| line.input_index)
+            .any(|input| self.loss_score(input) > other.loss_score(input))
     }
-}
-
-pub(super) fn input_of(line: &LedgerLine) -> InputIndex {
-    InputIndex::new(line.input_index)
 }
 
 fn build_ledger(
@@ -167,7 +165,7 @@ fn build_ledger(
         inputs.settings.restored_with_bump.is_some() || inputs.settings.is_restore_source_proven();
     let state = ledger::RecoveredData {
         opened,
-        base_input_index: candidate.db_input.as_usize(),
+        base_input: candidate.db_input,
         applied_wals: &candidate.applied_logs,
         is_restore_confirmed,
         joined_entries,
@@ -195,7 +193,7 @@ fn build_ledger(
 
 fn is_db_contained_in_same_raft_log(ledger: &Ledger, input: InputIndex) -> bool {
     let mut db_lines =
-        ledger.lines.iter().filter(|line| input_of(line) == input && line.kind != PartKind::Log);
+        ledger.lines.iter().filter(|line| line.input_index == input && line.kind != PartKind::Wal);
 
     db_lines.any(|line| {
         let reports_loss_or_damage =

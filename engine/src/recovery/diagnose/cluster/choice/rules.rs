@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use super::{
     candidate::RecoveryCandidate,
     joined_candidates::{SuspectedInputs, find_overwritten_values, join_damaged_inputs},
-    proposal::{RecoveryProposal, StateRecency, input_of},
+    proposal::{RecoveryProposal, StateRecency},
 };
 use crate::{
     base::collections::SharedSort,
@@ -126,12 +126,12 @@ impl<'p> ProposalSearch<'p> {
             }));
         wals_with_missing_entries.shared_sort_by_key(|&wal| {
             let last_index = wal.entries.map(|(_, last_index)| last_index);
-            (Reverse(wal.shares_log_entries()), Reverse(last_index), &wal.path, input_of(wal))
+            (Reverse(wal.shares_log_entries()), Reverse(last_index), &wal.path, wal.input_index)
         });
 
         for wal in wals_with_missing_entries {
             if let Some(candidate) =
-                proposal.candidate.apply_later_entries_of(self.inputs, input_of(wal))?
+                proposal.candidate.apply_later_entries_of(self.inputs, wal.input_index)?
                 && let Some(extended) = RecoveryProposal::evaluate(self.inputs, candidate)?
             {
                 return Ok(Some(extended));

@@ -59,7 +59,7 @@ impl Examined {
     ) -> Result<Self, AgainstError> {
         let with_revision_times = true;
         let mut examined =
-            Self::verify_and_diagnose(path, opened, (options, with_revision_times), progress)?;
+            Self::verify_and_diagnose(path, opened, options, with_revision_times, progress)?;
 
         let requested_release = None;
         examined.check_release_compatibility(requested_release);
@@ -73,7 +73,8 @@ impl Examined {
     pub(crate) fn verify_and_diagnose(
         path: &Path,
         opened: Opened,
-        (options, with_revision_times): (&Options, bool),
+        options: &Options,
+        with_revision_times: bool,
         progress: &dyn Progress,
     ) -> Result<Self, AgainstError> {
         let examiner =

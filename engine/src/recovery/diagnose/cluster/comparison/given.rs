@@ -6,6 +6,7 @@ use super::{facts::Facts, launch::NodeLaunchSettings};
 use crate::{
     input::member::Options,
     keyspace::schema::servers::Server,
+    recovery::input_index::InputIndex,
     recovery::ledger::{LedgerLine, SiblingFile},
 };
 
@@ -25,7 +26,7 @@ pub(crate) struct RecoverySettings {
     /// The release of etcd that is to start on the data dirs; `None` for the one that wrote each.
     pub release: Option<Server>,
     /// The inputs that could not be read, and may hold more than the others.
-    pub unreadable_inputs: Vec<usize>,
+    pub unreadable_inputs: Vec<InputIndex>,
     /// Whether the caller will write the state, rather than describe it.
     pub is_recovery: bool,
     /// The caller's paths, or none if they are those of the inputs.

@@ -17,5 +17,11 @@ pub(crate) struct NodeLaunchSettings {
     /// The certificate of the authority.
     pub ca_certificate: Option<PathBuf>,
     /// A certificate that the members accept from a client, and its key.
-    pub client_certificate_and_key: Option<(PathBuf, PathBuf)>,
+    pub client_certificate_and_key: Option<CertificateAndKey>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct CertificateAndKey {
+    pub certificate: PathBuf,
+    pub key: PathBuf,
 }
