@@ -36,15 +36,15 @@ pub fn options_from_args(
 }
 
 fn cluster_options_from_args(args: &args::Restore) -> Result<ClusterOptions> {
-    let mut options = ClusterOptions::default();
-    options.initial_cluster = args.membership.initial_cluster().to_owned();
-    options.initial_cluster_token = args.membership.initial_cluster_token().to_owned();
-    options.target = target_dirs_from_args(args);
-    options.contents = contents_from_args(&args.parts)?;
-    options.bump_revision = args.bump_revision;
-    options.mark_compacted = args.mark_compacted;
-    options.owner = args.owner;
-    Ok(options)
+    Ok(ClusterOptions {
+        initial_cluster: args.membership.initial_cluster().to_owned(),
+        initial_cluster_token: args.membership.initial_cluster_token().to_owned(),
+        target: target_dirs_from_args(args),
+        contents: contents_from_args(&args.parts)?,
+        bump_revision: args.bump_revision,
+        mark_compacted: args.mark_compacted,
+        owner: args.owner,
+    })
 }
 
 fn target_dirs_from_args(args: &args::Restore) -> Target {
