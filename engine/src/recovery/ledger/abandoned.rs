@@ -45,7 +45,8 @@ impl Ledger {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
             if line.has_diverged() {
-                line.kind != PartKind::Wal
+                let differs_after_any_restore = line.kind == PartKind::Wal;
+                !differs_after_any_restore
             } else {
                 line.contradicts_recovered_data()
             }
@@ -110,7 +111,8 @@ impl NearbyFiles<'_> {
         input: &LedgerInput<'_>,
         has_unrecovered_writes: bool,
     ) -> Result<bool, LedgerError> {
-        let db_and_wal = DbAndWal::read(input, None)?;
+        let archived_wal = None;
+        let db_and_wal = DbAndWal::read(input, archived_wal)?;
 
         // `revision_drop_cause` is set if the next backup in the folder has a lower revision than
         // `input`. If that backup shows a restore, it is the later backup that is needed here. If
@@ -150,9 +152,8 @@ impl NearbyFiles<'_> {
         let predates_current_wal =
             old_copy.is_renamed_member_dir && self.proof.is_before_restored_log(db_and_wal)?;
 
-        // Unlike a data dir, a backup has no WAL that names a member.
         let contained_backups =
-            self.proof.inputs_with_contained_db.iter().filter(|input| input.member_id().is_none());
+            self.proof.inputs_with_contained_db.iter().filter(|input| input.is_backup());
         for backup in contained_backups {
             let Some(backup_db) = &backup.db else { continue };
             let Some(backup_input) = self.given_inputs.for_input(backup.input_index) else {
@@ -245,8 +246,9 @@ impl NearbyFiles<'_> {
         taken_at: Option<Time>,
     ) -> bool {
         let backup_file = self.options.unpacking.stored(&backup.located().db).ok().flatten();
-        let backup_time = backup_file.map(|file| file.modified).max(taken_at);
-        old_copy.is_time_reliable && is_clearly_later(old_copy.facts.time, backup_time)
+        let later_of_mtime_and_taken_at = backup_file.map(|file| file.modified).max(taken_at);
+        old_copy.is_time_reliable
+            && is_clearly_later(old_copy.facts.time, later_of_mtime_and_taken_at)
     }
 
     /// Whether another backup in the directory shows that the cluster was restored to a revision
@@ -299,17 +301,20 @@ impl NearbyFiles<'_> {
 
         // A later restore may have had a lower bump, so revisions alone do not order two timelines.
         // A member's WAL shows the current one.
-        let is_current_timeline =
+        let may_trust_revision_order =
             !old_copy.has_unrecovered_writes || self.proof.has_wal_of_recovered_db();
-        backup_facts.follows_restore(&[&old_copy.facts]) && is_backup_newer && is_current_timeline
+        backup_facts.follows_restore(&[&old_copy.facts])
+            && is_backup_newer
+            && may_trust_revision_order
     }
 
     /// Whether `path` may be a member dir that an admin has renamed to make room for a new one,
     /// such as `member.old`: it is not called `member`, and its folder also has a member dir
     /// with that name.
     fn is_next_to_current_member_dir(&self, path: &Path) -> bool {
-        let has_member = |dir: &Path| self.options.unpacking.is_member(&dir.join("member"));
-        !path.ends_with("member") && path.parent().is_some_and(has_member)
+        let has_current_member_dir =
+            |dir: &Path| self.options.unpacking.is_member(&dir.join("member"));
+        !path.ends_with("member") && path.parent().is_some_and(has_current_member_dir)
     }
 }
 
@@ -336,10 +341,11 @@ impl DbAndWal<'_> {
 
         let wal = self.wal.as_ref()?;
         let revision = highest_revision_seen_by_clients(wal);
+        let is_revision_known = revision > 0;
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: (revision > 0).then_some(wal.last_known_index),
+            index: is_revision_known.then_some(wal.last_known_index),
             members: wal.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })

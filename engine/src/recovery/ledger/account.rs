@@ -44,7 +44,8 @@ impl RecoveredData<'_> {
             self.opened.report().is_some_and(|replay| replay.base == Base::Empty);
         let is_base_rebuilt =
             inputs.for_input(self.base_input).is_some_and(|base| base.is_rebuilt_from_wal);
-        was_replayed_on_empty_db || (self.joined_entries.is_none() && is_base_rebuilt)
+        let is_built_on_one_input = self.joined_entries.is_none();
+        was_replayed_on_empty_db || (is_built_on_one_input && is_base_rebuilt)
     }
 }
 
@@ -79,7 +80,8 @@ impl ExtraFiles {
     ) -> Result<Self, LedgerError> {
         let mut files = Self { archived_wal: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
-        files.archived_wal = opened.read_archived_wal(has_other_inputs, options)?;
+        let include_applied_entries = has_other_inputs;
+        files.archived_wal = opened.read_archived_wal(include_applied_entries, options)?;
 
         // The entries that were applied to a damaged db got wrong revisions, so only its file
         // counts.
@@ -269,8 +271,9 @@ fn read_dbs_and_wals<'a>(
 
     if let Some(joined_entries) = recovered.joined_entries {
         let joined_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
+        let index_after_last_input = InputIndex::new(given_inputs.len());
         dbs_and_wals.push(DbAndWal {
-            input_index: InputIndex::new(given_inputs.len()),
+            input_index: index_after_last_input,
             wal: Some(joined_wal),
             ..DbAndWal::default()
         });
@@ -304,7 +307,8 @@ fn may_depend_on_replay_of(
     input_index: InputIndex,
     input: &Opened,
 ) -> bool {
-    if recovered.joined_entries.is_none() {
+    let is_built_on_one_input = recovered.joined_entries.is_none();
+    if is_built_on_one_input {
         return input_index == recovered.base_input;
     }
     input.known_current_revision().is_some_and(|revision| revision == recovered_db.revision)
@@ -339,8 +343,9 @@ fn check_intact_dbs(
         // entries that were replayed onto that db.
         let is_base =
             input.input_index == recovered.base_input && recovered.joined_entries.is_none();
-        let is_fully_used = !input.is_wal_replayed || covers_entries_of_db(contained_wal);
-        let line = if is_base && is_fully_used {
+        let are_replayed_entries_kept =
+            !input.is_wal_replayed || covers_entries_of_db(contained_wal);
+        let line = if is_base && are_replayed_entries_kept {
             LedgerLine::new(LedgerReason::BaseOfRecoveredData)
         } else {
             proof.check_db(input, db, &mut contained_wal)?

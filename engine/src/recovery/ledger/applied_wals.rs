@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{
     account::{Ledger, RecoveredData},
     damaged_db::DamagedDbScan,
-    intact_db::IntactDb,
+    intact_db::{EMPTY_DB_REVISION, IntactDb},
     leases_and_auth::has_write,
     line::{LedgerLine, TimelineRelation},
     log_entries::{WalEntries, decode_request},
@@ -117,7 +117,8 @@ impl Ledger {
             self.has_mismatched_wal |= wal_match == WalMatch::Contradicted;
             // Without a confirmed match, the real cluster may have had any revision.
             self.is_highest_revision_unknown |= wal_match != WalMatch::Confirmed;
-            if wal_match != WalMatch::Confirmed || wal.restore_index.is_some() {
+            let began_with_restore = wal.restore_index.is_some();
+            if wal_match != WalMatch::Confirmed || began_with_restore {
                 self.raise_highest_revision(highest_revision_seen_by_clients(wal));
             }
             proof.record_applied_wal(replay.input_index, replay.last_index);
@@ -138,7 +139,8 @@ fn applied_index_in_joined_wal(
     base: Option<&DbAndWal<'_>>,
 ) -> Result<Option<u64>, LedgerError> {
     let applied_index = recovered_db.applied_index;
-    if entries.last().is_some_and(|entry| entry.index == applied_index) {
+    let ends_at_applied_index = entries.last().is_some_and(|entry| entry.index == applied_index);
+    if ends_at_applied_index {
         let wal_match = match_wal_with_db(recovered_db, recovered_db.revision, entries)?;
         return Ok((wal_match != WalMatch::Contradicted).then_some(applied_index));
     }
@@ -231,12 +233,12 @@ impl<'a> ContainmentProof<'_, 'a> {
         original_db: Option<&IntactDb<'_>>,
         is_restore_confirmed: bool,
     ) -> Result<WalMatch, mvcc::Error> {
-        if self.first_conflict_after(wal, 0).is_some() {
+        if self.first_conflict(wal).is_some() {
             return Ok(WalMatch::Contradicted);
         }
 
         let entries_before_replay = wal.up_to(replay.index_before);
-        let starts_on_empty_db = replay.revision_before <= 1
+        let starts_on_empty_db = replay.revision_before <= EMPTY_DB_REVISION
             && wal.has_entry(1)
             && wal.restore_index.is_none()
             && !has_write(entries_before_replay);
@@ -263,7 +265,8 @@ impl<'a> ContainmentProof<'_, 'a> {
 
         // If the WAL reaches back to the db's consistent index, its writes up to there must match
         // the db's last revisions.
-        if wal.has_entry(replay.index_before) {
+        let wal_overlaps_db = wal.has_entry(replay.index_before);
+        if wal_overlaps_db {
             let wal_match = match_wal_with_db(
                 self.recovered_db,
                 replay.revision_before,
@@ -312,7 +315,8 @@ impl<'a> ContainmentProof<'_, 'a> {
             }
         }
 
-        Ok(2 * matching_records > versions_seen_by_clients.len())
+        let is_majority_in_recovered_db = 2 * matching_records > versions_seen_by_clients.len();
+        Ok(is_majority_in_recovered_db)
     }
 
     /// Whether the damaged db of `input` still has records that equal those which its WAL made when

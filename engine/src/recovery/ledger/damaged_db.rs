@@ -78,7 +78,8 @@ impl<'a> DamagedDbScan<'a> {
         let pages = Pages::open(db_file);
         let mut page_scan = Self::from_readable_metadata(db_file);
 
-        for leaf in scan(&pages, &PageSet::new(pages.count()), proof.progress)? {
+        let no_pages_to_skip = PageSet::new(pages.count());
+        for leaf in scan(&pages, &no_pages_to_skip, proof.progress)? {
             proof.progress.go_on()?;
             let mut previous_revision: Option<i64> = None;
             for item in leaf.open(&pages).items() {
@@ -127,7 +128,7 @@ impl<'a> DamagedDbScan<'a> {
         let mut page_scan = Self::default();
         let Ok(db) = Image::split(db_file).db(Limits::default()) else { return page_scan };
 
-        if let Ok((meta, _)) = MetaRecords::read(&Store::new(db)) {
+        if let Ok((meta, _findings)) = MetaRecords::read(&Store::new(db)) {
             page_scan.consistent_index = meta.consistent_index;
             page_scan.term = meta.term;
             page_scan.highest_revision =
@@ -241,7 +242,8 @@ impl<'a> DamagedDbScan<'a> {
     ) -> Result<BTreeSet<&'a [u8]>, Error> {
         let mut unverified_keys = BTreeSet::new();
         // The checksums of the WAL then cover every recovered value.
-        if proof.is_rebuilt_from_wal {
+        let are_values_covered_by_wal_checksums = proof.is_rebuilt_from_wal;
+        if are_values_covered_by_wal_checksums {
             return Ok(unverified_keys);
         }
 
@@ -280,8 +282,8 @@ impl<'a> DamagedDbScan<'a> {
             && !recovered_db.is_known_to_be_restored();
         let is_last_commit_visible = self.has_both_meta_pages && !has_stale_root;
 
-        let is_same_timeline =
-            self.newest_shared_revision > 0 && self.revisions_with_other_key.is_empty();
+        let shares_any_record = self.newest_shared_revision > 0;
+        let is_same_timeline = shares_any_record && self.revisions_with_other_key.is_empty();
         let has_same_last_entry = self.consistent_index == Some(recovered_db.applied_index)
             && self.term == recovered_db.term;
         is_last_commit_visible
@@ -323,7 +325,9 @@ impl<'a> DamagedDbScan<'a> {
     /// Normally that is its consistent index. But a lost bbolt meta page may have pointed to a
     /// later commit, so then every root page in the file counts, also a free one.
     pub fn last_applied_index(&self) -> Option<u64> {
-        if self.has_both_meta_pages && self.consistent_index.is_some() {
+        let is_consistent_index_current =
+            self.has_both_meta_pages && self.consistent_index.is_some();
+        if is_consistent_index_current {
             self.consistent_index
         } else {
             self.consistent_index.max(self.highest_index_in_any_root)

@@ -4,7 +4,7 @@
 use super::{
     db_pair_auth::DbOrder,
     db_pair_entries::EntryEvidence,
-    intact_db::{DbPosition, IntactDb, is_revision_bump, revision_of},
+    intact_db::{DbPosition, EMPTY_DB_REVISION, IntactDb, is_revision_bump, revision_of},
     line::{LedgerLine, TimelineRelation},
     parts::DbAndWal,
     proof::{ContainedWal, ContainmentProof},
@@ -105,10 +105,11 @@ impl DbPair<'_> {
         } else if seems_same_raft_log && !has_conflict {
             self.check_entries_between_dbs(&comparison, last_write_revision, wal_match)?
         } else {
+            let match_across_raft_logs = WalMatch::Contradicted;
             self.check_entries_between_dbs(
                 &comparison,
                 last_write_revision,
-                WalMatch::Contradicted,
+                match_across_raft_logs,
             )?
         };
 
@@ -138,13 +139,14 @@ impl DbPair<'_> {
 
         // Leases and users have no revisions, so their comparison needs what the keys have shown
         // about the order of both dbs.
+        let has_writes_after_bump = comparison.bumped_revision < Some(new_db.revision);
         let order = DbOrder {
             shares_log_entries: shares_log_entries && has_last_write,
             is_old_earlier: has_last_write
                 && (self.is_before_restored_backup(&comparison, last_write_revision)
                     || self.new_has_all_entries_of_old()),
             is_restored_and_used: comparison.restored_revision == Some(last_write_revision)
-                && comparison.bumped_revision < Some(new_db.revision),
+                && has_writes_after_bump,
         };
         let line = match self.find_loss_in_leases_and_auth(order)? {
             Some(line) => line,
@@ -205,7 +207,7 @@ impl DbPair<'_> {
     /// That cluster began at the revision to which the restore bumped it. Without a bump, its
     /// revision minus its raft index is the estimate.
     fn shares_record_written_by_old_cluster(&self, comparison: &RecordComparison<'_>) -> bool {
-        let bumped_revision = comparison.old_bumped_revision.unwrap_or(1);
+        let bumped_revision = comparison.old_bumped_revision.unwrap_or(EMPTY_DB_REVISION);
         let bootstrap_revision = bumped_revision.max(self.old_db.min_revision_at_bootstrap());
         comparison.newest_shared_revision > bootstrap_revision
     }
@@ -228,8 +230,11 @@ impl DbPair<'_> {
         let min_restored_revision = match (comparison.restored_revision, comparison.bumped_revision)
         {
             // A small bump cannot be told from writes.
-            (Some(restored), Some(bumped)) => (restored < bumped).then_some(restored),
-            _ => Some(self.new_db.min_revision_at_bootstrap()),
+            (Some(restored), Some(bumped)) => {
+                let is_bump_measurable = restored < bumped;
+                is_bump_measurable.then_some(restored)
+            }
+            (None, _) | (_, None) => Some(self.new_db.min_revision_at_bootstrap()),
         };
         let is_restored_from_later_backup = min_restored_revision > Some(last_write_revision)
             && comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
@@ -238,7 +243,7 @@ impl DbPair<'_> {
             return Some(LedgerReason::BeforeRestoredBackup);
         }
 
-        let old_never_had_keys = last_write_revision <= 1;
+        let old_never_had_keys = last_write_revision <= EMPTY_DB_REVISION;
         if old_never_had_keys {
             return None;
         }

@@ -80,7 +80,9 @@ impl DbPair<'_> {
         let has_all_later_entries = self
             .new_history
             .remove_differences_explained_after(&mut differences, last_common_index);
-        if order.is_restored_and_used && !has_all_later_entries {
+        let unknown_entries_may_have_added_records =
+            order.is_restored_and_used && !has_all_later_entries;
+        if unknown_entries_may_have_added_records {
             // The writes since the restore may have added anything, so only what the old db has
             // counts. Leases do not: one with keys would have shown as a difference in the keys,
             // and one without holds no data.
@@ -146,7 +148,8 @@ impl DbPair<'_> {
 
         let new_log_began_with_restore = self.new_history.restore_index().is_some();
         if new_log_began_with_restore {
-            return 0;
+            let index_before_first_entry = 0;
+            return index_before_first_entry;
         }
 
         match self.new_history.forced_start_index() {

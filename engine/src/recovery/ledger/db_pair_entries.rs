@@ -39,7 +39,8 @@ impl DbPair<'_> {
         wal_match: WalMatch,
     ) -> Result<EntryEvidence, Error> {
         let Self { new_history, old_db, new_db, old_position, .. } = *self;
-        if old_db.compact_revision > last_write_revision {
+        let is_last_old_write_compacted = old_db.compact_revision > last_write_revision;
+        if is_last_old_write_compacted {
             return Ok(EntryEvidence::Inconclusive);
         }
 
@@ -48,7 +49,9 @@ impl DbPair<'_> {
             if !later.is_complete {
                 continue;
             }
-            if later.entries.is_empty() && last_write_revision == new_db.revision {
+            let is_nothing_to_simulate =
+                later.entries.is_empty() && last_write_revision == new_db.revision;
+            if is_nothing_to_simulate {
                 return Ok(EntryEvidence::Inconclusive);
             }
 
@@ -109,7 +112,8 @@ impl DbPair<'_> {
                 evidence_if_keys_match: EntryEvidence::NewRestoredFromOld,
             });
         }
-        if wal_match != WalMatch::Contradicted {
+        let may_share_raft_log = wal_match != WalMatch::Contradicted;
+        if may_share_raft_log {
             starts.push(SimulationStart {
                 raft_index: self.old_position.applied_index,
                 evidence_if_keys_match: EntryEvidence::NewContinuesOld,
@@ -142,7 +146,8 @@ impl DbPair<'_> {
         wal_match: WalMatch,
     ) -> Result<EntryEvidence, Error> {
         let Self { new_history, old_db, new_db, old_position, .. } = *self;
-        if new_db.compact_revision <= last_write_revision {
+        let new_still_has_all_later_tombstones = new_db.compact_revision <= last_write_revision;
+        if new_still_has_all_later_tombstones {
             return Ok(EntryEvidence::Inconclusive);
         }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 
 use super::{
     db_pair::DbPair,
+    intact_db::EMPTY_DB_REVISION,
     leases_and_auth::{RecordId, describe_leases_and_auth},
     leaves::is_difference_from_disk_damage,
     line::{LedgerLine, TimelineRelation},
@@ -81,11 +82,12 @@ impl DbPair<'_> {
         // The timelines have diverged after the last equal record before the difference. At least
         // the old db's last write is its own.
         let last_equal_revision = if comparison.newest_shared_revision < differing_revision {
-            comparison.newest_shared_revision.max(1)
+            comparison.newest_shared_revision.max(EMPTY_DB_REVISION)
         } else {
             differing_revision - 1
         };
-        let diverged_after = last_equal_revision.min(self.old_db.revision - 1);
+        let revision_before_last_old_write = self.old_db.revision - 1;
+        let diverged_after = last_equal_revision.min(revision_before_last_old_write);
         let line =
             self.describe_old_writes_after(diverged_after, LedgerReason::DivergedTimeline)?;
         Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }))
@@ -132,7 +134,8 @@ impl DbPair<'_> {
             {
                 let is_old_in_wal = self.new_history.is_put_in_applied_wal(&old_kv);
                 let is_new_in_wal = self.new_history.is_put_in_applied_wal(&new_kv);
-                if is_old_in_wal != is_new_in_wal {
+                let wal_has_only_one_version = is_old_in_wal != is_new_in_wal;
+                if wal_has_only_one_version {
                     return Ok(is_new_in_wal);
                 }
             }
@@ -151,9 +154,8 @@ impl DbPair<'_> {
         revision: i64,
         is_same_raft_log: bool,
     ) -> Result<LedgerLine, Error> {
-        let is_old_a_backup = self.old_input.member_id().is_none();
         let is_earlier_backup =
-            is_old_a_backup && self.old_position.revision <= self.new_db.revision;
+            self.old_input.is_backup() && self.old_position.revision <= self.new_db.revision;
 
         let mut is_old_outnumbered = is_same_raft_log && is_earlier_backup;
         for record_id in &comparison.disputed_records {
@@ -189,7 +191,8 @@ impl DbPair<'_> {
 
             written_keys.insert(record.kv.key);
             // One transaction writes several records with the same revision.
-            if record_revision != last_counted_revision {
+            let starts_new_transaction = record_revision != last_counted_revision;
+            if starts_new_transaction {
                 last_counted_revision = record_revision;
                 transaction_count += 1;
             }

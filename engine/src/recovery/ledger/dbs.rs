@@ -33,7 +33,8 @@ impl ContainmentProof<'_, '_> {
             if !committed_line.may_lack_writes() {
                 // The check of the WAL needs to know that these last entries made other revisions
                 // than the recovered data has.
-                if line.has_diverged() {
+                let uncommitted_entries_have_diverged = line.has_diverged();
+                if uncommitted_entries_have_diverged {
                     committed_line.mark_as_diverged();
                 }
                 checked_position = committed_position;
@@ -89,7 +90,8 @@ impl ContainmentProof<'_, '_> {
         // so it is enough that the recovered data has applied the same entries.
         let has_forced_start =
             input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_forced_starts.is_empty());
-        if input.is_rebuilt_from_wal && has_forced_start && pair.new_has_all_entries_of_old() {
+        let rebuilt_db_may_differ_from_real_one = input.is_rebuilt_from_wal && has_forced_start;
+        if rebuilt_db_may_differ_from_real_one && pair.new_has_all_entries_of_old() {
             return Ok(LedgerLine::new(LedgerReason::ProducedByRecoveredEntries));
         }
 

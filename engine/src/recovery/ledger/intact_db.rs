@@ -16,6 +16,8 @@ use crate::{
     },
 };
 
+pub const EMPTY_DB_REVISION: i64 = 1;
+
 /// A place in the history of a db.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DbPosition {
@@ -61,7 +63,8 @@ impl<'a> IntactDb<'a> {
         if let Some(archive) = opened.archived()
             && !was_wal_replayed
         {
-            db.applied_index = archive.index;
+            let index_in_file_name = archive.index;
+            db.applied_index = index_in_file_name;
         }
         Ok(db)
     }
@@ -69,7 +72,7 @@ impl<'a> IntactDb<'a> {
     pub fn read(bolt_db: Db<'a>) -> Result<Self, Error> {
         let store = Store::new(bolt_db);
         let key_space = KeySpace::open(&store)?;
-        let (meta, _) = MetaRecords::read(&store)?;
+        let (meta, _findings) = MetaRecords::read(&store)?;
         let member_records = members::members(&store)?.records;
         let voters = member_records.iter().filter(|member| !member.is_learner);
 
@@ -97,18 +100,19 @@ impl<'a> IntactDb<'a> {
     /// Whether no key was ever written to this db, and it has no lease, user, role or
     /// authentication.
     pub fn is_blank(&self) -> bool {
-        self.revision <= 1 && self.leases_and_auth.records.is_empty()
+        self.revision <= EMPTY_DB_REVISION && self.leases_and_auth.records.is_empty()
     }
 
     /// The lowest revision at which the raft log of this db can have begun, given that each entry
     /// makes at most one revision. A new cluster begins at 1, so a higher result shows that the
     /// cluster was restored from a snapshot.
     pub fn min_revision_at_bootstrap(&self) -> i64 {
-        self.revision.saturating_sub_unsigned(self.applied_index).max(1)
+        let max_revisions_since_bootstrap = self.applied_index;
+        self.revision.saturating_sub_unsigned(max_revisions_since_bootstrap).max(EMPTY_DB_REVISION)
     }
 
     pub fn is_known_to_be_restored(&self) -> bool {
-        self.min_revision_at_bootstrap() > 1
+        self.min_revision_at_bootstrap() > EMPTY_DB_REVISION
     }
 
     /// Whether one raft log can have led from this db, at `position`, to the `later` one. Each
@@ -142,8 +146,8 @@ impl<'a> IntactDb<'a> {
     /// passes, because its membership would not show such a start.
     pub fn may_precede_without_forced_start(&self, position: DbPosition, later: &Self) -> bool {
         let remaining_voters = self.voters.difference(&later.removed_members).count();
-        self.may_precede_in_same_raft_log(position, later)
-            && (self.voters.len() <= 1 || remaining_voters > 1)
+        let removals_suggest_forced_start = self.voters.len() > 1 && remaining_voters <= 1;
+        self.may_precede_in_same_raft_log(position, later) && !removals_suggest_forced_start
     }
 
     /// The records of the key space, in the order of their revisions.
@@ -170,11 +174,13 @@ impl<'a> IntactDb<'a> {
     /// Whether `kv`, a record of this db, has the `expected` value. The outline of a compressed
     /// snapshot does not hold the values themselves, so the bytes cannot be compared directly.
     pub fn value_equals(&self, kv: &KeyValueRef<'_>, expected: &[u8]) -> bool {
-        self.key_space.form().value(kv.value).is(expected)
+        let value_encoding = self.key_space.form();
+        value_encoding.value(kv.value).is(expected)
     }
 
     pub fn value_checksum(&self, kv: &KeyValueRef<'_>) -> Option<u32> {
-        self.key_space.form().value(kv.value).crc32c()
+        let value_encoding = self.key_space.form();
+        value_encoding.value(kv.value).crc32c()
     }
 
     pub fn record_equals(
@@ -183,7 +189,9 @@ impl<'a> IntactDb<'a> {
         other_db: &IntactDb<'_>,
         other_item: &Item<'_>,
     ) -> bool {
-        self.key_space.form().is_same(item.value, (other_db.key_space.form(), other_item.value))
+        let value_encoding = self.key_space.form();
+        let other_encoding = other_db.key_space.form();
+        value_encoding.is_same(item.value, (other_encoding, other_item.value))
     }
 
     /// The first record, a put or a tombstone, that the transaction with the revision `revision`

@@ -135,7 +135,8 @@ pub fn remove_differences_explained_by(
     }
 
     // Deleting a role takes it from every user.
-    if request.auth_role_delete.is_some() {
+    let may_change_every_user = request.auth_role_delete.is_some();
+    if may_change_every_user {
         differing_records.retain(|record_id| record_id.bucket != bucket::AUTH_USERS);
     }
 }
@@ -234,8 +235,8 @@ impl LeasesAndAuth {
             })
         } else if let Some(change) = &request.auth_user_change_password {
             // etcd 3.4 logs no hash.
-            let is_hashed = change.password.is_empty();
-            is_hashed
+            let request_has_only_hash = change.password.is_empty();
+            request_has_only_hash
                 && STANDARD.decode(&change.hashed_password).ok().as_ref()
                     == self.passwords.get(&record_id)
         } else {

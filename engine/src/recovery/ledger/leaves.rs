@@ -19,6 +19,8 @@ use crate::{
 /// The smallest unit that a disk loses, in bytes.
 const SECTOR_SIZE: usize = 512;
 
+const LEADING_ZERO_BYTES_OF_REVISION: usize = 2;
+
 /// The values that the damaged db `db_file` has for `key`, an encoded revision in the bucket `key`.
 /// If a normal lookup finds one, that is the only result. Otherwise all leaf pages are scanned,
 /// also free ones, which can give several copies.
@@ -35,7 +37,8 @@ pub fn find_copies_of_record<'a>(
     }
 
     let pages = Pages::open(db_file);
-    let leaves = scan(&pages, &PageSet::new(pages.count()), progress)?;
+    let no_pages_to_skip = PageSet::new(pages.count());
+    let leaves = scan(&pages, &no_pages_to_skip, progress)?;
     let items = leaves.iter().flat_map(|leaf| leaf.open(&pages).items());
     Ok(items.filter(|item| item.key == key).map(|item| item.value).collect())
 }
@@ -91,7 +94,8 @@ pub fn is_difference_from_disk_damage(pages: &Pages<'_>, value: &[u8], expected:
     let is_page_reused = is_overflow_page
         && pages.header(PageId(page as u64)).is_some_and(|header| header.id == page as u64);
 
-    let expected_zeros_end = value_end.next_multiple_of(SECTOR_SIZE).min(value_end + 2);
+    let expected_zeros_end =
+        value_end.next_multiple_of(SECTOR_SIZE).min(value_end + LEADING_ZERO_BYTES_OF_REVISION);
     let expected_zeros = file.get(value_end..expected_zeros_end).unwrap_or_default();
     let is_next_key_damaged = expected_zeros.iter().any(|byte| *byte != 0);
 

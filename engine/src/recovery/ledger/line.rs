@@ -134,7 +134,9 @@ impl LedgerLine {
     pub(super) fn new(cause: LedgerReason) -> Self {
         let mut line = Self::default();
         line.set_cause(cause);
-        if matches!(line.status, LedgerStatus::Contained | LedgerStatus::Companion) {
+        let lacks_no_writes =
+            matches!(line.status, LedgerStatus::Contained | LedgerStatus::Companion);
+        if lacks_no_writes {
             line.writes = Some(0);
             line.keys_written = Some(0);
         }
@@ -168,7 +170,8 @@ impl LedgerLine {
     /// Whether the file that this line reports on has writes that the recovered data lacks, or data
     /// that suggests damage in the recovered data. A mere lack of evidence does not count.
     pub(super) fn contradicts_recovered_data(&self) -> bool {
-        self.cause.suggests_damaged_state() || self.status == LedgerStatus::LeftOut
+        let is_proven_loss = self.status == LedgerStatus::LeftOut;
+        self.cause.suggests_damaged_state() || is_proven_loss
     }
 
     /// Whether the db or WAL that this line reports on has entries of the recovered data's raft

@@ -51,11 +51,11 @@ impl<'a> WalEntries<'a> {
         let mut wal = Self::resolve_replaced_entries(in_written_order, is_only_voter);
 
         let last_index = wal.entries.last().map_or(0, |entry| entry.index);
-        let destroyed_entries = u64::from(may_have_lost_last_entry(raw_wal));
+        let possibly_destroyed_entry_count = u64::from(may_have_lost_last_entry(raw_wal));
         let hard_state =
             after_damage.and_then(|section| section.hard_state).unwrap_or(raw_wal.hard_state);
         wal.last_known_index =
-            last_index.saturating_add(destroyed_entries).max(hard_state.commit());
+            last_index.saturating_add(possibly_destroyed_entry_count).max(hard_state.commit());
         wal.commit_index =
             if is_only_voter { hard_state.commit().max(last_index) } else { hard_state.commit() };
 
@@ -80,7 +80,8 @@ impl<'a> WalEntries<'a> {
                 // A forced start shows in the removals of members that it writes. A single voter
                 // has nobody to remove, but neither has it another leader that could replace its
                 // entries. So any replacement since it became the only voter is a forced start.
-                let was_only_voter = is_only_voter && Some(position) > last_conf_change_position;
+                let is_after_last_conf_change = Some(position) > last_conf_change_position;
+                let was_only_voter = is_only_voter && is_after_last_conf_change;
                 let is_forced_start = is_force_new_cluster_entry(&entry) || was_only_voter;
                 if is_forced_start && replaced_entries.first() != Some(&entry) {
                     wal.discarded_by_forced_starts.push(replaced_entries);
@@ -223,12 +224,14 @@ fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
     let Some(after_damage) = &raw_wal.behind else {
         let damaged_record_may_be_entry =
             raw_wal.last_damaged.is_none_or(|kind| kind == Kind::ENTRY);
-        return !raw_wal.is_rejoined && damaged_record_may_be_entry;
+        let was_read_past_damage = raw_wal.is_rejoined;
+        return !was_read_past_damage && damaged_record_may_be_entry;
     };
 
     let mut gaps_after_last_entry =
         after_damage.gaps.iter().filter(|gap| gap.entries_before == after_damage.entries.len());
-    after_damage.ends_damaged || gaps_after_last_entry.any(|gap| gap.lost != Some(0))
+    let no_entries_lost = Some(0);
+    after_damage.ends_damaged || gaps_after_last_entry.any(|gap| gap.lost != no_entries_lost)
 }
 
 /// Whether two raft entries with the same index are copies of one entry. Equal terms are not
@@ -257,9 +260,10 @@ pub fn decode_member_removal(entry: &EntryRef<'_>) -> Option<MemberRemoval> {
 
     match Decoded::new(entry.r#type.unwrap_or_default(), entry.data) {
         Decoded::ConfChange(change) if change.r#type() == ConfChangeType::RemoveNode => {
+            let lacks_request_id = change.id() == 0;
             Some(MemberRemoval {
                 member: MemberId(change.node_id()),
-                is_by_force_new_cluster: change.id() == 0,
+                is_by_force_new_cluster: lacks_request_id,
             })
         }
         _ => None,

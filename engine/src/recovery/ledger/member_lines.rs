@@ -145,7 +145,8 @@ impl Ledger {
 
         // If the files changed, another error may only be a consequence of that.
         if let Ok(opened) = input.opened {
-            opened.check()?;
+            let files_unchanged = opened.check();
+            files_unchanged?;
         }
         has_all_writes
     }
@@ -204,8 +205,9 @@ impl Ledger {
 
         let is_start_revision_unknown = input.replayed_db().is_none() && !has_common_entries;
         if is_start_revision_unknown {
+            let restore_may_have_bumped_revision = wal.restore_index.is_some();
             self.is_highest_revision_unknown |=
-                wal_line.may_lack_writes() || wal.restore_index.is_some();
+                wal_line.may_lack_writes() || restore_may_have_bumped_revision;
         }
     }
 
@@ -232,8 +234,9 @@ impl Ledger {
             && let Some(contained) = contained_wal
             && db_index > contained.last_index
         {
-            is_covered_by_wal &=
+            let recovered_log_reaches_db_index =
                 contained.is_same_raft_log && db_index <= proof.recovered_db.applied_index;
+            is_covered_by_wal &= recovered_log_reaches_db_index;
         }
 
         let line = page_scan.check_containment(proof, is_covered_by_wal)?;
@@ -256,8 +259,8 @@ fn merge_into_db_line(db_line: &mut LedgerLine, wal_line: LedgerLine, has_common
 
     let are_entries_comparable = wal_line.shares_log_entries()
         || (db_line.status == LedgerStatus::Unknown && has_common_entries);
-    let is_wal_line_more_precise =
-        wal_line.status == LedgerStatus::LeftOut && are_entries_comparable;
+    let wal_proves_loss = wal_line.status == LedgerStatus::LeftOut;
+    let is_wal_line_more_precise = wal_proves_loss && are_entries_comparable;
     if is_wal_line_more_precise {
         let timeline = TimelineRelation::new(wal_line.shares_log_entries(), db_line.has_diverged());
         *db_line = LedgerLine { revisions: db_line.revisions, timeline, ..wal_line };

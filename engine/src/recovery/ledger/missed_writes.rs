@@ -30,7 +30,8 @@ impl ContainmentProof<'_, '_> {
     /// gives must be a tombstone. Otherwise the compaction must cover all their puts, and the live
     /// keys must not contradict them.
     pub fn may_have_applied(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
-        if revision >= self.recovered_db.compact_revision {
+        let are_later_revisions_uncompacted = revision >= self.recovered_db.compact_revision;
+        if are_later_revisions_uncompacted {
             return self.are_simulated_revisions_all_tombstones(entries, revision);
         }
 
@@ -52,9 +53,16 @@ impl ContainmentProof<'_, '_> {
         start_revision: i64,
     ) -> Result<bool, Error> {
         let db = self.recovered_db;
-        let end_revision =
-            simulate_and_compare(db, start_revision, start_revision, entries, db, self.progress)?
-                .revision;
+        let revision_of_initial_keys = start_revision;
+        let end_revision = simulate_and_compare(
+            db,
+            revision_of_initial_keys,
+            start_revision,
+            entries,
+            db,
+            self.progress,
+        )?
+        .revision;
 
         for previous_revision in start_revision..end_revision {
             let record = db.first_record_at(previous_revision + 1)?;
@@ -130,7 +138,8 @@ impl ContainmentProof<'_, '_> {
                     KeyWrite::Delete(delete) => &delete.key,
                 };
                 let Some(Record { kv, .. }) = live_keys.get(key)? else { continue };
-                if kv.mod_revision > revision || up_to_date_keys.contains(kv.key) {
+                let was_changed_later = kv.mod_revision > revision;
+                if was_changed_later || up_to_date_keys.contains(kv.key) {
                     continue;
                 }
 

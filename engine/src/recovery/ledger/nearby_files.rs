@@ -156,7 +156,9 @@ impl<'s> NearbyFiles<'s> {
             (EntryKind::Special, _) => {
                 ledger.add_line_with_reason(path, PartKind::File, LedgerReason::SpecialFile)
             }
-            (_, Some(error)) if entry.may_hold_data() => ledger.report_unreadable(path, error),
+            (_, Some(read_error)) if entry.may_hold_data() => {
+                ledger.report_unreadable(path, read_error)
+            }
             (_, Some(error)) => {
                 let reason = LedgerReason::UnreadableSidecarFile { error: error.to_owned() };
                 ledger.add_line_with_reason(path, PartKind::File, reason);
@@ -188,7 +190,8 @@ impl<'s> NearbyFiles<'s> {
             match self.open_path(path)? {
                 Ok(opened) => {
                     let is_intact = self.is_intact(&opened);
-                    if is_intact || opened.unpacked().is_some() {
+                    let is_from_packed_file = opened.unpacked().is_some();
+                    if is_intact || is_from_packed_file {
                         return self.report_opened_input(ledger, &opened, is_intact);
                     }
                 }
@@ -212,7 +215,8 @@ impl<'s> NearbyFiles<'s> {
     fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, LedgerError> {
         let mut options = self.options.clone();
         // The user's choice of one backup within a tar or zip file was meant for another path.
-        options.unpacking.choose_entry(None);
+        let no_chosen_entry = None;
+        options.unpacking.choose_entry(no_chosen_entry);
         let opened = member::open(path, &options, self.proof.progress);
         self.proof.progress.go_on().map_err(mvcc::Error::from)?;
         Ok(opened)

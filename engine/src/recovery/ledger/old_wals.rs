@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    intact_db::{RevisionRange, is_revision_bump, revision_of},
+    intact_db::{EMPTY_DB_REVISION, RevisionRange, is_revision_bump, revision_of},
     leases_and_auth::changes_auth,
     log_entries::{WalEntries, are_consecutive, decode_request},
     proof::{ContainedWal, ContainmentProof},
@@ -40,11 +40,11 @@ impl ContainmentProof<'_, '_> {
         // A restore forgets the removed members, but one with the old token gives their ids again.
         let highest_seen_revision = highest_revision_seen_by_clients(wal);
         let is_same_raft_log = recovered_db.min_revision_at_bootstrap()
-            <= highest_seen_revision.max(1)
+            <= highest_seen_revision.max(EMPTY_DB_REVISION)
             && highest_seen_revision <= recovered_db.revision
             && recovered_db.term.is_none_or(|term| last_entry.term <= term);
-        let has_cluster_continued = wal.last_known_index < recovered_db.applied_index
-            && self.first_conflict_after(wal, 0).is_none();
+        let has_cluster_continued =
+            wal.last_known_index < recovered_db.applied_index && self.first_conflict(wal).is_none();
 
         // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
         // voters rule that out, and so do ordinary removals.
@@ -78,11 +78,12 @@ impl ContainmentProof<'_, '_> {
         let requests_newest_first = wal.entries.iter().rev().filter_map(decode_request);
         let mut after_last_key_write =
             requests_newest_first.take_while(|request| !may_write_keys(request));
-        if after_last_key_write.any(|request| changes_auth(&request)) {
+        let ends_with_auth_change = after_last_key_write.any(|request| changes_auth(&request));
+        if ends_with_auth_change {
             return Ok(None);
         }
 
-        let mut previous_revision = 1;
+        let mut previous_revision = EMPTY_DB_REVISION;
         for item in self.recovered_db.raw_records() {
             let item = item?;
             let revision = revision_of(&item)?;
@@ -124,9 +125,10 @@ impl ContainmentProof<'_, '_> {
         }
 
         // With a round bump, the gap shows how many more revisions the restored db can have had.
-        let hidden_revisions = (bump_gap.end - bump_gap.start) % ROUND_BUMP_UNIT;
+        let gap_without_round_bump = (bump_gap.end - bump_gap.start) % ROUND_BUMP_UNIT;
         let plain_puts = remaining_requests.iter().filter(|request| request.put.is_some()).count();
-        if plain_puts as i64 >= hidden_revisions {
+        let has_more_puts_than_backup_can_hold = plain_puts as i64 >= gap_without_round_bump;
+        if has_more_puts_than_backup_can_hold {
             return Ok(false);
         }
 

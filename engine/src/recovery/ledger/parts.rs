@@ -130,7 +130,8 @@ impl<'a> DbAndWal<'a> {
             let are_keys_on_separate_pages =
                 matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
             let is_fully_unpacked = opened.outline().is_none();
-            if are_keys_on_separate_pages && is_fully_unpacked && !opened.is_snapshot() {
+            let has_file_checksum = opened.is_snapshot();
+            if are_keys_on_separate_pages && is_fully_unpacked && !has_file_checksum {
                 self.raw_db_file = Some(opened.bytes());
             }
             self.db = Some(db);
@@ -177,7 +178,9 @@ impl<'a> DbAndWal<'a> {
         if let Some(conf_state) = conf_state {
             wal.voters = conf_state.voters.iter().copied().map(MemberId).collect_set();
         }
-        for snapshot in raft_snapshots.iter().filter(|snapshot| snapshot.shows_lost_end(raw_wal)) {
+        let snapshots_beyond_wal_end =
+            raft_snapshots.iter().filter(|snapshot| snapshot.shows_lost_end(raw_wal));
+        for snapshot in snapshots_beyond_wal_end {
             wal.last_known_index = wal.last_known_index.max(snapshot.name.index);
         }
 
@@ -230,6 +233,11 @@ impl<'a> DbAndWal<'a> {
     /// was not replayed onto it, so that the db says nothing about those entries.
     pub fn replayed_db(&self) -> Option<&IntactDb<'a>> {
         if self.is_wal_replayed { self.db.as_ref() } else { None }
+    }
+
+    /// Unlike a data dir, a backup has no WAL that names a member.
+    pub fn is_backup(&self) -> bool {
+        self.member_id().is_none()
     }
 
     /// The id of the member that wrote this input's WAL. Returns `None` for an input without a WAL,

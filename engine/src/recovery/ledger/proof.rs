@@ -207,6 +207,11 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
         self.proven_wals().filter_map(contained_through).max()
     }
 
+    pub fn first_conflict(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
+        let index_before_first_entry = 0;
+        self.first_conflict_after(wal, index_before_first_entry)
+    }
+
     /// Finds where `wal` diverges from the recovered data's raft log after the raft `index`.
     /// Returns the recovered data's first entry for whose index `wal` has another term or other
     /// data, or `None` if they agree wherever both have entries.
@@ -247,7 +252,8 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
             return true;
         }
 
-        2 * self.count_voters_with_complete_wal() >= self.recovered_db.voters.len()
+        let voters_to_overlap_every_quorum = self.recovered_db.voters.len().div_ceil(2);
+        self.count_voters_with_complete_wal() >= voters_to_overlap_every_quorum
     }
 
     /// All that a db has applied is committed, unless a WAL replay went beyond the commit index.
@@ -276,7 +282,8 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
         if self.forced_start_index().is_some() {
             return false;
         }
-        if voters.is_subset(&self.recovered_db.removed_members) {
+        let has_no_surviving_voter = voters.is_subset(&self.recovered_db.removed_members);
+        if has_no_surviving_voter {
             return true;
         }
 
@@ -325,7 +332,8 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
                 return false;
             };
 
-            has_all_entries &= next_entry.index - 1 == last_visited_index;
+            let follows_without_gap = next_entry.index - 1 == last_visited_index;
+            has_all_entries &= follows_without_gap;
             last_visited_index = next_entry.index;
             remove_differences_explained_by(differing_records, next_entry);
         }
@@ -357,24 +365,26 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
     pub fn members_confirm_record(
         &self,
         record_id: &RecordId,
-        conflicting_value: Option<&[u8]>,
+        other_db_value: Option<&[u8]>,
     ) -> Result<bool, Error> {
         let recovered_value = self.recovered_db.comparable_value(record_id)?;
-        let mut agreeing_members = BTreeSet::new();
-        let mut conflicting_members = BTreeSet::new();
+        let mut members_with_recovered_value = BTreeSet::new();
+        let mut members_with_other_value = BTreeSet::new();
 
         for input in self.inputs {
             let Some(member) = input.member_id() else { continue };
             let values = self.values_of_record_in(input, record_id)?;
             if values.contains(&recovered_value) {
-                agreeing_members.insert(member);
+                members_with_recovered_value.insert(member);
             }
-            if values.contains(&conflicting_value) {
-                conflicting_members.insert(member);
+            if values.contains(&other_db_value) {
+                members_with_other_value.insert(member);
             }
         }
 
-        Ok(agreeing_members.len() >= 2 && agreeing_members.len() > conflicting_members.len())
+        let has_independent_confirmation = members_with_recovered_value.len() >= 2;
+        Ok(has_independent_confirmation
+            && members_with_recovered_value.len() > members_with_other_value.len())
     }
 
     /// An element is `None` if the input shows that the record does not exist.
@@ -407,19 +417,19 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
     pub fn most_dbs_confirm_record(
         &self,
         record_id: &RecordId,
-        conflicting_value: Option<&[u8]>,
+        other_db_value: Option<&[u8]>,
     ) -> Result<bool, Error> {
         let recovered_value = self.recovered_db.comparable_value(record_id)?;
-        let mut agreeing_dbs = 0;
-        let mut conflicting_dbs = 0;
+        let mut dbs_with_recovered_value = 0;
+        let mut dbs_with_other_value = 0;
 
         for db in self.inputs.iter().filter_map(|input| input.db.as_ref()) {
             let value = db.comparable_value(record_id)?;
-            agreeing_dbs += usize::from(value == recovered_value);
-            conflicting_dbs += usize::from(value == conflicting_value);
+            dbs_with_recovered_value += usize::from(value == recovered_value);
+            dbs_with_other_value += usize::from(value == other_db_value);
         }
 
-        let do_both_values_exist = recovered_value.is_some() && conflicting_value.is_some();
-        Ok(do_both_values_exist && agreeing_dbs > conflicting_dbs)
+        let do_both_values_exist = recovered_value.is_some() && other_db_value.is_some();
+        Ok(do_both_values_exist && dbs_with_recovered_value > dbs_with_other_value)
     }
 }

@@ -49,8 +49,8 @@ impl NearbyFiles<'_> {
             }
         };
 
-        let is_wal_segment =
-            datadir::foreign(content.bytes()).is_some_and(|file_type| file_type.is_segment());
+        let non_db_file_type = datadir::foreign(content.bytes());
+        let is_wal_segment = non_db_file_type.is_some_and(|file_type| file_type.is_segment());
         if is_wal_segment {
             self.report_wal_segment(ledger, path, content.bytes())?;
         } else {
@@ -112,8 +112,8 @@ impl NearbyFiles<'_> {
         let Some(files) = self.main_input.files() else { return false };
         let path = &entry.path;
         let has_name_of_copy = is_server_copy(path) || path.ends_with("snap/db.aside");
-        entry.kind == EntryKind::Unfinished
-            || (has_name_of_copy && path.parent() == files.db.parent())
+        let is_interrupted_snapshot_save = entry.kind == EntryKind::Unfinished;
+        is_interrupted_snapshot_save || (has_name_of_copy && path.parent() == files.db.parent())
     }
 
     /// Checks whether the recovered data has the writes in the WAL segment `bytes`, and reports the
@@ -134,7 +134,7 @@ impl NearbyFiles<'_> {
         let is_only_voter = false;
         let wal = WalEntries::from_wal(&segment_read_past_damage, is_only_voter);
         let mut contained_wal = self.proof.prove_by_shared_entries(&wal);
-        if contained_wal.is_none() && self.proof.first_conflict_after(&wal, 0).is_none() {
+        if contained_wal.is_none() && self.proof.first_conflict(&wal).is_none() {
             contained_wal = kept_by_repair;
         }
 
@@ -184,7 +184,7 @@ impl NearbyFiles<'_> {
             && segment.metadata.is_some_and(|ids| Some(ids) == member_wal.metadata);
         let needed_repair = !matches!(segment.end, LogEnd::Clean(_));
 
-        let (oldest_segment, _) = member_files.segments.first()?;
+        let (oldest_segment, _path) = member_files.segments.first()?;
         let is_original_purged = original_name.sequence < oldest_segment.sequence
             && last_entry.index < oldest_segment.index
             && Some(last_entry.term) <= member_wal.term;

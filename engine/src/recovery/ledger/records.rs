@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    intact_db::{IntactDb, is_revision_bump, revision_of},
+    intact_db::{EMPTY_DB_REVISION, IntactDb, is_revision_bump, revision_of},
     leases_and_auth::RecordId,
     line::MAX_LISTED,
 };
@@ -48,7 +48,8 @@ pub struct RecordComparison<'a> {
 /// choose round bumps, so it is the first revision from `lowest_possible` on whose distance to
 /// `bumped` is a multiple of a million.
 pub fn estimate_revision_before_bump(lowest_possible: i64, bumped: i64) -> i64 {
-    lowest_possible + (bumped - lowest_possible) % ROUND_BUMP_UNIT
+    let revisions_not_from_bump = (bumped - lowest_possible) % ROUND_BUMP_UNIT;
+    lowest_possible + revisions_not_from_bump
 }
 
 impl<'a> RecordComparison<'a> {
@@ -80,6 +81,11 @@ impl<'a> RecordComparison<'a> {
 
         comparison.differing_keys.retain(|key| is_client_key(key));
         Ok(comparison)
+    }
+
+    fn add_record_of_only_one_db(&mut self, record: &Record<'a>) {
+        let counterpart = None;
+        self.add_difference(record, counterpart);
     }
 
     /// Notes that one db has `record` where the other db has `counterpart`, or nothing. If only the
@@ -118,7 +124,7 @@ impl<'a> RecordComparison<'a> {
         // last compaction.
         let last_relevant_revision = old_revision.min(new_db.revision).max(new_db.compact_revision);
         let mut has_compared_everything = new_db.compact_revision <= old_revision;
-        let mut previous_revision_in_new = 1;
+        let mut previous_revision_in_new = EMPTY_DB_REVISION;
 
         for (pair, are_equal) in compare_record_pairs(old_db, new_db) {
             progress.go_on()?;
@@ -140,13 +146,13 @@ impl<'a> RecordComparison<'a> {
                         let new_record = Record::decode(&new_item)?;
                         self.add_difference(&old_record, Some(new_record.kv));
                     }
-                    (Some(_), None) if revision <= new_db.compact_revision => {
+                    (Some(_only_in_old), None) if revision <= new_db.compact_revision => {
                         has_compared_everything = false
                     }
-                    (None, Some(_)) if revision <= old_db.compact_revision => {
+                    (None, Some(_only_in_new)) if revision <= old_db.compact_revision => {
                         has_compared_everything = false
                     }
-                    _ => self.add_difference(&Record::decode(&item)?, None),
+                    _ => self.add_record_of_only_one_db(&Record::decode(&item)?),
                 }
                 if in_old.is_some() && is_revision_bump(&item) {
                     self.old_bumped_revision = Some(revision);
@@ -179,7 +185,8 @@ impl<'a> RecordComparison<'a> {
         progress: &dyn Progress,
     ) -> Result<(), Error> {
         let old_keys = old_db.key_index_at(old_revision, progress)?;
-        let new_keys = new_db.key_index_at(old_revision.max(new_db.compact_revision), progress)?;
+        let nearest_readable_revision = old_revision.max(new_db.compact_revision);
+        let new_keys = new_db.key_index_at(nearest_readable_revision, progress)?;
 
         for_each_live_key(&new_keys, |new_record| {
             let new_kv = new_record.kv;
@@ -187,7 +194,7 @@ impl<'a> RecordComparison<'a> {
                 return Ok(());
             }
             let Some(Record { kv: old_kv, .. }) = old_keys.get(new_kv.key)? else {
-                self.add_difference(new_record, None);
+                self.add_record_of_only_one_db(new_record);
                 return Ok(());
             };
 
@@ -212,7 +219,7 @@ impl<'a> RecordComparison<'a> {
         }
         for_each_live_key(&old_keys, |old_record| {
             if new_keys.get(old_record.kv.key)?.is_none() {
-                self.add_difference(old_record, None);
+                self.add_record_of_only_one_db(old_record);
             }
             Ok(())
         })
@@ -236,7 +243,8 @@ impl<'a> RecordComparison<'a> {
             return Ok(true);
         }
 
-        let bump_record = new_keys.get(b"")?;
+        let key_of_bump_record = b"";
+        let bump_record = new_keys.get(key_of_bump_record)?;
         let is_compacted_only_by_bump =
             bump_record.is_some_and(|bump| bump.key.revision.main == new_db.compact_revision);
         Ok(!is_compacted_only_by_bump)

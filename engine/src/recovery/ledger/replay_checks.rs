@@ -32,7 +32,8 @@ impl Ledger {
         // A damaged db, or one without a WAL replay, is scanned elsewhere if it needs it. A db
         // rebuilt from the WAL has lost no commit.
         let was_wal_replayed = opened.report().is_some();
-        if input.damaged_db.is_some() || !was_wal_replayed || input.is_rebuilt_from_wal {
+        let is_scanned_elsewhere = input.damaged_db.is_some() || !was_wal_replayed;
+        if is_scanned_elsewhere || input.is_rebuilt_from_wal {
             return Ok(());
         }
 
@@ -76,7 +77,8 @@ impl Ledger {
         let Some(replay) = opened.report() else { return Ok(()) };
         let Some(wal) = &input.wal else { return Ok(()) };
         let is_data_dir = opened.files().is_some();
-        if !is_data_dir || replay.applied == 0 {
+        let has_replayed_nothing = replay.applied == 0;
+        if !is_data_dir || has_replayed_nothing {
             return Ok(());
         }
 

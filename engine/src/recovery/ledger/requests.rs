@@ -7,6 +7,8 @@ use crate::formats::pb::{
     txnpb::TxnRequest,
 };
 
+pub const NO_LEASE: i64 = 0;
+
 /// Both branches of a transaction count.
 pub fn may_write_keys(request: &InternalRaftRequest) -> bool {
     request.writes().next().is_some()
@@ -25,7 +27,10 @@ pub fn changes_alarm(request: &InternalRaftRequest) -> bool {
 pub fn deletes_key(delete: &DeleteRangeRequest, key: &[u8]) -> bool {
     match delete.range_end.as_slice() {
         [] => delete.key == key,
-        range_end => delete.key.as_slice() <= key && (range_end == [0] || key < range_end),
+        range_end => {
+            let has_no_upper_limit = range_end == [0];
+            delete.key.as_slice() <= key && (has_no_upper_limit || key < range_end)
+        }
     }
 }
 

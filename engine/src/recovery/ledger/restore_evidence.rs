@@ -106,13 +106,15 @@ impl ContainmentProof<'_, '_> {
             if revision > last_inherited_revision {
                 break;
             }
-            if is_revision_bump(&item) || revision <= old_db.min_revision_at_bootstrap() {
+            let is_inherited_by_old_db = revision <= old_db.min_revision_at_bootstrap();
+            if is_revision_bump(&item) || is_inherited_by_old_db {
                 continue;
             }
 
+            let is_uncompacted_in_old = revision > old_db.compact_revision;
             let old_may_have_had_record = match old_db.raw_record(item.key)? {
                 Some(old_item) => self.recovered_db.record_equals(&item, old_db, &old_item),
-                None if revision > old_db.compact_revision => false,
+                None if is_uncompacted_in_old => false,
                 // A compaction only removes a record if a later one has overwritten or deleted its
                 // key.
                 None => {

@@ -52,8 +52,9 @@ impl NearbyFiles<'_> {
 
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
             // data beyond the revision before the rollback rules that out.
+            let revision_before_drop = from;
             let may_be_current_data = cause == RevisionDropCause::MemberRollback
-                && self.proof.recovered_db.revision <= from;
+                && self.proof.recovered_db.revision <= revision_before_drop;
             if line.may_lack_writes() || may_be_current_data {
                 line.set_cause(LedgerReason::RevisionDropsInDirectory { from, to });
             }
@@ -227,9 +228,9 @@ impl NearbyFiles<'_> {
     /// whether both have one history.
     fn may_follow_hidden_restore(&self, backup: &BackupFacts) -> bool {
         let recovered_db = self.proof.recovered_db;
-        let earlier_backups = &[];
+        let no_earlier_backups = &[];
         let only_backup_shows_restore =
-            backup.follows_restore(earlier_backups) && !recovered_db.is_known_to_be_restored();
+            backup.follows_restore(no_earlier_backups) && !recovered_db.is_known_to_be_restored();
         let is_backup_revision_compacted = backup.revision <= Some(recovered_db.compact_revision);
 
         only_backup_shows_restore
@@ -250,7 +251,8 @@ impl NearbyFiles<'_> {
         let ends_within_recovered_db = backup
             .index
             .map_or(revision < recovered_db.revision, |index| index <= recovered_db.applied_index);
-        chosen_backup_revision <= Some(revision)
+        let is_not_older_than_chosen_backup = chosen_backup_revision <= Some(revision);
+        is_not_older_than_chosen_backup
             && revision <= recovered_db.revision
             && ends_within_recovered_db
     }
@@ -275,7 +277,10 @@ impl NearbyFiles<'_> {
                 !is_file && entry.missing_link_target().is_none()
             }
             // In any other role, its revision has shown that it matters.
-            _ => true,
+            SiblingRole::Skipped(_)
+            | SiblingRole::RevisionDrop { .. }
+            | SiblingRole::Unordered(_)
+            | SiblingRole::Earlier { .. } => true,
         };
 
         self.proof.has_complete_wals_of_half_the_voters()

@@ -14,7 +14,7 @@ use super::{
     leases_and_auth::RecordId,
     log_entries::decode_request,
     records::for_each_live_key,
-    requests::{changes_alarm, deletes_key},
+    requests::{NO_LEASE, changes_alarm, deletes_key},
 };
 use crate::{
     base::{collections::CollectTree, crc32c::crc32c, progress::Progress},
@@ -31,6 +31,8 @@ use crate::{
 
 /// The longest time to live that a server grants, in seconds.
 const MAX_LEASE_TTL: i64 = 9_000_000_000;
+
+const READ_LATEST_REVISION: i64 = 0;
 
 /// How the recovered data differs from what the entries give.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -177,7 +179,8 @@ impl SimulatedKeys<'_, '_> {
 
         // Without a compaction between the dbs, the comparison of their records covers the other
         // keys.
-        if new_db.compact_revision <= old_revision {
+        let record_comparison_covers_other_keys = new_db.compact_revision <= old_revision;
+        if record_comparison_covers_other_keys {
             return Ok(result);
         }
 
@@ -198,7 +201,8 @@ impl SimulatedKeys<'_, '_> {
             let must_not_exist =
                 kv.create_revision > old_revision && !self.changed_keys.contains_key(kv.key);
             if must_not_exist {
-                result.compare_key(new_db, &new_keys, kv.key, None)?;
+                let expected_absent = None;
+                result.compare_key(new_db, &new_keys, kv.key, expected_absent)?;
             }
             Ok(())
         })?;
@@ -237,6 +241,11 @@ impl SimulatedKeys<'_, '_> {
         }
         self.changed_keys.insert(key.to_vec(), new_version);
         self.revision = revision;
+    }
+
+    fn delete_key(&mut self, key: &[u8], revision: i64) {
+        let new_version = None;
+        self.set_or_delete(key, new_version, revision);
     }
 
     fn has_lease(&self, lease_id: i64) -> bool {
@@ -289,7 +298,7 @@ impl SimulatedKeys<'_, '_> {
                 self.get(&key)?.is_some_and(|live_key| live_key.metadata.lease == lease_id);
             if is_still_attached {
                 self.is_certain &= self.has_lease(lease_id);
-                self.set_or_delete(&key, None, revision);
+                self.delete_key(&key, revision);
             }
         }
 
@@ -306,7 +315,7 @@ impl SimulatedKeys<'_, '_> {
             if needs_existing_key && self.get(&put.key)?.is_none() {
                 return Ok(true);
             }
-            if put.lease != 0 && !self.has_lease(put.lease) {
+            if put.lease != NO_LEASE && !self.has_lease(put.lease) {
                 return Ok(true);
             }
         }
@@ -329,7 +338,8 @@ impl SimulatedKeys<'_, '_> {
             };
             let compare_outcome = evaluate_compare(compare, live_key);
             self.is_certain &= compare_outcome.is_some();
-            do_all_compares_hold &= compare_outcome.unwrap_or(true);
+            let may_hold = compare_outcome.unwrap_or(true);
+            do_all_compares_hold &= may_hold;
         }
 
         let mut writes = Vec::new();
@@ -337,7 +347,7 @@ impl SimulatedKeys<'_, '_> {
             match &operation.request {
                 Some(Request::Put(put)) => writes.push(KeyWrite::Put(put)),
                 Some(Request::DeleteRange(delete)) => writes.push(KeyWrite::Delete(delete)),
-                Some(Request::Range(range)) if range.revision == 0 => {}
+                Some(Request::Range(range)) if range.revision == READ_LATEST_REVISION => {}
                 _ => self.is_certain = false,
             }
         }
@@ -351,7 +361,7 @@ impl SimulatedKeys<'_, '_> {
         });
 
         let lease = if put.ignore_lease { previous.metadata.lease } else { put.lease };
-        if lease != 0 && lease != previous.metadata.lease {
+        if lease != NO_LEASE && lease != previous.metadata.lease {
             self.keys_by_lease.entry(lease).or_default().push(put.key.clone());
         }
 

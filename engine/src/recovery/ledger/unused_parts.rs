@@ -31,7 +31,7 @@ impl Ledger {
         nearby_files.report_all(self)?;
 
         let first_line = self.lines.len();
-        self.report_other_archiver_runs(nearby_files)?;
+        self.report_other_archive_directories(nearby_files)?;
         for unapplied_file in &main_input.unapplied {
             let is_checked_elsewhere = given_inputs
                 .iter()
@@ -48,7 +48,7 @@ impl Ledger {
         Ok(())
     }
 
-    fn report_other_archiver_runs(
+    fn report_other_archive_directories(
         &mut self,
         nearby_files: &NearbyFiles<'_>,
     ) -> Result<(), LedgerError> {
@@ -71,7 +71,7 @@ impl Ledger {
                     LedgerReason::OtherRunChosen,
                 );
             } else {
-                self.report_archiver_run(nearby_files, run)?;
+                self.report_archive_directory(nearby_files, run)?;
             }
         }
         Ok(())
@@ -83,7 +83,7 @@ impl Ledger {
     ///
     /// A run from before a deliberate restore is only noted. If the revision goes backwards after
     /// it without a restore, that is a possible loss.
-    fn report_archiver_run(
+    fn report_archive_directory(
         &mut self,
         nearby_files: &NearbyFiles<'_>,
         run: &Run,
@@ -92,9 +92,10 @@ impl Ledger {
         let first_line = self.lines.len();
         let (final_data, archived_wal) =
             ArchivedWal::read_with_final_state(run, options, proof.progress)?;
+        let no_error_message = "";
         let input = LedgerInput {
             path: &run.path,
-            opened: final_data.as_ref().ok_or(""),
+            opened: final_data.as_ref().ok_or(no_error_message),
             is_intact: true,
             siblings: &[],
         };
@@ -107,7 +108,8 @@ impl Ledger {
             let is_later_timeline =
                 archive.opened_run().is_some_and(|used_run| used_run.history < run.history);
             let has_entries = archived_wal.expected_last_index > 0;
-            let may_have_writes = archived_wal.has_base || (is_later_timeline && has_entries);
+            let has_base_snapshot = archived_wal.has_base;
+            let may_have_writes = has_base_snapshot || (is_later_timeline && has_entries);
             if !has_all_writes && may_have_writes {
                 self.add_line_with_reason(
                     &run.path,

@@ -9,7 +9,7 @@ use super::{
     intact_db::{IntactDb, RevisionRange, revision_of},
     log_entries::decode_request,
     records::for_each_live_key,
-    requests::deletes_key,
+    requests::{NO_LEASE, deletes_key},
 };
 use crate::{
     base::{collections::CollectTree, progress::Progress},
@@ -35,7 +35,8 @@ pub fn find_vanished_keys<'a>(
     progress: &dyn Progress,
 ) -> Result<BTreeSet<Vec<u8>>, Error> {
     let suspect_ranges = if has_all_entries {
-        vec![RevisionRange { first: 0, last: i64::MAX }]
+        let all_revisions = RevisionRange { first: 0, last: i64::MAX };
+        vec![all_revisions]
     } else {
         revision_ranges_of_empty_leaves(new_db)?
     };
@@ -71,7 +72,7 @@ fn remove_possibly_deleted_keys(
     for request in entries.iter().filter_map(decode_request) {
         progress.go_on()?;
         if let Some(revoke) = &request.lease_revoke
-            && revoke.id != 0
+            && revoke.id != NO_LEASE
         {
             revoked_leases.insert(revoke.id);
         }
@@ -125,7 +126,8 @@ fn revision_ranges_of_empty_leaves(db: &IntactDb<'_>) -> Result<Vec<RevisionRang
         previous_revision = revision_of(&leaf.item(last_position)?)?;
     }
 
-    if follows_empty_leaf && previous_revision > 0 {
+    let has_any_record = previous_revision > 0;
+    if follows_empty_leaf && has_any_record {
         ranges.push(RevisionRange { first: previous_revision, last: i64::MAX });
     }
     Ok(ranges)

@@ -7,9 +7,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{
-    intact_db::IntactDb,
+    intact_db::{EMPTY_DB_REVISION, IntactDb},
     log_entries::{decode_request, is_force_new_cluster_entry},
-    requests::{changes_alarm, deletes_key, may_put_key, may_write_keys},
+    requests::{NO_LEASE, changes_alarm, deletes_key, may_put_key, may_write_keys},
 };
 use crate::{
     base::collections::{map_of, set_of},
@@ -93,7 +93,8 @@ impl WalWrite {
     fn may_have_produced(&self, db: &IntactDb<'_>, record: &Record<'_>) -> bool {
         let kv = &record.kv;
         let is_tombstone = record.key.tombstone;
-        if is_tombstone && self.request.lease_revoke.is_some() {
+        let may_be_deleted_with_lease = is_tombstone && self.request.lease_revoke.is_some();
+        if may_be_deleted_with_lease {
             return true;
         }
 
@@ -146,7 +147,7 @@ fn last_writes_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<
             let is_unconditional_put = request
                 .put
                 .as_ref()
-                .is_some_and(|put| put.lease == 0 && !put.ignore_value && !put.ignore_lease);
+                .is_some_and(|put| put.lease == NO_LEASE && !put.ignore_value && !put.ignore_lease);
             let must_create_revision = is_unconditional_put && !may_refuse_writes;
             writes.push(WalWrite { raft_index: entry.index, request, must_create_revision });
         }
@@ -177,7 +178,7 @@ fn match_writes_backwards(
     writes_newest_first: &[WalWrite],
 ) -> Result<WalMatch, Error> {
     // An alignment in which more than half of the puts have failed is no evidence.
-    let have_enough_puts_succeeded =
+    let have_half_of_puts_succeeded =
         |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
 
     let is_one_put_enough = end_source == EndRevision::FromConsistentIndex;
@@ -195,25 +196,28 @@ fn match_writes_backwards(
         let mut scores_before_write =
             if write.must_create_revision { BTreeMap::new() } else { scores_by_revision.clone() };
         for (revision, mut score) in scores_by_revision {
-            if revision <= 1 {
+            if revision <= EMPTY_DB_REVISION {
                 continue;
             }
 
             let distance_from_end = end_revision.abs_diff(revision) as usize;
+            let revision_before_write = revision - 1;
+            let may_be_compacted = revision <= db.compact_revision;
             match records_newest_first.get(distance_from_end).copied().flatten() {
                 Some(record) if write.may_have_produced(db, &record) => {
                     score.equal_puts += usize::from(!record.key.tombstone);
                 }
-                None if revision <= db.compact_revision => score.is_one_put_enough = false,
-                _ => continue,
+                None if may_be_compacted => score.is_one_put_enough = false,
+                Some(_contradicting_record) => continue,
+                None => continue,
             }
             if score.equal_puts >= CONCLUSIVE_PUTS
-                && have_enough_puts_succeeded(revision - 1, put_count)
+                && have_half_of_puts_succeeded(revision_before_write, put_count)
             {
                 return Ok(WalMatch::Confirmed);
             }
 
-            let best_score = scores_before_write.entry(revision - 1).or_insert(score);
+            let best_score = scores_before_write.entry(revision_before_write).or_insert(score);
             *best_score = score.max(*best_score);
         }
 
@@ -224,7 +228,7 @@ fn match_writes_backwards(
     }
 
     for (revision, score) in scores_by_revision {
-        if have_enough_puts_succeeded(revision, put_count) && score.is_sufficient() {
+        if have_half_of_puts_succeeded(revision, put_count) && score.is_sufficient() {
             return Ok(WalMatch::Confirmed);
         }
     }
@@ -290,8 +294,9 @@ fn find_match_candidates(
 ) -> Result<BTreeSet<MatchCandidate>, Error> {
     let put_keys = set_of(writes_newest_first.iter().flat_map(WalWrite::put_keys));
     // Each later revision needs an entry, apart from the few that a forced start has discarded.
+    let shows_no_forced_start = db.removed_members.is_empty();
     let discarded_entries =
-        if db.removed_members.is_empty() { 0 } else { MAX_ENTRIES_DISCARDED_BY_FORCED_START };
+        if shows_no_forced_start { 0 } else { MAX_ENTRIES_DISCARDED_BY_FORCED_START };
     let max_applied_index = db.applied_index.saturating_add(discarded_entries);
 
     let mut candidates = BTreeSet::new();
@@ -307,7 +312,8 @@ fn find_match_candidates(
         let revision = record.key.revision.main;
         let later_revisions = db.revision.abs_diff(revision);
         // Any deletion explains many tombstones, so only the last write may start from one.
-        let writes_to_try = if record.key.tombstone { 1 } else { MAX_COMPARED_WRITES };
+        let matches_too_many_writes = record.key.tombstone;
+        let writes_to_try = if matches_too_many_writes { 1 } else { MAX_COMPARED_WRITES };
         for (write_position, write) in writes_newest_first.iter().enumerate().take(writes_to_try) {
             let Some(later_entries) = max_applied_index.checked_sub(write.raft_index) else {
                 continue;

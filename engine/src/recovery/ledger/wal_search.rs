@@ -54,7 +54,9 @@ impl ContainmentProof<'_, '_> {
         let recovered_db = self.recovered_db;
         // A client can repeat the values of the backup, so the WAL of a restored cluster needs data
         // from after a restore.
-        if wal.restore_index.is_some() && !recovered_db.is_known_to_be_restored() {
+        let only_wal_shows_restore =
+            wal.restore_index.is_some() && !recovered_db.is_known_to_be_restored();
+        if only_wal_shows_restore {
             return Ok(None);
         }
 
@@ -78,11 +80,11 @@ impl ContainmentProof<'_, '_> {
         let later_entries = entries_after(entries, matched_write.raft_index);
         // Removed members may mean a forced start of a new cluster, which drops uncommitted
         // entries.
-        let may_be_discarded =
+        let may_be_discarded_by_forced_start =
             !recovered_db.removed_members.is_empty() && last_entry.index > wal.commit_index;
         let has_applied_later_entries = self
             .may_have_applied(later_entries, matched_write.revision)?
-            && !may_be_discarded
+            && !may_be_discarded_by_forced_start
             && self.may_be_copy_of_recovered_log(wal, last_entry.index);
 
         let last_index =
@@ -99,8 +101,7 @@ impl ContainmentProof<'_, '_> {
     /// entry conflicts, the recovered data lists its member, and its term is not later than the
     /// recovered data's.
     fn may_be_copy_of_recovered_log(&self, wal: &WalEntries<'_>, index: u64) -> bool {
-        let has_conflict =
-            self.first_conflict_after(wal, 0).is_some_and(|conflict| conflict.index <= index);
+        let has_conflict = self.first_conflict(wal).is_some_and(|conflict| conflict.index <= index);
         let is_from_unknown_member =
             wal.owner.is_some_and(|owner| !self.recovered_db.members.contains(&owner));
 

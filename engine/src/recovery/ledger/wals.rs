@@ -24,9 +24,9 @@ use crate::{
 };
 
 /// The end of a log, which the recovered data is not shown to have.
-struct WalTail<'t> {
+struct UnprovenWalTail<'t> {
     wal: &'t WalEntries<'t>,
-    index_before: u64,
+    index_before_tail: u64,
     entries: &'t [EntryRef<'t>],
     /// Whether the entries before it are those of the recovered data's own log.
     shares_log_entries: bool,
@@ -38,12 +38,13 @@ struct WalTail<'t> {
     is_readable: bool,
 }
 
-impl WalTail<'_> {
+impl UnprovenWalTail<'_> {
     /// The raft index at which this end of a WAL departs from the recovered data: that of the first
     /// conflicting entry, or, without a conflict, the first one that the recovered data is not
     /// shown to have.
     fn first_differing_index(&self) -> u64 {
-        self.conflict.map_or(self.index_before.saturating_add(1), |entry| entry.index)
+        let first_unproven_index = self.index_before_tail.saturating_add(1);
+        self.conflict.map_or(first_unproven_index, |entry| entry.index)
     }
 }
 
@@ -103,7 +104,8 @@ impl ContainmentProof<'_, '_> {
         let has_diverged_revisions =
             db_line.is_some_and(|line| line.has_diverged() && !line.may_lack_writes());
         let line = self.check_wal_tail(wal, *contained, has_diverged_revisions)?;
-        if !line.may_lack_writes() || input.replayed_db().is_some() {
+        let is_decided_by_db = input.replayed_db().is_some();
+        if !line.may_lack_writes() || is_decided_by_db {
             return Ok(line);
         }
 
@@ -141,9 +143,9 @@ impl ContainmentProof<'_, '_> {
         // data ends.
         let begins_after_recovered_db = contained.is_none()
             && wal.restore_index.is_none()
-            && tail.index_before > self.recovered_db.applied_index;
+            && tail.index_before_tail > self.recovered_db.applied_index;
         if changes_nothing && begins_after_recovered_db {
-            let missing_range = (self.recovered_db.applied_index + 1, tail.index_before);
+            let missing_range = (self.recovered_db.applied_index + 1, tail.index_before_tail);
             return Ok(LedgerLine {
                 entries: Some(missing_range),
                 ..LedgerLine::new(LedgerReason::BeginsAfterRecoveredData)
@@ -174,7 +176,7 @@ impl ContainmentProof<'_, '_> {
 
     fn describe_missing_tail(
         &self,
-        tail: &WalTail<'_>,
+        tail: &UnprovenWalTail<'_>,
         has_diverged_revisions: bool,
     ) -> Result<LedgerLine, Error> {
         let is_superseded = self.is_superseded_by_later_leader(tail, has_diverged_revisions);
@@ -188,7 +190,7 @@ impl ContainmentProof<'_, '_> {
         let has_diverged = tail.conflict.is_some() && !is_superseded;
 
         let mut line = self.describe_missing_writes(reason, tail.entries)?;
-        line.entries = Some((tail.index_before.saturating_add(1), tail.wal.last_known_index));
+        line.entries = Some((tail.index_before_tail.saturating_add(1), tail.wal.last_known_index));
         line.timeline = TimelineRelation::new(tail.shares_log_entries, has_diverged);
         if !tail.is_readable {
             line.writes = None;
@@ -200,24 +202,24 @@ impl ContainmentProof<'_, '_> {
         &'t self,
         wal: &'t WalEntries<'t>,
         contained: Option<ContainedWal>,
-    ) -> WalTail<'t> {
+    ) -> UnprovenWalTail<'t> {
         let index_before_wal = wal.entries.first().map_or(0, |entry| entry.index.saturating_sub(1));
-        let index_before = match contained {
+        let index_before_tail = match contained {
             Some(contained) => contained.last_index,
             // The entries that a restore wrote only add members.
             None => index_before_wal.max(wal.restore_index.unwrap_or_default()),
         };
 
-        let entries = wal.after(index_before);
-        let expected_entry_count = wal.last_known_index.saturating_sub(index_before);
-        let conflict = self.first_conflict_after(wal, index_before);
+        let entries = wal.after(index_before_tail);
+        let expected_entry_count = wal.last_known_index.saturating_sub(index_before_tail);
+        let conflict = self.first_conflict_after(wal, index_before_tail);
         let follows_forced_start =
-            self.forced_start_index().is_some_and(|index| index > index_before)
+            self.forced_start_index().is_some_and(|index| index > index_before_tail)
                 || conflict.as_ref().is_some_and(is_force_new_cluster_entry);
 
-        WalTail {
+        UnprovenWalTail {
             wal,
-            index_before,
+            index_before_tail,
             entries,
             shares_log_entries: contained.is_some_and(|contained| contained.is_same_raft_log),
             conflict,
@@ -231,7 +233,7 @@ impl ContainmentProof<'_, '_> {
     /// 3.4 stores no term, so there it is enough that the recovered data has other revisions than these entries would have made.
     fn is_superseded_by_later_leader(
         &self,
-        tail: &WalTail<'_>,
+        tail: &UnprovenWalTail<'_>,
         has_diverged_revisions: bool,
     ) -> bool {
         let logged_terms = self.recovered_log_slices().filter_map(|slice| Some(slice.last()?.term));
@@ -255,7 +257,7 @@ impl ContainmentProof<'_, '_> {
     /// The recovered data's own raft log may have other entries at the same indexes, which is a
     /// `conflict`. Or the WAL goes on after the recovered data ends. Or only the revisions that its
     /// clients named show that it is ahead.
-    fn reason_for_missing_tail(&self, tail: &WalTail<'_>) -> LedgerReason {
+    fn reason_for_missing_tail(&self, tail: &UnprovenWalTail<'_>) -> LedgerReason {
         let recovered_db = self.recovered_db;
         if tail.conflict.is_some() {
             // A state whose raft log began above revision 1 comes from a restore. If the WAL's
@@ -351,8 +353,11 @@ impl ContainmentProof<'_, '_> {
         reason: LedgerReason,
         entries: &[EntryRef<'_>],
     ) -> Result<LedgerLine, Error> {
-        let latest_view = View::at(&self.recovered_db.key_space, None, self.progress)?;
-        let live_keys = latest_view.keys(b"");
+        let at_latest_revision = None;
+        let latest_view =
+            View::at(&self.recovered_db.key_space, at_latest_revision, self.progress)?;
+        let empty_prefix = b"";
+        let live_keys = latest_view.keys(empty_prefix);
         let mut write_count = 0;
         let mut changed_keys = BTreeSet::new();
         let mut changed_leases_and_auth = BTreeSet::new();
