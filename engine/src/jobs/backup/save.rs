@@ -189,19 +189,20 @@ fn save_under_generated_name(
         .and_then(|metadata| metadata.member_id)
         .or(identity.map(|identity| identity.member));
 
-    let suspect = if has_corrupt_alarm(input, member_id) {
+    let reason_to_distrust = if has_corrupt_alarm(input, member_id) {
         Some(Suspect::Corrupt)
     } else {
         Suspect::of(input_path)
     };
-    let file_name = job.generate_file_name(input, created, cluster_id, suspect)?;
+    let file_name = job.generate_file_name(input, created, cluster_id, reason_to_distrust)?;
 
     let write = |named_job: &SaveJob<'_>, created| {
         named_job.verify_and_write(input, &|| {
             Origin::of(input, &options.reading, Some(created), progress)
         })
     };
-    if copied_metadata.is_some() {
+    let must_keep_creation_time = copied_metadata.is_some();
+    if must_keep_creation_time {
         write(&job.with_file_name(file_name)?, created)
     } else {
         job.write_under_unused_name(file_name, write)

@@ -132,8 +132,9 @@ pub fn verify(
             return Ok(Answered::unread(path, Verified::new(path, verification)));
         }
 
-        let outline = Wanted { confirm: Confirm::PageSums, ..Wanted::default() };
-        let reading = options.reading.needing_outline(outline).without_salvage();
+        let verify_all_checksums = Confirm::PageSums;
+        let in_place_read = Wanted { confirm: verify_all_checksums, ..Wanted::default() };
+        let reading = options.reading.needing_outline(in_place_read).without_salvage();
         let mut answered = ask(path, &reading, progress, |input| {
             verify_opened_input(path, input, options, progress)
         })?;
@@ -154,7 +155,8 @@ fn verify_bundle_or_continuous_archive(
 
     #[cfg(feature = "kube")]
     if shelf::is_node_files(path) {
-        return node_files::check(path, None, unpacking, progress).map(Some);
+        let no_store_to_compare = None;
+        return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
     }
 
     let is_continuous_archive =
@@ -182,7 +184,8 @@ fn verify_opened_input(
     }
 
     let verifier = InputVerifier { path, input, options, progress };
-    let mut verification = verifier.check_data_and_node_files(None)?;
+    let no_earlier_db_verification = None;
+    let mut verification = verifier.check_data_and_node_files(no_earlier_db_verification)?;
 
     // If a file cannot be read, only damage is a certain answer.
     let read_error = verifier.check_unused_files(&mut verification)?;

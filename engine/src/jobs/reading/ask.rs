@@ -149,7 +149,8 @@ impl StateRead {
         &self,
         serializer: S,
     ) -> Result<S::Ok, S::Error> {
-        let mut json = serializer.serialize_map(None)?;
+        let unknown_length = None;
+        let mut json = serializer.serialize_map(unknown_length)?;
 
         let findings = self.findings();
         if !findings.is_empty() {
@@ -223,7 +224,7 @@ pub fn ask<T>(
     let mut answer = None;
     let answered = open_and_run_question(path, options, progress, &mut |input| {
         // Free the answer of an earlier attempt first.
-        answer = None;
+        drop(answer.take());
         answer = Some(question(input)?);
         Ok(())
     })?;
@@ -297,7 +298,8 @@ fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
     }
 
     let incomplete = Error::new(Cause::Incomplete(error.to_string()));
-    match error.next() {
+    let original_hint = error.next();
+    match original_hint {
         Some(hint @ (Hint::Past | Hint::PastVersions)) => incomplete.hint(hint),
         _ => incomplete,
     }
@@ -330,7 +332,8 @@ pub fn ask_about_few<T>(
         Ok(answer) => is_suspicious(answer),
         Err(error) => error.kind() == ErrorKind::Damage || input.not_replayed().is_some(),
     };
-    if may_be_damaged && input.is_replaceable() {
+    let may_need_rebuild_from_wal = may_be_damaged && input.is_replaceable();
+    if may_need_rebuild_from_wal {
         drop(input);
         return ask(path, options, progress, question);
     }
@@ -358,7 +361,8 @@ pub(crate) fn ask_without_decompressing<T>(
         let Some(archive) = Archive::open(path, &options.unpacking, progress)? else {
             return Ok(None);
         };
-        let Some(container) = archive.container()?.filter(Container::has_sound_ends) else {
+        let has_intact_metadata = Container::has_sound_ends;
+        let Some(container) = archive.container()?.filter(has_intact_metadata) else {
             return Ok(None);
         };
         let Some(manifest) = container.manifest() else { return Ok(None) };

@@ -198,6 +198,7 @@ impl Change {
         let revision = record.key.revision.main;
         let raft_entry = clock.made_by(revision);
 
+        let may_be_uncommitted = committed.lacks(revision);
         Self {
             r#type: if is_deletion { ChangeType::Delete } else { ChangeType::Put },
             revision,
@@ -207,7 +208,7 @@ impl Change {
             written: clock.written(revision),
             raft_index: raft_entry.map(|entry| entry.index),
             proposer: raft_entry.and_then(|entry| entry.proposer),
-            uncommitted: committed.lacks(revision),
+            uncommitted: may_be_uncommitted,
             missing_versions: 0,
             version_guessed: false,
             lease_ended: false,
@@ -226,7 +227,9 @@ impl Change {
 
     /// Whether the revision is proven. Only a change from the WAL can lack that.
     pub fn has_revision(&self) -> bool {
-        self.from_wal.is_none() || self.revision != 0
+        const UNPROVEN_REVISION: i64 = 0;
+        let is_from_db = self.from_wal.is_none();
+        is_from_db || self.revision != UNPROVEN_REVISION
     }
 }
 
@@ -244,7 +247,8 @@ impl ChangeDescriber<'_> {
     pub(crate) fn describe(&self, merged: &MergedChange<'_, '_>) -> Change {
         let included = IncludedFields { key: self.shows_keys, value: self.shows_values };
         let mut change = Change::from_record(&merged.record, included, self.committed, self.clock);
-        change.written = merged.write_time_bounds(|_| change.written);
+        let db_time_bounds = change.written;
+        change.written = merged.write_time_bounds(|_revision| db_time_bounds);
         change.raft_index =
             merged.wal_details.map(|wal_details| wal_details.index).or(change.raft_index);
 
@@ -261,7 +265,9 @@ impl ChangeDescriber<'_> {
         change.version_guessed = self.input.has_guessed_version(&merged.record);
 
         // In a salvaged db, a record may have the revision of another request.
-        let is_revision_reliable = merged.wal_details.is_some() || !self.input.has_holes();
+        let is_confirmed_by_wal = merged.wal_details.is_some();
+        let may_db_lack_records = self.input.has_holes();
+        let is_revision_reliable = is_confirmed_by_wal || !may_db_lack_records;
         if is_revision_reliable
             && let Some(request) = self.wal_history.request_of_revision(change.revision)
         {
@@ -286,7 +292,8 @@ fn add_details_of_wal_only_change(
     if wal_details.is_value_unknown {
         change.record = None;
     }
-    if !wal_details.range_end.is_empty() {
+    let is_range_deletion = !wal_details.range_end.is_empty();
+    if is_range_deletion {
         change.key = Some(key.into());
     }
 }

@@ -55,7 +55,8 @@ impl HistoryCoverage {
         };
 
         coverage.path.clone_from(&opened.located().path);
-        coverage.revisions.take_if(|range| range.first > range.last);
+        let is_empty_range = |range: &mut CoveredRange<i64>| range.first > range.last;
+        coverage.revisions.take_if(is_empty_range);
         coverage.gaps.retain(HistoryGap::may_have_changes);
         coverage.gaps.shared_sort_by_key(|gap| gap.first_entry);
         Ok(Some(coverage))
@@ -70,7 +71,8 @@ impl HistoryCoverage {
         };
 
         let compacted = HistoryGap::unlimited(GapCause::Compacted);
-        let mut gaps = vec![HistoryGap { last_revision: Some(revisions.first - 1), ..compacted }];
+        let compact_revision = revisions.first - 1;
+        let mut gaps = vec![HistoryGap { last_revision: Some(compact_revision), ..compacted }];
 
         let missing = opened.losses().and_then(|losses| losses.missing_revisions.as_ref());
         for &(first, last) in missing.into_iter().flatten() {
@@ -80,7 +82,8 @@ impl HistoryCoverage {
                 ..lost_records
             });
         }
-        if opened.has_holes() && !has_only_lost_end_of_wal(opened) {
+        let may_any_revision_lack_records = opened.has_holes() && !has_only_lost_end_of_wal(opened);
+        if may_any_revision_lack_records {
             // A revision with one surviving record may have had more.
             gaps.push(lost_records);
         }
@@ -144,15 +147,19 @@ fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
         return None;
     }
 
+    let compact_revision_or_zero = revisions.compacted.max(0);
     Some(CoveredRange {
-        first: revisions.compacted.max(0).saturating_add(1),
+        first: compact_revision_or_zero.saturating_add(1),
         last: revisions.current,
     })
 }
 
 fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
-    opened.losses().is_some_and(|losses| losses.lost_pages == Some(0))
-        && opened.report().is_none()
+    let is_salvaged_without_lost_pages =
+        opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
+    let is_wal_unapplied = opened.report().is_none();
+    is_salvaged_without_lost_pages
+        && is_wal_unapplied
         && opened.committed_index_after_wal().is_some()
 }
 
@@ -201,10 +208,10 @@ fn may_wal_be_truncated(opened: &Opened) -> bool {
     let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
     let part_after_damage = wal.behind.as_ref();
 
-    let is_damage_bridged = opened.lacking().is_some_and(|Lacking(damage)| damage.bridged);
+    let is_damage_lossless = opened.lacking().is_some_and(|Lacking(damage)| damage.bridged);
     let ends_in_damage = match part_after_damage {
-        Some(part) => part.ends_damaged || (part.entries.is_empty() && !is_damage_bridged),
-        None => matches!(wal.end, LogEnd::Damaged(..)) && !is_damage_bridged,
+        Some(part) => part.ends_damaged || (part.entries.is_empty() && !is_damage_lossless),
+        None => matches!(wal.end, LogEnd::Damaged(..)) && !is_damage_lossless,
     };
     let is_first_entry_torn =
         wal.entries.is_empty() && part_after_damage.is_none() && matches!(wal.end, LogEnd::Torn(_));

@@ -32,8 +32,10 @@ impl Input {
             return Ok(Arc::clone(index));
         }
 
-        let index = self.scan_with_page_check(Passes::Several, progress, |db| {
-            Versions::build(&KeySpace::open(&Store::new(*db))?, None, progress)
+        let up_to_latest_revision = None;
+        let keep_pages_cached = Passes::Several;
+        let index = self.scan_with_page_check(keep_pages_cached, progress, |db| {
+            Versions::build(&KeySpace::open(&Store::new(*db))?, up_to_latest_revision, progress)
         })??;
         Ok(Arc::clone(cache.get_or_init(|| Arc::new(index))))
     }
@@ -46,7 +48,9 @@ impl Input {
         progress: &dyn Progress,
     ) -> Result<Arc<Versions>, Error> {
         let earlier_queries = self.read_cache.count_key_query();
-        if reading.indexes_at_once || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX {
+        let expects_more_queries =
+            reading.indexes_at_once || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
+        if expects_more_queries {
             match self.complete_index(progress) {
                 // The damaged record may be later than the revision of this query.
                 Err(error) if error.kind() == ErrorKind::Damage => {}
@@ -87,7 +91,9 @@ impl KeyRange {
 
     /// The places of these keys in the index, without the empty key that a revision bump writes.
     pub fn positions_in_index(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
-        let start: &[u8] = if mvcc::is_readable(&self.start) { &self.start } else { &[0] };
+        const LOWEST_NON_EMPTY_KEY: &[u8] = &[0];
+        let start: &[u8] =
+            if mvcc::is_readable(&self.start) { &self.start } else { LOWEST_NON_EMPTY_KEY };
         keys.places(start, self.end.as_deref())
     }
 }

@@ -103,8 +103,9 @@ impl Input {
         progress: &dyn Progress,
     ) -> Result<Opened, Error> {
         let other_members_wal = request.lent.as_ref();
+        let applies_own_wal_first = other_members_wal.is_some_and(|wal| wal.after_own);
         let first_wal_dir = match other_members_wal {
-            Some(wal) if !wal.after_own => Some(wal.wal_dir.clone()),
+            Some(wal) if !applies_own_wal_first => Some(wal.wal_dir.clone()),
             _ if archive::is_file(path) => None,
             _ => options.wal_dir.clone(),
         };
@@ -113,7 +114,7 @@ impl Input {
         let opened = Self::open(path, &options, progress)?.into_opened();
 
         match other_members_wal {
-            Some(wal) if wal.after_own => opened
+            Some(wal) if applies_own_wal_first => opened
                 .continued(&wal.wal_dir, &options, progress)
                 .map_err(|error| explain_open_error(path, error)),
             _ => Ok(opened),
@@ -226,7 +227,8 @@ impl Input {
         let is_data_dir = original.located().member.is_some();
         let has_chunk_checksums =
             original.unpacked().is_some_and(|unpacked| unpacked.manifest.is_some());
-        if is_data_dir || has_chunk_checksums || has_right_digest(&image, progress)? {
+        let needs_no_sha256_check = is_data_dir || has_chunk_checksums;
+        if needs_no_sha256_check || has_right_digest(&image, progress)? {
             return Ok(None);
         }
 
@@ -243,12 +245,13 @@ impl Input {
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
     pub(crate) fn scan_with_page_check<T>(
         &self,
-        passes: Passes,
+        file_read_passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
         if !self.read_cache.has_readable_pages()
-            && let Some(checked_scan) = self.try_scan_during_page_check(passes, progress, &job)?
+            && let Some(checked_scan) =
+                self.try_scan_during_page_check(file_read_passes, progress, &job)?
         {
             self.read_cache.note_readable_pages();
             return Ok(checked_scan.result);
@@ -265,7 +268,7 @@ impl Input {
     /// As [`Input::db`].
     pub(crate) fn try_scan_during_page_check<T>(
         &self,
-        passes: Passes,
+        file_read_passes: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<Option<Regular<T>>, Error> {
@@ -276,7 +279,7 @@ impl Input {
             return Ok(None);
         }
 
-        Ok(check_during(&db, bucket::KEY.as_bytes(), &passes.into(), progress, job))
+        Ok(check_during(&db, bucket::KEY.as_bytes(), &file_read_passes.into(), progress, job))
     }
 
     /// Returns the key space at `revision`, or at the latest revision if it is `None`.
@@ -328,10 +331,10 @@ impl Input {
         self.require_complete_backup_series()?;
 
         let Some(missing_entries) = self.lacking() else { return Ok(()) };
-        let last_intact_index = missing_entries.0.good_to;
-        Err(Error::new(missing_entries)
-            .at(&self.located().path)
-            .hint(Hint::GoOnTo(last_intact_index)))
+        let member::Lacking(wal_damage) = &missing_entries;
+        let last_intact_index = wal_damage.good_to;
+        let stop_before_damage = Hint::GoOnTo(last_intact_index);
+        Err(Error::new(missing_entries).at(&self.located().path).hint(stop_before_damage))
     }
 
     fn require_complete_backup_series(&self) -> Result<(), Error> {
@@ -343,7 +346,7 @@ impl Input {
 
         let damage = self.remarks().iter().filter(|finding| finding.severity == Severity::Damage);
         let stop_before_damage = match self.archived() {
-            Some(archived) => Hint::PiecesTo(archived.index),
+            Some(continuous_archive) => Hint::PiecesTo(continuous_archive.index),
             None => Hint::DeltasTo(last_intact_revision),
         };
         Err(self.damage_error(damage.cloned().collect()).hint(stop_before_damage))
@@ -395,8 +398,8 @@ impl Input {
         if let Some(original) = self.copied_from() {
             return Self(Arc::clone(original)).raft_identity(reading);
         }
-        if let Some(archived) = self.archived() {
-            return archived.identity;
+        if let Some(continuous_archive) = self.archived() {
+            return continuous_archive.identity;
         }
         if let Some(Manifest { facts, .. }) = self.manifest() {
             return Some(RaftIdentity { member: facts.member_id?, cluster: facts.cluster_id? });
@@ -429,14 +432,15 @@ impl Input {
     /// Returns raft's configuration by the log. Without a log, returns the db's copy in `meta`,
     /// which is out of date after a restore.
     pub(crate) fn conf_state(&self, meta: &MetaRecords) -> Option<ConfState> {
-        let from_wal =
-            self.report().map(Report::applied_conf).filter(|conf| !conf.voters.is_empty());
+        let wal_replay = self.report();
+        let from_wal = wal_replay.map(Report::applied_conf).filter(|conf| !conf.voters.is_empty());
         from_wal.cloned().or_else(|| meta.conf_state.clone())
     }
 
     /// Summarizes the member's v2 store. The summary is empty if the store cannot be read.
     pub(crate) fn read_v2_summary(&self) -> Summary {
-        self.with_all_revisions().v2_summary().and_then(Result::ok).unwrap_or_default()
+        let original_input = self.with_all_revisions();
+        original_input.v2_summary().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Checks that every byte could be read and that the files did not change during the read.

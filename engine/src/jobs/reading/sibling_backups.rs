@@ -41,7 +41,7 @@ fn possible_backups_beside(member_dir: &Path, unpacking: &Unpacking) -> Vec<Path
     let is_direct_child = |path: &Path| path.parent() == Some(data_dir);
     match Inventory::new(unpacking, &Silent).only(&is_direct_child).below(data_dir) {
         Ok(files) => files.into_iter().filter(Entry::may_be_backup).map(|file| file.path).collect(),
-        Err(_) => vec![data_dir.to_owned()],
+        Err(_listing_error) => vec![data_dir.to_owned()],
     }
 }
 
@@ -54,7 +54,8 @@ pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
 
     let may_hold_other_data = |file: &Entry| {
         let is_backup = file.bytes.is_some() && backups.contains(&file.path);
-        file.may_hold_data() && file.kind != EntryKind::SetAside && !is_backup
+        let was_set_aside_on_request = file.kind == EntryKind::SetAside;
+        file.may_hold_data() && !was_set_aside_on_request && !is_backup
     };
     member.inventory(&Silent).is_ok_and(|files| !files.iter().any(may_hold_other_data))
 }
@@ -64,7 +65,9 @@ impl Opened {
     pub(crate) fn sibling_backups(&self) -> Vec<PathBuf> {
         let Some((_, member_dir)) = &self.located().member else { return Vec::new() };
 
-        let has_written_keys = self.known_current_revision().is_some_and(|revision| revision > 1);
+        const EMPTY_STORE_REVISION: i64 = 1;
+        let has_written_keys =
+            self.known_current_revision().is_some_and(|revision| revision > EMPTY_STORE_REVISION);
         if has_written_keys || self.unapplied_wal_implies_keys() {
             return Vec::new();
         }

@@ -46,8 +46,11 @@ impl Change {
     }
 
     fn event_message(&self, key: &str) -> String {
+        const UNKNOWN_VERSION: i64 = 0;
         let mut message = match (&self.record, self.r#type) {
-            (Some(put), _) if put.version == 0 => format!("put {key}, {} bytes", put.value_bytes),
+            (Some(put), _) if put.version == UNKNOWN_VERSION => {
+                format!("put {key}, {} bytes", put.value_bytes)
+            }
             (Some(put), _) => {
                 format!("put {key}, version {}, {} bytes", put.version, put.value_bytes)
             }

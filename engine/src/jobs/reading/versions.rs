@@ -67,7 +67,8 @@ impl<'a> VersionGapDetector<'a> {
         let previous = self.replace_last_version(record.kv.key, version);
 
         if !change.is_in_db {
-            return count_missing_versions(previous, record, i64::MAX);
+            let history_is_never_complete = i64::MAX;
+            return count_missing_versions(previous, record, history_is_never_complete);
         }
         match self.first_revision {
             Some(first_revision) => count_missing_versions(previous, record, first_revision),
@@ -104,12 +105,12 @@ impl<'a> VersionGapDetector<'a> {
 }
 
 /// Returns the minimum number of records that are missing directly before `record`. `previous` is
-/// the key's last record, unless that is a deletion. The records up to revision `complete_after`
-/// are not expected, because they are compacted or were not read.
+/// the key's last record, unless that is a deletion. The records up to revision
+/// `history_complete_after` are not expected, because they are compacted or were not read.
 pub(crate) fn count_missing_versions(
     previous: Option<KeyVersion>,
     record: &Record<'_>,
-    complete_after: i64,
+    history_complete_after: i64,
 ) -> u64 {
     let current = KeyVersion::from_put(record);
     if record.key.tombstone
@@ -124,8 +125,10 @@ pub(crate) fn count_missing_versions(
             current.version.saturating_sub(previous.version).saturating_sub(1)
         }
         // The deletion is missing too.
-        Some(_) => current.version,
-        None if current.create_revision > complete_after => current.version.saturating_sub(1),
+        Some(_version_before_lost_deletion) => current.version,
+        None if current.create_revision > history_complete_after => {
+            current.version.saturating_sub(1)
+        }
         None => 0,
     };
     u64::try_from(missing).unwrap_or_default()

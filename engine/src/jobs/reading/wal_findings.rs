@@ -12,7 +12,7 @@ use crate::{
 /// Everything that an answer about `opened` must say about its WAL.
 pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
     let findings = [
-        opened.lacking().map(|lacking| lacking.finding()),
+        opened.lacking().map(|missing_entries| missing_entries.finding()),
         truncated_wal_warning(opened),
         unapplied_wal_finding(opened),
         missing_restored_db_finding(opened),
@@ -23,8 +23,9 @@ pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
 
 /// The keys of such a db may be readable, but they are older than the WAL.
 pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
+    let wal_replay = opened.report();
     let is_unapplied = opened.db_state() == Some(DbState::Damaged)
-        && opened.report().is_none()
+        && wal_replay.is_none()
         && !opened.is_salvaged();
     let message =
         "the db is damaged, so the WAL was not applied and the latest writes may be missing";
@@ -32,7 +33,8 @@ pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
 }
 
 fn missing_restored_db_finding(opened: &Opened) -> Option<Finding> {
-    let lacks_db = opened.report()?.base == Base::Empty && opened.wal()?.restored.is_some();
+    let is_from_wal_alone = opened.report()?.base == Base::Empty;
+    let lacks_db = is_from_wal_alone && opened.wal()?.restored.is_some();
     let message = "this WAL was created by a restore, so it does not contain any data from before the restore";
     lacks_db.then(|| Finding::damage(Code::RestoredLog, Place::File, message))
 }

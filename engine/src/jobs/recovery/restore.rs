@@ -161,7 +161,8 @@ pub struct OrphanLeases {
 /// valid cluster or ask for something that the input does not contain, or if a data dir cannot be
 /// created. [`verify`](crate::jobs::backup::verify::verify) lists what is damaged.
 pub fn restore(path: &Path, options: &Options, progress: &dyn Progress) -> Result<Restored, Error> {
-    restore_with_adjusted_plan(path, options, progress, |_, _| ())
+    let leave_plan_unchanged = |_: &Input, _: &mut Plan| ();
+    restore_with_adjusted_plan(path, options, progress, leave_plan_unchanged)
 }
 
 /// Like [`restore`], for a caller whose bump depends on the input.
@@ -192,22 +193,29 @@ pub(super) fn restore_with_adjusted_plan(
 fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
-    let may_unpack_beside_db = !plan.selects() && !plan.contents.compact && !options.dry_run;
+    let filters_keys_or_revisions = plan.selects();
+    let may_unpack_beside_db =
+        !filters_keys_or_revisions && !plan.contents.compact && !options.dry_run;
     let unpack_dir = match plan.first_db() {
         Some(db_path) if may_unpack_beside_db => Some(existing_above(&db_path).to_path_buf()),
         _ => None,
     };
 
-    let unpack = if plan.is_copy() {
+    let copies_whole_db = plan.is_copy();
+    let needed_content = if copies_whole_db {
         NeededContent::Pages(unpack_dir)
     } else {
-        let confirm = if options.skip_hash_check { Confirm::Tree } else { Confirm::Digest };
-        let wanted = Wanted { values: !options.dry_run, confirm, ..Wanted::default() };
-        NeededContent::Outline(wanted, unpack_dir)
+        let verify_without_sha256 = Confirm::Tree;
+        let verify_with_sha256 = Confirm::Digest;
+        let confirm =
+            if options.skip_hash_check { verify_without_sha256 } else { verify_with_sha256 };
+        let reads_values = !options.dry_run;
+        let in_place_read = Wanted { values: reads_values, confirm, ..Wanted::default() };
+        NeededContent::Outline(in_place_read, unpack_dir)
     };
 
-    let revision = plan.contents.revision.unwrap_or_default();
-    options.reading.at_revision(revision).needing(unpack)
+    let revision_or_latest = plan.contents.revision.unwrap_or_default();
+    options.reading.at_revision(revision_or_latest).needing(needed_content)
 }
 
 fn add_input_findings(
@@ -227,9 +235,11 @@ fn add_input_findings(
 /// A snapshot that was truncated just before its checksum looks like a db file. A caller that has
 /// used etcdutl relies on its refusal.
 fn missing_checksum_note(path: &Path, options: &Options, restored: &Restored) -> Option<Finding> {
-    let is_file = !path.is_dir() && !restored.state.db_alone && restored.state.report.is_none();
+    let is_member_read_without_wal = restored.state.db_alone;
+    let is_wal_applied = restored.state.report.is_some();
+    let is_standalone_file = !path.is_dir() && !is_member_read_without_wal && !is_wal_applied;
     let was_only_structure_checked = restored.checked == [InputCheck::Structure];
-    if !is_file || options.skip_hash_check || !was_only_structure_checked {
+    if !is_standalone_file || options.skip_hash_check || !was_only_structure_checked {
         return None;
     }
 
@@ -273,13 +283,14 @@ pub(crate) fn restore_opened_input(
     let staged = writer.finish_data_dirs(&prepared, draft)?;
 
     // These read the input, so they run before its last check and before anything gets its name.
-    let is_unraised_kubernetes = handover.is_kubernetes_without_revision_bump()?;
+    let is_kubernetes_without_revision_bump = handover.is_kubernetes_without_revision_bump()?;
     let warnings = handover.warnings(staged.outcome())?;
 
     input.settle()?;
     let outcome = staged.publish(progress)?;
 
-    let finished = FinishedRestore { outcome, verification, warnings, is_unraised_kubernetes };
+    let finished =
+        FinishedRestore { outcome, verification, warnings, is_kubernetes_without_revision_bump };
     Ok(describe_restore(finished, input_summary, handover, plan, options))
 }
 
@@ -310,7 +321,7 @@ struct FinishedRestore {
     outcome: Outcome,
     verification: Verification,
     warnings: Vec<Finding>,
-    is_unraised_kubernetes: bool,
+    is_kubernetes_without_revision_bump: bool,
 }
 
 fn describe_restore(
@@ -320,11 +331,13 @@ fn describe_restore(
     plan: &Plan,
     options: &Options,
 ) -> Restored {
-    let FinishedRestore { outcome, verification, warnings, is_unraised_kubernetes } = finished;
+    let FinishedRestore { outcome, verification, warnings, is_kubernetes_without_revision_bump } =
+        finished;
+    let key_selection = &outcome.cut;
     let removed = Removed {
         records: outcome.records_removed,
-        keys: outcome.cut.keys_dropped,
-        leases: outcome.cut.leases_dropped,
+        keys: key_selection.keys_dropped,
+        leases: key_selection.leases_dropped,
         alarms: outcome.alarms_cleared,
     };
 
@@ -334,7 +347,7 @@ fn describe_restore(
         cluster_id: plan.cluster.id,
         members: plan.cluster.members.clone(),
         revision: outcome.revision,
-        keys: outcome.cut.keys_kept.or(verification.live_keys).unwrap_or_default(),
+        keys: key_selection.keys_kept.or(verification.live_keys).unwrap_or_default(),
         source_revision: outcome.source_revision,
         compact_revision: outcome.compact_revision,
         entries_replayed: input.state.entries_applied().unwrap_or_default(),
@@ -349,7 +362,7 @@ fn describe_restore(
         owner: plan.effective_owner(),
         old_cluster: handover.old_cluster,
         db_bytes: outcome.db_bytes,
-        is_unraised_kubernetes,
+        is_unraised_kubernetes: is_kubernetes_without_revision_bump,
         state: input.state,
     }
 }

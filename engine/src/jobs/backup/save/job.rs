@@ -129,7 +129,7 @@ impl<'o> SaveJob<'o> {
             SnapshotWriter { input, db: input.db()?, outlet, options, progress: *progress };
 
         // Read the WAL before the output is published, because that checks that it did not change.
-        input.read_v2_summary();
+        let _cached_before_publishing = input.read_v2_summary();
 
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
@@ -159,7 +159,8 @@ impl<'o> SaveJob<'o> {
 
         if self.options.dry_run {
             // The size after compression is not known.
-            if self.zstd_level.is_none() {
+            let is_output_size_known = self.zstd_level.is_none();
+            if is_output_size_known {
                 required_space.check()?;
             }
             input.settle()?;

@@ -46,13 +46,19 @@ pub(super) struct SnapshotWriter<'s> {
     pub progress: &'s dyn Progress,
 }
 
+fn scratch_file_in_temp_dir() -> Option<File> {
+    let no_output_path = None;
+    scratch(no_output_path)
+}
+
 impl SnapshotWriter<'_> {
     fn verify_input(&self, scratch_file: Option<&File>) -> Result<Verification, Error> {
         verified(self.input, &self.input.image(), scratch_file, self.progress)
     }
 
     pub fn verify_and_measure(&self) -> Result<(WrittenSnapshot, Verification), Error> {
-        let verification = self.verify_input(None)?;
+        let no_scratch_file = None;
+        let verification = self.verify_input(no_scratch_file)?;
 
         let snapshot_bytes = if self.options.compact {
             let compacted = Rewrite::new(self.db).measure(self.progress)?;
@@ -61,13 +67,19 @@ impl SnapshotWriter<'_> {
             snapshot::length(&self.db)
         };
 
-        Ok((WrittenSnapshot::plain(snapshot_bytes, None, None), verification))
+        let measured = WrittenSnapshot {
+            bytes: snapshot_bytes,
+            snapshot_bytes,
+            digest: None,
+            file_digest: None,
+        };
+        Ok((measured, verification))
     }
 
     /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
     pub fn write_plain_stream(&self) -> Result<(WrittenSnapshot, Verification), Error> {
         let Self { input, db, outlet, options, progress } = *self;
-        let verification = self.verify_input(scratch(None).as_ref())?;
+        let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
 
         let (written, _) = outlet.write(input, snapshot::length(&db), progress, |stream| {
             if options.compact {
@@ -75,7 +87,8 @@ impl SnapshotWriter<'_> {
                     snapshot::rewrite_to_stream(&Rewrite::new(db), stream, progress)?;
                 Ok(WrittenSnapshot::plain(compacted.bytes, compacted.digest, file_digest))
             } else {
-                let (copy, file_digest) = snapshot::copy(&db, None, stream, progress)?;
+                let no_known_digest = None;
+                let (copy, file_digest) = snapshot::copy(&db, no_known_digest, stream, progress)?;
                 Ok(WrittenSnapshot::plain(copy.bytes, Some(copy.digest), file_digest))
             }
         })?;
@@ -91,7 +104,7 @@ impl SnapshotWriter<'_> {
         find_origin: FindOrigin<'_>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
         let Self { outlet, options, progress, .. } = *self;
-        let verification = self.verify_input(scratch(None).as_ref())?;
+        let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
         let origin = find_origin()?;
 
         let compacted =
@@ -106,13 +119,19 @@ impl SnapshotWriter<'_> {
 
         let db = input.db()?;
         let (meta_pages, data_pages) = snapshot::parts(&db)?;
-        let contents = if known_digest.is_some() {
+        let is_input_already_the_snapshot = known_digest.is_some();
+        let contents_and_known_hashes = if is_input_already_the_snapshot {
             (Contents::File { bytes: input.bytes(), sha256: None }, verified_hashes.into())
         } else {
             (Contents::Database { metas: &meta_pages, pages: data_pages }, Known::Nothing)
         };
-        let compressed =
-            options.packing.write(zstd_level, (input, origin), contents, outlet, progress)?;
+        let compressed = options.packing.write(
+            zstd_level,
+            (input, origin),
+            contents_and_known_hashes,
+            outlet,
+            progress,
+        )?;
 
         let written = WrittenSnapshot {
             bytes: compressed.bytes,

@@ -82,15 +82,16 @@ impl InputVerifier<'_> {
     }
 
     fn check_data(&self, db_verification: Option<Verification>) -> Result<DataVerification, Error> {
-        let Some(unpacked) = self.input.unpacked().filter(|unpacked| unpacked.kind.is_some())
-        else {
+        let unpacked_archive = self.input.unpacked().filter(|unpacked| unpacked.kind.is_some());
+        let Some(unpacked) = unpacked_archive else {
             let is_wal_applied = self.input.report().is_some();
-            let passes = if is_wal_applied { Passes::Several } else { Passes::One };
-            return self.check_db_and_wal(db_verification, passes);
+            let file_read_passes = if is_wal_applied { Passes::Several } else { Passes::One };
+            return self.check_db_and_wal(db_verification, file_read_passes);
         };
 
         // Every finding about a database with lost pages would only be a consequence.
-        let mut result = if unpacked.checked.has_loss {
+        let has_lost_pages = unpacked.checked.has_loss;
+        let mut result = if has_lost_pages {
             DataVerification { verification: Verification::default(), is_db_usable: false }
         } else {
             self.check_db_and_wal(db_verification, Passes::Several)?
@@ -103,11 +104,11 @@ impl InputVerifier<'_> {
     fn check_db_and_wal(
         &self,
         db_verification: Option<Verification>,
-        passes: Passes,
+        file_read_passes: Passes,
     ) -> Result<DataVerification, Error> {
         let db_verification = match db_verification {
             Some(verification) => verification,
-            None => self.check_db(passes)?,
+            None => self.check_db(file_read_passes)?,
         };
         let is_db_usable = db_verification.is_usable();
 
@@ -116,17 +117,17 @@ impl InputVerifier<'_> {
         Ok(DataVerification { verification, is_db_usable })
     }
 
-    fn check_db(&self, passes: Passes) -> Result<Verification, Error> {
+    fn check_db(&self, file_read_passes: Passes) -> Result<Verification, Error> {
         let Self { input, progress, .. } = *self;
 
         if let Some(reason) = unopenable_db_beside_wal(input) {
             return Ok(checks_of_unopenable_db(Some(reason)));
         }
-        input.file_db()?;
+        let _openable_db = input.file_db()?;
 
         let scratch_file = scratch_for(input);
         let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: None };
-        snapshot::verify_in(passes, &input.image(), Limits::default(), storage, progress)
+        snapshot::verify_in(file_read_passes, &input.image(), Limits::default(), storage, progress)
             .map_err(|error| input.explain(error))
     }
 
@@ -141,7 +142,8 @@ impl InputVerifier<'_> {
                 manifest_facts::compare(self.input, verification.hashed.as_ref(), self.progress)?;
         }
 
-        let is_file_intact = findings.iter().all(|finding| finding.code == Code::DigestStates);
+        let is_harmless_note = |finding: &Finding| finding.code == Code::DigestStates;
+        let is_file_intact = findings.iter().all(is_harmless_note);
         let detail = if unpack_result.has_loss {
             "part of the snapshot is lost"
         } else if is_file_intact {
@@ -210,9 +212,9 @@ pub(in crate::jobs::backup) fn check_node_files(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     // Only an encrypted backup gets node files, so no other is worth a request.
-    let may_have_bundle = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
+    let may_have_node_files = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
 
-    if may_have_bundle && node_files::is_beside(backup_path, &reading.unpacking)? {
+    if may_have_node_files && node_files::is_beside(backup_path, &reading.unpacking)? {
         let bundle_path = shelf::node_files_of(backup_path);
         let bundle_verification =
             node_files::check(&bundle_path, usable_input, &reading.unpacking, progress)?;

@@ -20,7 +20,9 @@ impl Input {
     /// Replaces `error` if the files changed or could not be read, because it may only be a
     /// consequence of that.
     pub(crate) fn replace_with_root_cause(&self, error: Error) -> Error {
-        let may_be_consequence = error.kind() != ErrorKind::Interrupted && !error.has_moved();
+        let already_reports_changed_files = error.has_moved();
+        let may_be_consequence =
+            error.kind() != ErrorKind::Interrupted && !already_reports_changed_files;
         match self.settle() {
             Err(read_error) if may_be_consequence => read_error,
             _ => self.add_stop_server_hint(error),
@@ -48,7 +50,8 @@ impl Input {
             let message = format!(
                 "cannot rebuild the data from the WAL alone because the WAL begins after entry {start}"
             );
-            return Error::new(Cause::Option(message.into())).at(path).hint(Hint::Past);
+            let suggest_searching_wal = Hint::Past;
+            return Error::new(Cause::Option(message.into())).at(path).hint(suggest_searching_wal);
         }
 
         Error::new(reason.clone())
@@ -81,9 +84,9 @@ impl Input {
     fn missing_header_error(&self, cause: bolt::Error) -> Error {
         let error = Error::new(cause).at(&self.located().db);
         let pages = Pages::open(self.bytes());
-        let has_bolt_pages = matches!(pages.sizing(), Sizing::Voted);
+        let is_page_size_inferred_from_pages = matches!(pages.sizing(), Sizing::Voted);
 
-        if has_bolt_pages {
+        if is_page_size_inferred_from_pages {
             error.while_doing("the start of the database is damaged").hint(Hint::Salvage)
         } else if pages.may_be_image() {
             error
@@ -119,13 +122,15 @@ impl Input {
 
 pub(crate) fn no_db_records_error() -> Error {
     let message = "without a db, the member's keys and its revision are unknown";
-    Error::new(Cause::Incomplete(message.into())).hint(Hint::Past)
+    let suggest_searching_wal = Hint::Past;
+    Error::new(Cause::Incomplete(message.into())).hint(suggest_searching_wal)
 }
 
 fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hint {
     let has_db_to_salvage = !matches!(db_state, Some(DbState::Missing | DbState::Blank));
 
-    match reason.boot() {
+    let replay_start_error = reason.boot();
+    match replay_start_error {
         Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => Hint::DbOrLog,
         Some(BootError::RestoredLog { .. }) => Hint::LogAlone,
         Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => Hint::OtherEnd,

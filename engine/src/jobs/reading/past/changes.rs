@@ -138,7 +138,7 @@ impl<'a> WalHistory<'a> {
             history.order_trailing_changes_among_db_records(key_space.current_revision());
         }
 
-        let may_repeat_db = !is_db_intact
+        let may_duplicate_db_records = !is_db_intact
             && !input.is_wal_only()
             && history.may_have_unproven_revision_after(key_space.compact_revision());
         let has_gap = history.has_missing_entries()
@@ -149,7 +149,7 @@ impl<'a> WalHistory<'a> {
             written: entry.written,
             is_complete: history.starts_from_empty_store && !has_gap,
             contradicts_db: wal.contradicts_db(),
-            may_repeat_db,
+            may_repeat_db: may_duplicate_db_records,
         });
 
         Ok(history)
@@ -230,7 +230,8 @@ impl<'a> WalHistory<'a> {
     pub(crate) fn retain_range_deletions(&mut self, is_wanted: impl Fn(&[u8], &[u8]) -> bool) {
         self.changes.retain(|change| {
             let range_end = change.wal_details.range_end;
-            range_end.is_empty() || is_wanted(change.record.kv.key, range_end)
+            let affects_single_key = range_end.is_empty();
+            affects_single_key || is_wanted(change.record.kv.key, range_end)
         });
     }
 }
@@ -239,11 +240,13 @@ impl<'a> WalHistory<'a> {
 /// state, because the readable entries after damage are evidence too.
 pub(crate) fn last_listed_index(opened: &Opened) -> Option<u64> {
     let replay = opened.report()?;
-    let is_damaged = opened.has_holes() || replay.ends_at_damage();
+    let may_db_lack_records = opened.has_holes();
+    let is_damaged = may_db_lack_records || replay.ends_at_damage();
     if is_damaged { None } else { Some(replay.applied_to()) }
 }
 
 /// Returns whether `key` is before the end of a range, as etcd's API writes it.
 pub(crate) fn is_before_range_end(key: &[u8], range_end: &[u8]) -> bool {
-    range_end == [0] || key < range_end
+    let is_unbounded = range_end == [0];
+    is_unbounded || key < range_end
 }

@@ -53,7 +53,8 @@ pub(super) fn collect_changes<'a>(
 
         for request in requests {
             let is_after_last_index = last_index.is_some_and(|last| request.index > last);
-            if request.outcome != Outcome::Overruled && !is_after_last_index {
+            let was_replaced_by_later_leader = request.outcome == Outcome::Overruled;
+            if !was_replaced_by_later_leader && !is_after_last_index {
                 first_entry
                     .get_or_insert(FirstEntry { index: request.index, written: request.written });
                 collector.add_request(&request);
@@ -83,7 +84,7 @@ struct ChangeCollector<'a> {
     earlier_entries_with_same_time: u64,
     last_proven_revision: i64,
     /// The changes after these have no proven revision behind them yet.
-    bounded_change_count: usize,
+    changes_with_upper_revision_bound: usize,
     /// The keys that may exist, each with its lease if that is certain.
     lease_by_live_key: BTreeMap<&'a [u8], Option<i64>>,
     /// The keys that were put with each lease, or with an unknown one.
@@ -102,18 +103,20 @@ impl<'a> ChangeCollector<'a> {
             && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
         for write in &request.writes {
             let details = self.describe_write(request, write, may_write_on_failure);
-            self.add_write(write, request.revision.unwrap_or_default(), details);
+            let revision_or_zero = request.revision.unwrap_or_default();
+            self.add_write(write, revision_or_zero, details);
         }
 
         if let Some(revision) = request.revision {
             self.last_proven_revision = revision;
-            self.bounded_change_count = self.history.changes.len();
+            self.changes_with_upper_revision_bound = self.history.changes.len();
         }
     }
 
     fn track_index_and_time(&mut self, request: &Request<'a>) {
         let expected_index = self.last_index.and_then(|index| index.checked_add(1));
-        if expected_index != Some(request.index) {
+        let starts_new_range = expected_index != Some(request.index);
+        if starts_new_range {
             self.history.entry_ranges.push(ContiguousEntries::default());
         }
         self.last_index = Some(request.index);
@@ -130,7 +133,9 @@ impl<'a> ChangeCollector<'a> {
     fn record_proven_revision(&mut self, request: &Request<'a>, revision: i64) {
         let history = &mut self.history;
 
-        for earlier_change in history.changes.iter_mut().skip(self.bounded_change_count) {
+        for earlier_change in
+            history.changes.iter_mut().skip(self.changes_with_upper_revision_bound)
+        {
             earlier_change.wal_details.before_revision = revision;
         }
         history.revision_times.push(RevisionTime { revision, written: request.written });
@@ -205,7 +210,12 @@ impl<'a> ChangeCollector<'a> {
 
                 if write.may_remove_others || write.effect == Effect::Unknown {
                     let uncertain = WalChangeDetails { outcome: Outcome::Unknown, ..details };
-                    self.add_possible_deletions(write, revision_with(None), uncertain);
+                    let unknown_sub_revision = None;
+                    self.add_possible_deletions(
+                        write,
+                        revision_with(unknown_sub_revision),
+                        uncertain,
+                    );
                 }
             }
         }
@@ -280,7 +290,8 @@ impl<'a> ChangeCollector<'a> {
         for key in affected_keys {
             // One possible deletion leaves the key in doubt until its next put, so later ones add
             // nothing.
-            if self.lease_by_live_key.remove(key).is_some() {
+            let is_first_possible_deletion = self.lease_by_live_key.remove(key).is_some();
+            if is_first_possible_deletion {
                 self.add_deletion(key, revision, details);
             }
         }
@@ -300,7 +311,8 @@ impl<'a> ChangeCollector<'a> {
     }
 
     fn live_keys_in_range(&self, start: &'a [u8], range_end: &'a [u8]) -> Vec<&'a [u8]> {
-        let upper_bound = if range_end == [0] { Unbounded } else { Excluded(range_end) };
+        let is_open_ended = range_end == [0];
+        let upper_bound = if is_open_ended { Unbounded } else { Excluded(range_end) };
         let entries = self.lease_by_live_key.range::<&[u8], _>((Included(start), upper_bound));
         entries.map(|(key, _)| *key).collect()
     }

@@ -78,7 +78,8 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
             let key = change.record.kv.key;
             let revision = change.record.key.revision.main;
             let is_revision_proven = revision > 0;
-            if is_revision_proven && change.wal_details.range_end.is_empty() {
+            let affects_single_key = change.wal_details.range_end.is_empty();
+            if is_revision_proven && affects_single_key {
                 position_by_revision_and_key.insert((revision, key), position);
             }
             last_position_by_key.insert(key, position);
@@ -142,7 +143,8 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
         &mut self,
         db_record: &Record<'a>,
     ) -> Option<&'p WalChangeDetails<'a>> {
-        if self.next_position == self.wal_changes.len() {
+        let are_all_wal_changes_emitted = self.next_position == self.wal_changes.len();
+        if are_all_wal_changes_emitted {
             return None;
         }
 
@@ -155,7 +157,8 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
 
         // An equal value alone proves nothing, because a later put may have repeated it.
         let last_position = *self.last_position_by_key.get(key)?;
-        if could_have_written(self.wal_changes.get(last_position)?, db_record) {
+        let is_unproven_match = could_have_written(self.wal_changes.get(last_position)?, db_record);
+        if is_unproven_match {
             *self.is_also_in_db.get_mut(last_position)? = true;
         }
         None

@@ -50,10 +50,12 @@ impl SearchedRevisions {
         requested: i64,
         revision_in_db: i64,
     ) -> Self {
+        const UNKNOWN_COMPACT_REVISION: i64 = i64::MIN;
         if input.is_wal_only() {
-            return Self { revision: requested, compact_revision: i64::MIN };
+            return Self { revision: requested, compact_revision: UNKNOWN_COMPACT_REVISION };
         }
-        let revision = if requested == 0 { revision_in_db } else { requested };
+        let wants_latest = requested == 0;
+        let revision = if wants_latest { revision_in_db } else { requested };
         Self { revision, compact_revision: key_space.compact_revision() }
     }
 }
@@ -71,14 +73,16 @@ pub(crate) fn revision_to_read_from_db(
 ) -> Result<i64, Error> {
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
 
+    let may_db_lack_records = input.has_holes();
     match key_space.readable(Some(revision)) {
         Err(mvcc::Error::Compacted { .. }) if has_wal && searches_wal => {
             Ok(key_space.compact_revision())
         }
         Err(error @ mvcc::Error::Compacted { .. }) if has_wal => {
-            Err(input.name(error).hint(Hint::Past))
+            let suggest_searching_wal = Hint::Past;
+            Err(input.name(error).hint(suggest_searching_wal))
         }
-        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && input.has_holes() => {
+        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && may_db_lack_records => {
             Ok(key_space.current_revision())
         }
         result => Ok(result?),
@@ -112,21 +116,28 @@ impl TimeCutoff {
         reading: &Options,
         clock: &Clock,
     ) -> Option<Self> {
-        if !input.has_holes() {
+        let may_db_lack_records = input.has_holes();
+        if !may_db_lack_records {
             return None;
         }
 
         match reading.moment? {
-            Moment::At(time) => Some(Self {
-                time,
-                requires_certainty: false,
-                last_db_revision: clock.newest_by(time).unwrap_or(i64::MAX),
-            }),
-            Moment::Before(time) => Some(Self {
-                time,
-                requires_certainty: true,
-                last_db_revision: clock.known_by(time).unwrap_or_default(),
-            }),
+            Moment::At(time) => {
+                let newest_possibly_written = clock.newest_by(time);
+                Some(Self {
+                    time,
+                    requires_certainty: false,
+                    last_db_revision: newest_possibly_written.unwrap_or(i64::MAX),
+                })
+            }
+            Moment::Before(time) => {
+                let newest_certainly_written = clock.known_by(time);
+                Some(Self {
+                    time,
+                    requires_certainty: true,
+                    last_db_revision: newest_certainly_written.unwrap_or_default(),
+                })
+            }
             Moment::Revision(_) => None,
         }
     }

@@ -20,7 +20,9 @@ impl<'a> WalHistory<'a> {
         revision: i64,
         db_record: Option<Record<'a>>,
     ) -> Result<Option<Record<'a>>, Error> {
-        if db_record.is_some_and(|db_record| db_record.key.revision.main <= revision) {
+        let was_db_record_already_written =
+            db_record.is_some_and(|db_record| db_record.key.revision.main <= revision);
+        if was_db_record_already_written {
             return Ok(db_record);
         }
 
@@ -82,7 +84,8 @@ impl<'a> WalHistory<'a> {
 
     /// Returns whether the WAL has every change from the empty store up to `revision`.
     pub(crate) fn has_all_changes_up_to(&self, revision: i64) -> bool {
-        self.starts_from_empty_store && self.entry_range_reaches(0, revision)
+        let first_entry_range = 0;
+        self.starts_from_empty_store && self.entry_range_reaches(first_entry_range, revision)
     }
 
     fn entry_range_reaches(&self, entry_range: usize, revision: i64) -> bool {

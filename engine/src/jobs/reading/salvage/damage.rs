@@ -34,7 +34,8 @@ impl InputDamage {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         // A series of backups reports its own losses, and ends before them.
-        if input.is_backup_series() || reading.from_wal {
+        let reports_own_losses = input.is_backup_series();
+        if reports_own_losses || reading.from_wal {
             return Ok(None);
         }
 
@@ -72,7 +73,8 @@ impl InputDamage {
 
         // Applying the WAL hides damage such as that of a meta page. A db from the leader makes the
         // member's own irrelevant.
-        if input.rebuilt().is_none() {
+        let uses_own_db_file = input.rebuilt().is_none();
+        if uses_own_db_file {
             findings.extend_from_slice(input.file_findings());
         }
 
@@ -81,10 +83,13 @@ impl InputDamage {
     }
 
     fn from_findings(findings: &[Finding]) -> Option<Self> {
+        const ROOT_CAUSE: u8 = 0;
+        const SPECIFIC_SYMPTOM: u8 = 1;
+        const GENERAL_SYMPTOM: u8 = 2;
         let most_informative = findings.iter().min_by_key(|finding| match finding.code {
-            Code::MissingTail => 0,
-            Code::Digest => 2,
-            _ => 1,
+            Code::MissingTail => ROOT_CAUSE,
+            Code::Digest => GENERAL_SYMPTOM,
+            _ => SPECIFIC_SYMPTOM,
         })?;
 
         let mut damage = Self::new(most_informative.message_for_people());
@@ -101,7 +106,8 @@ impl InputDamage {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        if input.not_replayed().is_some_and(|reason| reason.damage) {
+        let did_damage_prevent_replay = input.not_replayed().is_some_and(|reason| reason.damage);
+        if did_damage_prevent_replay {
             return Ok(Some(Self::new("the WAL does not continue from where the db ends")));
         }
 
@@ -118,5 +124,6 @@ impl InputDamage {
 /// Without the index of the db, nothing has shown yet that the WAL reaches as far.
 fn may_db_be_newer_than_wal(input: &Input, reading: &Options) -> bool {
     let may_have_records = matches!(input.db_state(), Some(DbState::Damaged | DbState::Unreadable));
-    may_have_records && !input.has_db_index() && reading.to.is_none()
+    let wants_latest_state = reading.to.is_none();
+    may_have_records && !input.has_db_index() && wants_latest_state
 }

@@ -43,8 +43,9 @@ impl DbFilledFromWal {
         let mut readable_copies = Vec::from_iter(ReadableCopy::read(&files, progress));
         progress.go_on()?;
 
-        let commit_index = readable_copies.iter().map(ReadableCopy::commit_index).sum();
-        if wal.commit == Commit::Known {
+        let commit_index = readable_copies.first().map_or(0, ReadableCopy::commit_index);
+        let applies_only_committed_entries = wal.commit == Commit::Known;
+        if applies_only_committed_entries {
             for copy in &mut readable_copies {
                 copy.drop_entries_after(commit_index);
             }
@@ -53,16 +54,18 @@ impl DbFilledFromWal {
         let Some(related_copies) = CopyFamily::group_by_history(&readable_copies).pop() else {
             return Ok(None);
         };
-        let Some(newest) = related_copies.join(progress)?.into_iter().next_back() else {
+        let Some(newest_joined_db) = related_copies.join(progress)?.into_iter().next_back() else {
             return Ok(None);
         };
 
-        let has_records_from_wal = newest.join_report.records_only_in_wal > 0;
-        let has_newer_entries =
-            newest.entries.last().is_some_and(|entry| entry.index > newest.replay_start_index);
+        let has_records_from_wal = newest_joined_db.join_report.records_only_in_wal > 0;
+        let has_newer_entries = newest_joined_db
+            .entries
+            .last()
+            .is_some_and(|entry| entry.index > newest_joined_db.replay_start_index);
         let is_improvement =
             has_records_from_wal || (is_consistent_index_lost && has_newer_entries);
-        Ok(is_improvement.then(|| Self::from_joined(newest, wal, commit_index)))
+        Ok(is_improvement.then(|| Self::from_joined(newest_joined_db, wal, commit_index)))
     }
 
     fn from_joined(joined: JoinedDb<'_>, member_wal: MemberWal<'_>, commit_index: u64) -> Self {
@@ -74,7 +77,8 @@ impl DbFilledFromWal {
         };
 
         let wal = member_wal.raft_files.as_log();
-        let is_wal_fully_readable = wal.behind.is_none();
+        let part_after_damage = &wal.behind;
+        let is_wal_fully_readable = part_after_damage.is_none();
 
         Self {
             db: joined.db,

@@ -109,7 +109,8 @@ impl<'a> MergedHistory<'a> {
             bucket_writer.close()?;
         }
 
-        writer.finish()?.seal(TxId(2))?;
+        let initial_txid = TxId(2);
+        writer.finish()?.seal(initial_txid)?;
         Ok(())
     }
 }

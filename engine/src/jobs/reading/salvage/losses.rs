@@ -66,7 +66,8 @@ impl LossTracker {
         let meta_bucket = report.buckets.iter().find(|saved| saved.name == bucket::META);
         let is_meta_bucket_in_tree =
             meta_bucket.is_some_and(|saved| saved.from == BucketFrom::Tree);
-        self.is_last_compaction_known = is_meta_bucket_in_tree && report.source.tree.is_newest();
+        let is_from_newest_transaction = report.source.tree.is_newest();
+        self.is_last_compaction_known = is_meta_bucket_in_tree && is_from_newest_transaction;
     }
 
     /// Notes what the saved records lack, if the WAL has supplied none.
@@ -74,7 +75,8 @@ impl LossTracker {
         let keys = &report.keys;
         let earlier_warning_count = self.warnings.len();
 
-        if keys.missing_below_mark {
+        let may_lack_records_before_compaction = keys.missing_below_mark;
+        if may_lack_records_before_compaction {
             self.warn(
                 "records from before the last compaction may be lost, so entire keys may be missing",
             );
@@ -82,7 +84,8 @@ impl LossTracker {
         self.warn_of_incomplete_revisions(report);
 
         let has_gap_at_end = keys.holes.iter().any(|gap| gap.before.is_none());
-        if !report.source.tree.is_newest() || has_gap_at_end {
+        let is_from_newest_transaction = report.source.tree.is_newest();
+        if !is_from_newest_transaction || has_gap_at_end {
             self.warn(format!("revisions after {} may be lost", report.revision));
         }
         self.warn_of_unverified_records(report);
@@ -123,7 +126,7 @@ impl LossTracker {
                     format!("values in {revisions} contain zeros, which may indicate damage")
                 }
                 Doubt::Conflict => format!("two copies of {revisions} differ"),
-                _ => format!(
+                Doubt::Unattached | Doubt::Freed | Doubt::LaterLost | Doubt::Replayed => format!(
                     "records from {revisions} were found outside the page tree and may be compacted or uncommitted"
                 ),
             };
@@ -159,7 +162,9 @@ impl LossTracker {
         }
         self.warn_of_omitted_revisions(omitted_revisions);
 
-        if filled.replayed_entry_count > 0 && !repair.missing_data.is_empty() {
+        let was_replayed_on_incomplete_db =
+            filled.replayed_entry_count > 0 && !repair.missing_data.is_empty();
+        if was_replayed_on_incomplete_db {
             self.note_replay_start(repair.replay_start_revision, filled.replay_start_index);
         }
 
@@ -314,14 +319,16 @@ fn find_missing_revisions(
     key_space: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<Vec<RangeInclusive<i64>>, Error> {
+    const EMPTY_STORE_REVISION: i64 = 1;
     let mut missing = Vec::new();
-    let mut highest_seen = key_space.compact_revision().max(1);
+    let mut highest_seen = key_space.compact_revision().max(EMPTY_STORE_REVISION);
 
     for item in key_space.bucket().into_iter().flat_map(|records| records.items()) {
         progress.go_on()?;
 
         let revision = Record::key_of(&item?)?.revision.main;
-        if revision.saturating_sub(highest_seen) > 1 {
+        let skips_revisions = revision.saturating_sub(highest_seen) > 1;
+        if skips_revisions {
             missing.push(highest_seen + 1..=revision - 1);
         }
         highest_seen = highest_seen.max(revision);

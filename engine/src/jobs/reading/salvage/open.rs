@@ -39,9 +39,10 @@ pub(in crate::jobs::reading) fn open_or_salvage(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
+    let default_unpack_dir = None;
     let reading = Options {
         unpacking: options.unpacking.salvaging(),
-        needed_content: NeededContent::Pages(None),
+        needed_content: NeededContent::Pages(default_unpack_dir),
         depth: Depth::All,
         ..options.clone()
     };
@@ -88,7 +89,8 @@ fn salvage_if_damaged(
     let Some(damage) = InputDamage::find(input, reading, progress)? else { return Ok(None) };
 
     let path = &input.located().path;
-    if reading.to.is_some() {
+    let stops_at_raft_index = reading.to.is_some();
+    if stops_at_raft_index {
         let message = "cannot select data by raft index because the db is damaged: specify a revision instead";
         return Err(Error::new(Cause::Option(message.into())).at(path));
     }
@@ -127,7 +129,7 @@ fn recover_data(
     let include_freed_pages = false;
     let SurveyResult { plan, wal_alignment: wal, .. } = salvage.survey(include_freed_pages)?;
 
-    let (saved_db, report) = match save_readable_records(salvage, plan) {
+    let (salvaged_file, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,
         Err(error) if matches!(error.cause(), Cause::Salvage(salvage::Error::Nothing { .. })) => {
             return fall_back_to_empty_db(salvage.input, &error, losses);
@@ -141,10 +143,11 @@ fn recover_data(
     // A list of changes needs their exact revisions. Other jobs gain more from the newest values.
     let needs_exact_revisions = salvage.reading.changes.is_some();
     if needs_exact_revisions {
-        let recovered = add_data_from_wal(salvage, saved_db.try_clone()?, &report, wal, losses)?;
-        drop_unreliable_revisions(salvage, recovered, &saved_db, losses).map(Some)
+        let recovered =
+            add_data_from_wal(salvage, salvaged_file.try_clone()?, &report, wal, losses)?;
+        drop_unreliable_revisions(salvage, recovered, &salvaged_file, losses).map(Some)
     } else {
-        add_data_from_wal(salvage, saved_db, &report, wal, losses).map(Some)
+        add_data_from_wal(salvage, salvaged_file, &report, wal, losses).map(Some)
     }
 }
 
@@ -156,7 +159,8 @@ fn fall_back_to_empty_db(
     // The job's own refusal says what kind of file this is.
     let is_other_file_type = input.db().is_err_and(|error| error.kind() == ErrorKind::NotEtcd);
     let has_wal = input.wal().is_some_and(|wal| wal.segments > 0);
-    if input.rebuilt().is_some() || (is_other_file_type && !has_wal) {
+    let is_db_already_replaced = input.rebuilt().is_some();
+    if is_db_already_replaced || (is_other_file_type && !has_wal) {
         return Ok(None);
     }
     if !has_wal {
@@ -196,7 +200,8 @@ fn write_temporary_file<T>(
     let path = &input.located().path;
 
     let temporary_file = reading.unpacking.spool().map_err(archive_error_at(path))?;
-    let mut writer = BufWriter::with_capacity(1 << 20, temporary_file);
+    const WRITE_BUFFER_BYTES: usize = 1 << 20;
+    let mut writer = BufWriter::with_capacity(WRITE_BUFFER_BYTES, temporary_file);
     let result = write(&mut writer).map_err(|error| salvage.explain_error(error))?;
     writer.flush().map_err(archive_error_at(path))?;
 
@@ -208,31 +213,31 @@ fn write_temporary_file<T>(
 /// Adds what the WAL has: the lost records of the db, and the entries after it.
 fn add_data_from_wal(
     salvage: &SalvageContext<'_>,
-    saved_db: Source,
+    salvaged_file: Source,
     report: &Report,
     wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     losses.note_lost_pages(report);
 
-    match salvage.recover_lost_records_from_wal(saved_db.bytes(), report, wal.as_ref())? {
+    match salvage.recover_lost_records_from_wal(salvaged_file.bytes(), report, wal.as_ref())? {
         Some(WalRepair::Rebuilt { db, replay }) => {
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
         Some(WalRepair::Filled(filled)) => {
-            restore_old_versions(salvage, &filled, &saved_db, losses)
+            restore_old_versions(salvage, &filled, &salvaged_file, losses)
         }
         None => {
             losses.note_lost_records(report);
-            apply_newer_wal_entries(salvage, saved_db, report.revision, wal, losses)
+            apply_newer_wal_entries(salvage, salvaged_file, report.revision, wal, losses)
         }
     }
 }
 
 fn apply_newer_wal_entries(
     salvage: &SalvageContext<'_>,
-    saved_db: Source,
+    salvaged_file: Source,
     db_revision: i64,
     wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
@@ -240,20 +245,21 @@ fn apply_newer_wal_entries(
     let Some(wal) = wal else {
         // The WAL of another directory is only applied to a file that can be compared with it.
         let earlier_replay = salvage.input.report().cloned();
-        if salvage.reading.wal_dir.is_some() && earlier_replay.is_none() {
+        let has_separate_wal_dir = salvage.reading.wal_dir.is_some();
+        if has_separate_wal_dir && earlier_replay.is_none() {
             losses.note_wal_not_applied(
                 "cannot verify that the WAL continues from where the damaged db ends",
             );
         }
-        return Ok(RecoveredData { db_file: saved_db, replay: earlier_replay });
+        return Ok(RecoveredData { db_file: salvaged_file, replay: earlier_replay });
     };
 
-    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, saved_db, wal)?;
+    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, salvaged_file, wal)?;
     match &result {
         Ok(replay) if replay.applied > 0 => {
             losses.note_replay_start(db_revision, replay.consistent_index)
         }
-        Ok(_) => {}
+        Ok(_replay_without_entries) => {}
         Err(reason) => losses.note_wal_not_applied(reason),
     }
     Ok(RecoveredData { db_file, replay: result.ok() })
@@ -262,18 +268,19 @@ fn apply_newer_wal_entries(
 fn restore_old_versions(
     salvage: &SalvageContext<'_>,
     filled: &DbFilledFromWal,
-    saved_db: &Source,
+    salvaged_file: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
 
     let db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
-    let db_with_old_versions = Db::from_bytes(saved_db.bytes(), limits)?;
+    let db_with_old_versions = Db::from_bytes(salvaged_file.bytes(), limits)?;
     let history = MergedHistory::merge(db_with_wal_records, db_with_old_versions, progress)?;
-    let recovered = write_history_as_db(salvage, &history, None)?;
+    let no_index_limit = None;
+    let recovered = write_history_as_db(salvage, &history, no_index_limit)?;
 
     filled.db.check()?;
-    saved_db.check()?;
+    salvaged_file.check()?;
 
     losses.note_filled_from_wal(filled, &history.omitted_revisions);
     Ok(recovered)
@@ -284,7 +291,7 @@ fn restore_old_versions(
 fn drop_unreliable_revisions(
     salvage: &SalvageContext<'_>,
     recovered: RecoveredData,
-    saved_db: &Source,
+    salvaged_file: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
@@ -304,12 +311,12 @@ fn drop_unreliable_revisions(
     };
 
     let mut history =
-        MergedHistory::merge(db, Db::from_bytes(saved_db.bytes(), limits)?, progress)?;
+        MergedHistory::merge(db, Db::from_bytes(salvaged_file.bytes(), limits)?, progress)?;
     history.truncate_after(last_reliable);
     let truncated = write_history_as_db(salvage, &history, Some(last_reliable.index))?;
 
     recovered.db_file.check()?;
-    saved_db.check()?;
+    salvaged_file.check()?;
 
     losses.note_truncated_history(last_reliable);
     Ok(truncated)
@@ -336,7 +343,8 @@ fn write_history_as_db(
     let mut replay = result.ok();
     if let Some(replay) = &mut replay {
         // The caller has not asked for that end.
-        replay.target.to = None;
+        let no_requested_end_index = None;
+        replay.target.to = no_requested_end_index;
     }
     Ok(RecoveredData { db_file, replay })
 }

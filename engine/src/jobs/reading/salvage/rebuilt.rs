@@ -32,12 +32,15 @@ pub(super) fn rebuild_from_complete_wal(
             | member::Error::Moved { .. }),
         ) => return Err(error.into()),
         // The salvage goes on with what the db has.
-        Err(_) => return Ok(None),
+        Err(_wal_is_insufficient) => return Ok(None),
     };
     rebuilt.check()?;
 
     let is_wal_complete = rebuilt.wal().is_some_and(WalFacts::is_complete)
-        && rebuilt.report().is_some_and(|replay| replay.broken.is_none() && replay.unsynced == 0);
+        && rebuilt.report().is_some_and(|replay| {
+            let has_skipped_entries = replay.unsynced != 0;
+            replay.broken.is_none() && !has_skipped_entries
+        });
     let saved_db = Db::from_bytes(saved_db, limits)?;
     if !is_wal_complete {
         return Ok(None);

@@ -43,7 +43,7 @@ pub(crate) enum WalRepair {
 
 impl<'s> SalvageContext<'s> {
     /// Surveys the db and decides what to save of it.
-    pub fn survey(&self, include_freed: bool) -> Result<SurveyResult<'s>, Error> {
+    pub fn survey(&self, include_freed_pages: bool) -> Result<SurveyResult<'s>, Error> {
         let survey = Survey::read(self.image.database(), self.progress)
             .map_err(|error| self.explain_error(error))?;
 
@@ -52,7 +52,7 @@ impl<'s> SalvageContext<'s> {
         let applicable_wal = wal_alignment.as_ref().and_then(|result| result.as_ref().ok());
 
         let options = salvage::Options {
-            include_freed,
+            include_freed: include_freed_pages,
             log_follows: applicable_wal.is_some(),
             entries_after: applicable_wal.map_or(0, ApplicableWal::count_entries_after_db),
             zeros: self.meaning_of_zeroed_bytes(),
@@ -71,8 +71,8 @@ impl<'s> SalvageContext<'s> {
 
         match self.image.trailer() {
             Trailer::Present(checksum) if checksum == self.image.digest() => Zeros::Data,
-            Trailer::Present(_) => Zeros::Holes,
-            _ => Zeros::Unknown,
+            Trailer::Present(_mismatching_checksum) => Zeros::Holes,
+            Trailer::Absent | Trailer::Odd { .. } => Zeros::Unknown,
         }
     }
 
@@ -85,7 +85,8 @@ impl<'s> SalvageContext<'s> {
         wal_alignment: Option<&Result<ApplicableWal<'_>, WalMismatch>>,
     ) -> Result<Option<WalRepair>, Error> {
         let Some(wal) = self.wal else { return Ok(None) };
-        if report.keys_are_whole() {
+        let has_all_key_records = report.keys_are_whole();
+        if has_all_key_records {
             return Ok(None);
         }
 

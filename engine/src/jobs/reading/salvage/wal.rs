@@ -38,21 +38,23 @@ impl<'r> MemberWal<'r> {
             return Ok(Err(WalMismatch::ConsistentIndexLost));
         };
         let store = Store::new(Db::from_bytes(&db_without_keys.db, limits)?);
-        let (meta, _) = MetaRecords::read(&store)?;
+        let (meta, _findings) = MetaRecords::read(&store)?;
         let consistent_index = meta.consistent_index.unwrap_or_default();
 
         let wal = self.raft_files.log();
         let replay_start =
             match Boot::new(self.files, &wal, Some(&meta), &self.raft_files.snapfiles()) {
                 Ok(replay_start) if replay_start.base == Base::Db => replay_start,
-                Ok(_) => return Ok(Err(WalMismatch::EntriesMissingAfter(consistent_index))),
+                Ok(_start_without_this_db) => {
+                    return Ok(Err(WalMismatch::EntriesMissingAfter(consistent_index)));
+                }
                 Err(error) => return Ok(Err(WalMismatch::Refused(error.to_string()))),
             };
 
         let until = Until { commit: self.commit, to: self.last_index };
-        if let Err(error) =
-            replay::target(&store, db_without_keys.revision, &wal, &replay_start, until)
-        {
+        let replay_end =
+            replay::target(&store, db_without_keys.revision, &wal, &replay_start, until);
+        if let Err(error) = replay_end {
             return Ok(Err(WalMismatch::Refused(error.to_string())));
         }
 
@@ -92,8 +94,11 @@ impl<'r> ApplicableWal<'r> {
         &self,
         last_index: u64,
     ) -> impl Iterator<Item = &LoggedEntry<'r>> {
-        let applied = self.consistent_index.saturating_add(1)..=last_index;
-        self.replay_start.entries.iter().filter(move |logged| applied.contains(&logged.entry.index))
+        let index_range = self.consistent_index.saturating_add(1)..=last_index;
+        self.replay_start
+            .entries
+            .iter()
+            .filter(move |logged| index_range.contains(&logged.entry.index))
     }
 
     /// Applies the WAL to the saved db `db`. The inner error says why it cannot be applied.

@@ -79,7 +79,7 @@ impl InputChecks {
         match input.db_on_disk() {
             DbOnDisk::Replaced(_) if is_from_wal_alone => self.source = ValueSource::Wal,
             DbOnDisk::Replaced(_) => {}
-            DbOnDisk::Continued(file) => self.sha256 = file.sha256,
+            DbOnDisk::Continued(file_before_replay) => self.sha256 = file_before_replay.sha256,
             DbOnDisk::Unchanged if skips_sha256 => self.source = ValueSource::UncheckedFile,
             DbOnDisk::Unchanged => {
                 if let Trailer::Present(sha256) = input.image().trailer() {
@@ -88,8 +88,8 @@ impl InputChecks {
             }
         }
 
-        if let Some(outline) = input.outline() {
-            let uncompressed_snapshot = outline.original(input.bytes());
+        if let Some(compressed_snapshot) = input.outline() {
+            let uncompressed_snapshot = compressed_snapshot.original(input.bytes());
             self.sha256 = uncompressed_snapshot.digest.or(self.sha256);
         }
     }
@@ -151,13 +151,15 @@ impl InputChecks {
     /// Lists the checks, and says which damage none of them would notice.
     pub fn describe(&self) -> String {
         // The checks of deltas and of a WAL sort after `Structure`.
-        let is_single_file = self.performed.last() == Some(&InputCheck::Structure);
+        const LAST_SINGLE_FILE_CHECK: InputCheck = InputCheck::Structure;
+        let is_single_file = self.performed.last() == Some(&LAST_SINGLE_FILE_CHECK);
         if is_single_file && let Some(sha256) = self.sha256 {
             return format!("sha256 {sha256} and structure: every byte is as it was when saved");
         }
 
         let descriptions = self.performed.iter().map(|check| self.describe_check(*check));
-        let checks = listed(descriptions, self.performed.len());
+        let max_listed = self.performed.len();
+        let checks = listed(descriptions, max_listed);
         match self.undetectable_damage() {
             Some(caveat) => format!("{checks}. {caveat}"),
             None => checks,

@@ -45,11 +45,12 @@ impl<'h> ClusterHandover<'h> {
         known: &KnownInputFacts<'_>,
     ) -> Result<Self, Error> {
         let members_in_db = members::members(store).map_err(|error| input.explain(error))?.records;
-        if matches!(options.target, Target::All { .. }) {
+        let restores_all_members = matches!(options.target, Target::All { .. });
+        if restores_all_members {
             refuse_merging_old_members(plan, &members_in_db)?;
         }
 
-        let (meta, _) = MetaRecords::read(store).map_err(|error| input.explain(error))?;
+        let (meta, _findings) = MetaRecords::read(store).map_err(|error| input.explain(error))?;
         let old_membership = match known.old_membership {
             Some(membership) => membership.clone(),
             None => Stored::of_db(members_in_db.clone(), &meta),
@@ -165,7 +166,8 @@ fn is_kubernetes_store(store: &Store<'_>) -> Result<bool, Error> {
         |key: &[u8]| BOOTSTRAP_KEY_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
 
     let Some(key_bucket) = store.bucket(bucket::KEY)? else { return Ok(false) };
-    let subtrees = key_bucket.subtrees(1);
+    let min_subtree_count = 1;
+    let subtrees = key_bucket.subtrees(min_subtree_count);
     let mut oldest_records = subtrees
         .iter()
         .flat_map(|subtree| subtree.items().flatten())

@@ -20,7 +20,7 @@ impl DataDirWriter<'_> {
     /// Writes and syncs the first db of `draft`.
     pub(super) fn write_db_from_compressed_snapshot(
         &self,
-        outline: &Outline,
+        compressed_snapshot: &Outline,
         prepared: &Prepared<'_, '_>,
         draft: &mut Draft,
     ) -> Result<(), Error> {
@@ -31,26 +31,26 @@ impl DataDirWriter<'_> {
         let db_without_values = prepared
             .write_around(draft, &|record| values.complete(record), progress)
             .map_err(restore_error)?;
-        let Some((layout, db_file, db_path)) = db_without_values else { return Ok(()) };
+        let Some((leaf_layout, db_file, db_path)) = db_without_values else { return Ok(()) };
         let write_error = |error| IoError::at("write", db_path)(error);
 
-        let prewritten = outline.ahead.as_ref();
-        let are_values_in_place =
-            reuses_prewritten_file && prewritten.is_some_and(|prewritten| prewritten.has(&layout));
+        let prewritten = compressed_snapshot.ahead.as_ref();
+        let are_values_in_place = reuses_prewritten_file
+            && prewritten.is_some_and(|prewritten| prewritten.has(&leaf_layout));
         if !are_values_in_place {
-            let Some(value_writer) = Filling::new(&layout, db_file) else {
+            let Some(value_writer) = Filling::new(&leaf_layout, db_file) else {
                 let message =
                     "the records overlap in the output file, or there are too many records";
                 return Err(write_error(io::Error::other(message)).into());
             };
-            outline
+            compressed_snapshot
                 .fill(&value_writer, progress)
                 .map_err(archive_error_at(&input.located().path))?;
             value_writer.finish().map_err(write_error)?;
         }
 
-        layout.write_own(db_file).map_err(write_error)?;
-        drop(layout);
+        leaf_layout.write_own(db_file).map_err(write_error)?;
+        drop(leaf_layout);
 
         self.read_back_while_syncing(db_path, || {
             if let Some(prewritten) = prewritten {
@@ -65,12 +65,12 @@ impl DataDirWriter<'_> {
         db_path: &Path,
         sync: impl FnOnce() -> io::Result<()> + Send,
     ) -> Result<(), Error> {
-        let outline_db = self.input.db()?;
+        let source_db = self.input.db()?;
         let written_file = Source::open(db_path, self.options.reading.access)?;
 
         let (is_intact, sync_result) = std::thread::scope(|scope| {
             let sync_thread = scope.spawn(sync);
-            let is_intact = self.is_written_db_intact(written_file.bytes(), &outline_db);
+            let is_intact = self.is_written_db_intact(written_file.bytes(), &source_db);
             let sync_result =
                 sync_thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
             (is_intact, sync_result)
@@ -86,12 +86,12 @@ impl DataDirWriter<'_> {
         Ok(())
     }
 
-    fn is_written_db_intact(&self, bytes: &[u8], outline_db: &Db<'_>) -> Result<bool, Error> {
+    fn is_written_db_intact(&self, bytes: &[u8], source_db: &Db<'_>) -> Result<bool, Error> {
         let Ok(written_db) = Db::from_bytes(bytes, Limits::default()) else { return Ok(false) };
 
         let (page_check, record_check) = parallel::join(
             || used_pages(&written_db, self.progress),
-            || are_all_records_in_outline(&written_db, outline_db),
+            || are_all_records_in_outline(&written_db, source_db),
         );
 
         let are_pages_intact = page_check?.is_some();
@@ -101,11 +101,11 @@ impl DataDirWriter<'_> {
 
 fn are_all_records_in_outline(
     written_db: &Db<'_>,
-    outline_db: &Db<'_>,
+    source_db: &Db<'_>,
 ) -> Result<bool, mvcc::Error> {
-    let outline_bucket = Store::new(*outline_db).bucket(bucket::KEY)?;
+    let source_bucket = Store::new(*source_db).bucket(bucket::KEY)?;
     let written_bucket = Store::new(*written_db).bucket(bucket::KEY)?;
-    let mut originals = outline_bucket.into_iter().flat_map(|bucket| bucket.items());
+    let mut originals = source_bucket.into_iter().flat_map(|bucket| bucket.items());
 
     for leaf in written_bucket.into_iter().flat_map(|bucket| bucket.leaves()) {
         let leaf = leaf?;
@@ -120,7 +120,7 @@ fn are_all_records_in_outline(
 
             let same_revision_or_error = originals.find(|original| match original {
                 Ok(original) => original.key == written.key,
-                Err(_) => true,
+                Err(_read_error) => true,
             });
             let Some(original) = same_revision_or_error.transpose()? else { return Ok(false) };
             if !matches_original_record(&written, &original)? {

@@ -82,22 +82,25 @@ impl<'r> DataDirWriter<'r> {
             return Ok(StagedDataDirs::DryRun(outcome));
         };
 
-        if let Some(outline) = self.input.outline() {
-            self.write_db_from_compressed_snapshot(outline, prepared, &mut draft)?;
+        if let Some(compressed_snapshot) = self.input.outline() {
+            self.write_db_from_compressed_snapshot(compressed_snapshot, prepared, &mut draft)?;
         }
         Ok(StagedDataDirs::Written(prepared.finish(draft, self.progress)?))
     }
 
     /// A copy does not follow the pages, so it can begin before anything is verified.
     fn copy_while_verifying(&self) -> Result<VerifiedDraft<'r>, Error> {
+        let no_record_selection = None;
         let prepared = self
-            .prepare_contents(None)
+            .prepare_contents(no_record_selection)
             .map_err(|error| self.prefer_verification_error(&self.image_to_verify(), error))?;
 
         let copy = |progress: &dyn Progress| prepared.draft(progress);
         let verify = || {
-            let verification = self.verify(&self.image_to_verify(), None)?;
-            prepared.note_used(verification.used.clone());
+            let no_obsolete_record_set = None;
+            let verification = self.verify(&self.image_to_verify(), no_obsolete_record_set)?;
+            let used_pages = verification.used.clone();
+            prepared.note_used(used_pages);
             Ok(verification)
         };
         let (draft, verification) = write_while_verifying(self.progress, copy, verify)?;
@@ -112,26 +115,29 @@ impl<'r> DataDirWriter<'r> {
         let has_checksum = matches!(image.trailer(), Trailer::Present(_));
         let defers_checksum =
             has_checksum && self.known_verification.is_none() && !self.plan.is_copy();
-        let explain = |error| {
+        let prefer_full_verification_error = |error| {
             if defers_checksum { self.prefer_verification_error(&image, error) } else { error }
         };
 
         let first_pass_image =
             if defers_checksum { Image::without_trailer(image.database()) } else { image };
         let obsolete_records = self.new_obsolete_record_set();
-        let verification =
-            self.verify(&first_pass_image, obsolete_records.as_ref()).map_err(explain)?;
+        let verification = self
+            .verify(&first_pass_image, obsolete_records.as_ref())
+            .map_err(prefer_full_verification_error)?;
 
         let records_to_keep = obsolete_records
             .and_then(|obsolete| self.select_records_to_keep(obsolete, &verification));
-        let prepared = self.prepare_contents(records_to_keep).map_err(explain)?;
-        prepared.note_used(verification.used.clone());
+        let prepared =
+            self.prepare_contents(records_to_keep).map_err(prefer_full_verification_error)?;
+        let used_pages = verification.used.clone();
+        prepared.note_used(used_pages);
 
         let write =
             |progress: &dyn Progress| (!self.options.dry_run).then(|| prepared.draft(progress));
         let verify_checksum = || {
             if defers_checksum && !has_right_digest(&image, self.progress)? {
-                return Err(explain(rewrite::Error::Changed.into()));
+                return Err(prefer_full_verification_error(rewrite::Error::Changed.into()));
             }
             Ok(())
         };
@@ -142,12 +148,14 @@ impl<'r> DataDirWriter<'r> {
 
     /// Only the whole verification describes all damage.
     fn prefer_verification_error(&self, image: &Image<'_>, error: Error) -> Error {
-        self.verify(image, None).err().unwrap_or(error)
+        let no_obsolete_record_set = None;
+        self.verify(image, no_obsolete_record_set).err().unwrap_or(error)
     }
 
     /// Returns a set for the verification to fill, if the restore drops nothing but the history.
     fn new_obsolete_record_set(&self) -> Option<ObsoleteRecords> {
-        let drops_only_history = !self.plan.selects() && self.plan.drops_history();
+        let filters_keys_or_revisions = self.plan.selects();
+        let drops_only_history = !filters_keys_or_revisions && self.plan.drops_history();
         if self.known_verification.is_some() || !drops_only_history {
             return None;
         }
@@ -207,7 +215,9 @@ impl<'r> DataDirWriter<'r> {
     /// The file that reading the input has left, if it can become the first db.
     fn reusable_unpacked_file(&self) -> Option<&'r File> {
         match self.input.outline() {
-            Some(outline) => outline.ahead.as_ref().map(|prewritten| &prewritten.file),
+            Some(compressed_snapshot) => {
+                compressed_snapshot.ahead.as_ref().map(|prewritten| &prewritten.file)
+            }
             None if self.plan.is_copy() => self.input.unpacked()?.linkable.as_ref(),
             None => None,
         }
