@@ -40,10 +40,10 @@ impl RevisionAtIndex {
     pub fn is_consistent_with(self, other: Self) -> bool {
         let earlier = self.min(other);
         let later = self.max(other);
-        let entries_between = later.index - earlier.index;
+        let max_new_revisions = later.index - earlier.index;
 
         earlier.revision <= later.revision
-            && later.revision.abs_diff(earlier.revision) <= entries_between
+            && later.revision.abs_diff(earlier.revision) <= max_new_revisions
     }
 
     pub fn has_reached(self, target: Self) -> bool {
@@ -90,7 +90,7 @@ pub(super) fn split_and_anchor_wal<'w, 'a>(
     db_positions: &[RevisionAtIndex],
     first_refusable_index: u64,
 ) -> Vec<ContiguousEntries<'w, 'a>> {
-    let mut matcher = PutMatcher::default();
+    let mut matcher = PutToRecordMatcher::default();
     let mut wal_parts = Vec::new();
     for (part_number, entries) in wal.contiguous_parts().enumerate() {
         wal_parts.push(ContiguousEntries::new(
@@ -105,16 +105,16 @@ pub(super) fn split_and_anchor_wal<'w, 'a>(
     for record in trusted_puts.filter_map(HistorySlot::key_value) {
         matcher.add_db_record(&record);
     }
-    matcher.add_unique_matches_as_anchors(&mut wal_parts);
+    matcher.assign_revisions_to_uniquely_matched_puts(&mut wal_parts);
 
     let mut known_positions = db_positions.to_vec();
-    let mut most_anchors_first = Vec::from_iter(&mut wal_parts);
-    most_anchors_first.shared_sort_by_key(|part| Reverse(part.anchors.len()));
-    for part in most_anchors_first {
-        part.keep_consistent_anchors(db_positions, &known_positions);
-        let outer_anchors = [part.anchors.first(), part.anchors.last()].into_iter().flatten();
-        known_positions.extend(outer_anchors.map(|anchor| part.raft_position(*anchor)));
-        part.extend_anchors_backwards(slots);
+    let mut most_matches_first = Vec::from_iter(&mut wal_parts);
+    most_matches_first.shared_sort_by_key(|part| Reverse(part.anchors.len()));
+    for part in most_matches_first {
+        part.keep_consistent_known_revisions(db_positions, &known_positions);
+        let first_and_last = [part.anchors.first(), part.anchors.last()].into_iter().flatten();
+        known_positions.extend(first_and_last.map(|known| part.raft_position(*known)));
+        part.infer_revisions_before_first_known(slots);
     }
     wal_parts
 }
@@ -135,11 +135,11 @@ enum PutMatch {
 
 /// Matches puts with records by their key, lease and value. All puts must be added first.
 #[derive(Default)]
-struct PutMatcher {
+struct PutToRecordMatcher {
     matches_by_digest: HashMap<u64, PutMatch>,
 }
 
-impl PutMatcher {
+impl PutToRecordMatcher {
     fn add_wal_puts(&mut self, request: &InternalRaftRequest, location: WriteLocation) {
         let only_this_entry = PutMatch::OnlyInWal(location);
 
@@ -147,7 +147,8 @@ impl PutMatcher {
             let KeyWrite::Put(put) = write else { continue };
             let content_digest = digest(&put.key, put.lease, &put.value);
             let put_match = self.matches_by_digest.entry(content_digest).or_insert(only_this_entry);
-            if *put_match != only_this_entry {
+            let does_other_entry_put_same_content = *put_match != only_this_entry;
+            if does_other_entry_put_same_content {
                 *put_match = PutMatch::Ambiguous;
             }
         }
@@ -163,12 +164,15 @@ impl PutMatcher {
         };
     }
 
-    fn add_unique_matches_as_anchors(self, wal_parts: &mut [ContiguousEntries<'_, '_>]) {
+    fn assign_revisions_to_uniquely_matched_puts(
+        self,
+        wal_parts: &mut [ContiguousEntries<'_, '_>],
+    ) {
         for put_match in self.matches_by_digest.into_values() {
             let PutMatch::Unique { write, revision } = put_match else { continue };
-            let anchor =
+            let known =
                 RevisionAnchor { applied_writes: write.applied_writes, revision, is_guess: false };
-            wal_parts[write.part_number].anchors.push(anchor);
+            wal_parts[write.part_number].anchors.push(known);
         }
     }
 }
@@ -178,7 +182,7 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         part_number: usize,
         entries: &'w [EntryRef<'a>],
         first_refusable_index: u64,
-        matcher: &mut PutMatcher,
+        matcher: &mut PutToRecordMatcher,
     ) -> Self {
         let mut writes = Vec::new();
         let mut predictor = WritePredictor::default();
@@ -209,16 +213,16 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         }
     }
 
-    /// Uses the last raft index at which `anchor` holds.
-    pub fn raft_position(&self, anchor: RevisionAnchor) -> RevisionAtIndex {
-        let index = match self.writes.get(anchor.applied_writes) {
+    /// Uses the last raft index at which `known` holds.
+    pub fn raft_position(&self, known: RevisionAnchor) -> RevisionAtIndex {
+        let index = match self.writes.get(known.applied_writes) {
             Some(next_write) => next_write.entry.index.saturating_sub(1),
             None => self.last_index,
         };
-        RevisionAtIndex { index, revision: anchor.revision, is_guess: anchor.is_guess }
+        RevisionAtIndex { index, revision: known.revision, is_guess: known.is_guess }
     }
 
-    fn anchor_at(&self, position: RevisionAtIndex) -> Option<RevisionAnchor> {
+    fn locate_among_writes(&self, position: RevisionAtIndex) -> Option<RevisionAnchor> {
         let RevisionAtIndex { index, revision, is_guess } = position;
         if !(self.index_before_first..=self.last_index).contains(&index) {
             return None;
@@ -228,12 +232,12 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         Some(RevisionAnchor { applied_writes, revision, is_guess })
     }
 
-    fn last_applied_write(&self, anchor: RevisionAnchor) -> Option<&WriteEntry<'w, 'a>> {
-        self.writes.get(anchor.applied_writes.checked_sub(1)?)
+    fn last_applied_write(&self, known: RevisionAnchor) -> Option<&WriteEntry<'w, 'a>> {
+        self.writes.get(known.applied_writes.checked_sub(1)?)
     }
 
-    fn certain_revisions_up_to(&self, anchor: RevisionAnchor) -> i64 {
-        self.last_applied_write(anchor).map_or(0, |write| write.certain_revisions_so_far)
+    fn certain_revisions_up_to(&self, known: RevisionAnchor) -> i64 {
+        self.last_applied_write(known).map_or(0, |write| write.certain_revisions_so_far)
     }
 
     /// Whether the writes between the two can have created the revisions between them.
@@ -249,30 +253,31 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
 
     /// Keeps the longest sequence of matched puts that is consistent with `known_positions`, and
     /// adds anchors for `db_positions`.
-    fn keep_consistent_anchors(
+    fn keep_consistent_known_revisions(
         &mut self,
         db_positions: &[RevisionAtIndex],
         known_positions: &[RevisionAtIndex],
     ) {
-        let db_anchors =
-            Vec::from_iter(db_positions.iter().filter_map(|position| self.anchor_at(*position)));
+        let known_from_dbs = Vec::from_iter(
+            db_positions.iter().filter_map(|position| self.locate_among_writes(*position)),
+        );
 
         let mut matched_puts = std::mem::take(&mut self.anchors);
         matched_puts.sort_unstable();
         matched_puts.dedup();
         matched_puts.retain(|&put| {
             let position = self.raft_position(put);
-            let can_precede_or_follow_put = |&anchor: &RevisionAnchor| {
-                self.can_lead_to(anchor, put.before_last_write()) || self.can_lead_to(put, anchor)
+            let can_precede_or_follow_put = |&known: &RevisionAnchor| {
+                self.can_lead_to(known, put.before_last_write()) || self.can_lead_to(put, known)
             };
             known_positions.iter().all(|known| known.is_consistent_with(position))
-                && db_anchors.iter().all(can_precede_or_follow_put)
+                && known_from_dbs.iter().all(can_precede_or_follow_put)
         });
 
         let consistent_puts = self.longest_consistent_sequence(matched_puts);
-        let is_guess = db_anchors.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
+        let is_guess = known_from_dbs.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
 
-        self.anchors = db_anchors;
+        self.anchors = known_from_dbs;
         for put in consistent_puts {
             let after_put = RevisionAnchor { is_guess, ..put };
             self.anchors.extend([after_put.before_last_write(), after_put]);
@@ -303,39 +308,40 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         sequences.into_iter().next().unwrap_or_default()
     }
 
-    fn extend_anchors_backwards(&mut self, slots: &[HistorySlot<'a>]) {
+    fn infer_revisions_before_first_known(&mut self, slots: &[HistorySlot<'a>]) {
         self.anchors.reverse();
         while let Some(&earliest) = self.anchors.last()
-            && let Some(previous) = self.infer_previous_anchor(earliest, slots)
+            && let Some(previous) = self.infer_revision_before_last_write(earliest, slots)
         {
             self.anchors.push(previous);
         }
         self.anchors.reverse();
     }
 
-    fn infer_previous_anchor(
+    fn infer_revision_before_last_write(
         &self,
-        anchor: RevisionAnchor,
+        known: RevisionAnchor,
         slots: &[HistorySlot<'a>],
     ) -> Option<RevisionAnchor> {
-        if anchor.revision < FIRST_WRITE_REVISION {
+        if known.revision < FIRST_WRITE_REVISION {
             return None;
         }
-        let WriteEntry { entry, prediction, .. } = self.last_applied_write(anchor)?;
+        let WriteEntry { entry, prediction, .. } = self.last_applied_write(known)?;
         let request = decode_request(entry)?;
 
-        let matches_db_record = slots_of_txn(slots, anchor.revision)
+        let matches_db_record = slots_of_txn(slots, known.revision)
             .iter()
             .filter(|slot| !slot.is_suspect())
             .find_map(|slot| Some(can_have_written(&request, slot.tombstone, &slot.key_value()?)));
         let created_revision = prediction.certainly_creates_revision
             || matches_db_record.unwrap_or(prediction.likely_creates_revision);
-        let is_proven = prediction.certainly_creates_revision || matches_db_record == Some(false);
+        let is_revision_from_other_write = matches_db_record == Some(false);
+        let is_proven = prediction.certainly_creates_revision || is_revision_from_other_write;
 
         Some(RevisionAnchor {
-            applied_writes: anchor.applied_writes - 1,
-            revision: if created_revision { anchor.revision - 1 } else { anchor.revision },
-            is_guess: anchor.is_guess || !is_proven,
+            applied_writes: known.applied_writes - 1,
+            revision: if created_revision { known.revision - 1 } else { known.revision },
+            is_guess: known.is_guess || !is_proven,
         })
     }
 }

@@ -41,9 +41,9 @@ pub(super) fn build_db_at_replay_start(
     let page_size =
         PageSize::new(u32::try_from(base_page_bytes).unwrap_or_default()).unwrap_or_default();
     let page_bytes = u64::from(page_size.bytes());
-    let reusable_pages =
-        if page_bytes == base_page_bytes as u64 { base.db.leaves.as_slice() } else { &[] };
-    let first_new_page = first_page_after_leaves(&base.db, reusable_pages);
+    let keeps_page_size = page_bytes == base_page_bytes as u64;
+    let reusable_leaf_pages = if keeps_page_size { base.db.leaves.as_slice() } else { &[] };
+    let first_new_page = first_page_after_leaves(&base.db, reusable_leaf_pages);
 
     let options = Options { page_size, ..Options::default() };
     let mut writer = Writer::after(PageBuffer::default(), options, PageId(first_new_page));
@@ -54,7 +54,7 @@ pub(super) fn build_db_at_replay_start(
         }
         if name == bucket::KEY.as_bytes() {
             let slots = Vec::from_iter(merged.selected_slots(plan));
-            let leaves = reusable_pages
+            let leaves = reusable_leaf_pages
                 .iter()
                 .filter_map(|page| intact_leaf(&base.db, *page, first_new_page));
             write_records_reusing_leaves(&mut bucket_writer, &slots, leaves)?;
@@ -63,12 +63,13 @@ pub(super) fn build_db_at_replay_start(
     }
     let written = writer.finish()?;
 
-    let [first_meta, second_meta] = written.metas(TxId(2))?;
+    let initial_txid = TxId(2);
+    let [first_meta, second_meta] = written.metas(initial_txid)?;
     let new_pages = written.get_ref().get_ref().as_slice();
     let new_pages_offset = first_new_page * page_bytes;
     let writes = [(new_pages_offset, new_pages), (0, &first_meta), (page_bytes, &second_meta)];
 
-    let base_file = if reusable_pages.is_empty() {
+    let base_file = if reusable_leaf_pages.is_empty() {
         Source::from_bytes(Vec::new())
     } else {
         base.files.db.try_clone().map_err(member::Error::Apply)?
@@ -86,14 +87,17 @@ fn buckets_without_key_records(plan: &JoinPlan<'_>) -> BTreeMap<Vec<u8>, Records
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
     buckets.extend(plan.bucket_groups.iter().flat_map(|group| group.buckets.clone()));
 
-    let finished = plan.records.compact_revision;
+    let finished_compaction = plan.records.compact_revision;
     // A watcher must get an error, rather than miss a change.
-    let scheduled =
-        if plan.records.has_full_history { finished } else { plan.replay_start.revision };
+    let oldest_watchable_revision = if plan.records.has_full_history {
+        finished_compaction
+    } else {
+        plan.replay_start.revision
+    };
 
     let meta_bucket = buckets.entry(bucket::META.into()).or_default();
-    set_compact_revision(meta_bucket, meta::FINISHED_COMPACT, finished);
-    set_compact_revision(meta_bucket, meta::SCHEDULED_COMPACT, scheduled);
+    set_compact_revision(meta_bucket, meta::FINISHED_COMPACT, finished_compaction);
+    set_compact_revision(meta_bucket, meta::SCHEDULED_COMPACT, oldest_watchable_revision);
     buckets
 }
 
@@ -180,7 +184,8 @@ pub(super) fn replay_joined_wal(
     let db = Db::from_bytes(start_db.bytes(), Limits::default())?;
     let mut state = State::load(&Store::new(db), release_of_newest_copy(merged), progress)?;
     let conf_state = conf_state_from_members(&state);
-    state.membership_mut().begin(None, &conf_state);
+    let no_local_member_id = None;
+    state.membership_mut().begin(no_local_member_id, &conf_state);
 
     let start = plan.replay_start;
     let oldest_applied_index =
@@ -195,7 +200,8 @@ pub(super) fn replay_joined_wal(
     for entry in merged.wal.entries_between(oldest_applied_index, plan.last_index) {
         progress.go_on()?;
         let decoded = decode_entry(entry);
-        if entry.index > applied_index_of_affected_buckets(plan, &decoded) {
+        let is_unapplied = entry.index > applied_index_of_affected_buckets(plan, &decoded);
+        if is_unapplied {
             state.apply(entry.index, entry.term, &decoded)?;
         }
 
@@ -206,7 +212,8 @@ pub(super) fn replay_joined_wal(
         }
         last_term = last_term.max(entry.term);
     }
-    state.apply(plan.last_index, last_term, &Decoded::Empty)?;
+    let no_op_to_advance_consistent_index = Decoded::Empty;
+    state.apply(plan.last_index, last_term, &no_op_to_advance_consistent_index)?;
 
     let patch = replay::patch(&db, state)?;
     Ok(ReplayResult { patch, keys_changed_before_start, committed_revision })

@@ -35,11 +35,11 @@ impl<'a> JoinedWal<'a> {
             let best = cursors
                 .iter_mut()
                 .filter_map(|cursor| cursor.take_entry_at(index))
-                .filter(|candidate| candidate.is_proven(successor, &terms))
+                .filter(|candidate| candidate.belongs_to_joined_wal(successor, &terms))
                 .reduce(|best, other| if other.is_better_than(&best) { other } else { best });
 
             if let Some(best) = best {
-                joined.entries.push(best.logged.entry);
+                joined.entries.push(best.wal_entry.entry);
                 joined.source_copies.push(best.source_copy);
             }
         }
@@ -83,7 +83,8 @@ impl<'a> JoinedWal<'a> {
 
     /// The last index to which the entries after `index` lead without a gap.
     pub fn last_index_reachable_from(&self, index: u64) -> u64 {
-        self.missing_indexes(index, u64::MAX).next().map_or(u64::MAX, |gap| gap.start() - 1)
+        let first_gap = self.missing_indexes(index, u64::MAX).next();
+        first_gap.map_or(u64::MAX, |gap| gap.start() - 1)
     }
 }
 
@@ -103,7 +104,7 @@ impl KnownTerms {
                 *highest_index = index.max(*highest_index);
             }
 
-            let wal_terms = copy.wal_entries.iter().map(|logged| logged.entry.term);
+            let wal_terms = copy.wal_entries.iter().map(|wal_entry| wal_entry.entry.term);
             let db_terms = copy.db_commits().filter_map(|commit| commit.term);
             newest_term = newest_term.max(wal_terms.chain(db_terms).max());
         }
@@ -111,7 +112,8 @@ impl KnownTerms {
     }
 
     fn was_committed_in_own_term(&self, entry: &EntryRef<'_>) -> bool {
-        self.commit_index_by_term.get(&entry.term) >= Some(&entry.index)
+        let commit_index = self.commit_index_by_term.get(&entry.term);
+        commit_index.is_some_and(|commit_index| entry.index <= *commit_index)
     }
 
     fn is_uncommitted_in_newest_term(&self, entry: &EntryRef<'_>) -> bool {
@@ -133,34 +135,35 @@ impl<'a> BackwardCursor<'a> {
     }
 
     fn take_entry_at(&mut self, index: u64) -> Option<EntryCandidate<'a>> {
-        let (logged, earlier) = self.unread.split_last()?;
-        if logged.entry.index != index {
+        let (wal_entry, earlier) = self.unread.split_last()?;
+        if wal_entry.entry.index != index {
             return None;
         }
 
         self.unread = earlier;
-        let next_in_same_wal = self.last_read.replace(logged);
-        Some(EntryCandidate { source_copy: self.source_copy, logged, next_in_same_wal })
+        let next_in_same_wal = self.last_read.replace(wal_entry);
+        Some(EntryCandidate { source_copy: self.source_copy, wal_entry, next_in_same_wal })
     }
 }
 
 struct EntryCandidate<'a> {
     source_copy: u8,
-    logged: &'a WalEntry<'a>,
+    wal_entry: &'a WalEntry<'a>,
     next_in_same_wal: Option<&'a WalEntry<'a>>,
 }
 
 impl EntryCandidate<'_> {
     /// `successor` is the earliest entry that the joined WAL has so far.
-    fn is_proven(&self, successor: Option<&EntryRef<'_>>, terms: &KnownTerms) -> bool {
-        let entry = &self.logged.entry;
+    fn belongs_to_joined_wal(&self, successor: Option<&EntryRef<'_>>, terms: &KnownTerms) -> bool {
+        let entry = &self.wal_entry.entry;
         let Some(successor) = successor else {
             return terms.is_uncommitted_in_newest_term(entry)
                 || terms.was_committed_in_own_term(entry);
         };
 
+        let is_from_same_leader = successor.term == entry.term;
         self.directly_precedes(successor)
-            || successor.term == entry.term
+            || is_from_same_leader
             || (successor.term > entry.term && terms.was_committed_in_own_term(entry))
     }
 
@@ -168,13 +171,14 @@ impl EntryCandidate<'_> {
         let Some(next) = self.next_in_same_wal else { return false };
 
         let is_successor = next.entry.term == successor.term && next.entry.index == successor.index;
-        let is_consecutive = next.entry.index - 1 == self.logged.entry.index;
-        let has_damage_between = next.damaged_ranges_before != self.logged.damaged_ranges_before;
+        let is_consecutive = next.entry.index - 1 == self.wal_entry.entry.index;
+        let has_damage_between = next.damaged_ranges_before != self.wal_entry.damaged_ranges_before;
         is_successor && is_consecutive && !has_damage_between
     }
 
     fn is_better_than(&self, other: &Self) -> bool {
-        let rank = |logged: &WalEntry<'_>| (logged.entry.term, logged.is_checksum_verified);
-        rank(self.logged) > rank(other.logged)
+        let rank =
+            |wal_entry: &WalEntry<'_>| (wal_entry.entry.term, wal_entry.is_checksum_verified);
+        rank(self.wal_entry) > rank(other.wal_entry)
     }
 }

@@ -13,6 +13,8 @@ use crate::{
     keyspace::schema::{MetaRecords, bucket, meta},
 };
 
+pub(super) const BOOTSTRAP_TERM: u64 = 1;
+
 /// What the checksum of a whole file says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum FileChecksum {
@@ -75,7 +77,7 @@ impl<'a> ReadableCopy<'a> {
         };
 
         for entry in files.archived_wal.iter().flat_map(ArchivedWal::entries) {
-            copy.append_entry(WalEntry::before_any_damage(entry));
+            copy.truncate_and_append(WalEntry::before_any_damage(entry));
             copy.raise_commit_index(entry.term, entry.index);
         }
 
@@ -91,7 +93,8 @@ impl<'a> ReadableCopy<'a> {
                 copy.cluster_began_empty = began_with_empty_store(wal);
                 copy.read_wal_entries(wal);
                 copy.read_commit_indexes(raft_files, wal);
-                copy.etcd_release = Line::detect(&meta_records, &wal.clone().bridged(u64::MAX));
+                let wal_across_gaps = wal.clone().bridged(u64::MAX);
+                copy.etcd_release = Line::detect(&meta_records, &wal_across_gaps);
             }
         }
         Some(copy)
@@ -112,26 +115,30 @@ impl<'a> ReadableCopy<'a> {
     }
 
     fn read_wal_entries(&mut self, wal: &Log<'a>) {
-        for logged in &wal.entries {
-            self.append_entry(WalEntry::before_any_damage(logged.entry));
+        for wal_entry in &wal.entries {
+            self.truncate_and_append(WalEntry::before_any_damage(wal_entry.entry));
         }
 
         let Some(after_damage) = &wal.behind else { return };
         let mut gaps = after_damage.gaps.iter().peekable();
         let mut damaged_ranges_before = 0;
-        for (position, logged) in after_damage.entries.iter().enumerate() {
+        for (position, wal_entry) in after_damage.entries.iter().enumerate() {
             let mut is_checksum_verified = true;
             while let Some(gap) = gaps.next_if(|gap| gap.entries_before <= position) {
                 let may_hide_entries = gap.lost != Some(0);
                 if may_hide_entries {
                     damaged_ranges_before += 1;
                 }
-                let is_first_after_gap = gap.to.offset == logged.offset;
+                let is_first_after_gap = gap.to.offset == wal_entry.offset;
                 is_checksum_verified = !is_first_after_gap;
             }
 
-            let entry = logged.entry;
-            self.append_entry(WalEntry { entry, damaged_ranges_before, is_checksum_verified });
+            let entry = wal_entry.entry;
+            self.truncate_and_append(WalEntry {
+                entry,
+                damaged_ranges_before,
+                is_checksum_verified,
+            });
         }
     }
 
@@ -153,7 +160,7 @@ impl<'a> ReadableCopy<'a> {
     }
 
     /// As in raft, the new entry replaces all entries from its index on.
-    fn append_entry(&mut self, new: WalEntry<'a>) {
+    fn truncate_and_append(&mut self, new: WalEntry<'a>) {
         while self.wal_entries.pop_if(|last| last.entry.index >= new.entry.index).is_some() {}
         self.wal_entries.push(new);
     }
@@ -165,16 +172,17 @@ impl<'a> ReadableCopy<'a> {
 
     /// Omits the commits on free pages, which may belong to another history.
     pub(super) fn db_commits(&self) -> impl Iterator<Item = &Commit> {
-        self.db.commits.iter().filter(|commit| !commit.is_free)
+        let is_on_free_pages = |commit: &Commit| commit.is_free;
+        self.db.commits.iter().filter(move |commit| !is_on_free_pages(commit))
     }
 
     pub(super) fn entries_up_to(&self, index: u64) -> &[WalEntry<'a>] {
-        let count = self.wal_entries.partition_point(|logged| logged.entry.index <= index);
+        let count = self.wal_entries.partition_point(|wal_entry| wal_entry.entry.index <= index);
         &self.wal_entries[..count]
     }
 
     pub(super) fn entry_at(&self, index: u64) -> Option<&WalEntry<'a>> {
-        self.entries_up_to(index).last().filter(|logged| logged.entry.index == index)
+        self.entries_up_to(index).last().filter(|wal_entry| wal_entry.entry.index == index)
     }
 
     pub(super) fn is_after_all_damage(&self, entry: &WalEntry<'_>) -> bool {
@@ -221,7 +229,8 @@ fn is_or_was_member(commit: &Commit, member: MemberId) -> Option<bool> {
 /// Such a db was restored: from an empty store, each revision takes an entry.
 fn has_more_revisions_than_entries(commit: &Commit) -> bool {
     let revision = commit.revision.unwrap_or(started_compaction(commit));
-    revision.unsigned_abs().saturating_sub(1) > commit.index
+    let revisions_since_empty_store = revision.unsigned_abs().saturating_sub(1);
+    revisions_since_empty_store > commit.index
 }
 
 /// The revision of the last compaction that had begun, or 0.
@@ -235,7 +244,10 @@ fn wal_owner(wal: &Log<'_>) -> Option<Metadata> {
 
 /// The first hard state of a restore votes for a member.
 fn began_with_empty_store(wal: &Log<'_>) -> bool {
-    wal.first_state.is_some_and(|state| state.term() == 1 && state.vote() == 0)
+    wal.first_state.is_some_and(|state| {
+        let has_vote_written_by_restore = state.vote() != 0;
+        state.term() == BOOTSTRAP_TERM && !has_vote_written_by_restore
+    })
 }
 
 fn meta_for_release_detection(commits: &[Commit]) -> MetaRecords {

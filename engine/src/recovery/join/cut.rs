@@ -45,7 +45,7 @@ pub(super) fn gaps_up_to(
 
 /// The record that follows another one of the same key.
 #[derive(Clone, Copy)]
-struct NextRecord {
+struct NextRecordOfKey {
     mod_revision: i64,
     create_revision: i64,
 }
@@ -90,7 +90,7 @@ impl<'a> RecordSelection<'a> {
     /// Each key must have a value that an intact copy has.
     pub fn has_all_live_keys(&self) -> bool {
         self.incomplete_revisions.is_empty()
-            && self.keys_by_doubt.keys().all(|doubt| *doubt <= RecordDoubt::IntactCopiesDiffer)
+            && self.keys_by_doubt.keys().all(|doubt| doubt.has_value_from_intact_source())
     }
 
     fn add_gap(&mut self, gap: &HistoryGap) {
@@ -121,8 +121,10 @@ impl<'a> RecordSelection<'a> {
                 continue;
             }
             let Some(kv) = slot.key_value() else { continue };
-            let next = next_record_by_key
-                .insert(kv.key, NextRecord { mod_revision, create_revision: kv.create_revision });
+            let next = next_record_by_key.insert(
+                kv.key,
+                NextRecordOfKey { mod_revision, create_revision: kv.create_revision },
+            );
 
             let is_needed = self.is_record_needed(slot, next);
             let is_unverified_old_put = next.is_some() && !slot.tombstone && slot.doubt.is_some();
@@ -137,7 +139,9 @@ impl<'a> RecordSelection<'a> {
                 && self.may_gap_hide_update(slot)
                 && !kv.key.is_empty();
             // The key went with its lease, or a missing record has given it another one.
-            if may_be_outdated && kv.lease != 0 && is_lease_revoked(kv.lease) {
+            let was_likely_deleted_with_lease =
+                may_be_outdated && kv.lease != 0 && is_lease_revoked(kv.lease);
+            if was_likely_deleted_with_lease {
                 self.has_full_history &= !is_after_compaction;
                 continue;
             }
@@ -145,7 +149,7 @@ impl<'a> RecordSelection<'a> {
             if is_selected {
                 self.slot_positions.push(position);
             }
-            if let Some(doubt) = self.doubt_about_key(slot, next) {
+            if let Some(doubt) = self.doubt_affecting_key(slot, next) {
                 self.keys_by_doubt.entry(doubt).or_default().insert(kv.key);
             }
             if may_be_outdated {
@@ -164,20 +168,25 @@ impl<'a> RecordSelection<'a> {
     fn is_live_but_missing_from_a_copy(
         &self,
         slot: &HistorySlot<'_>,
-        next: Option<NextRecord>,
+        next: Option<NextRecordOfKey>,
     ) -> bool {
         let live_until =
             if self.may_gap_hide_update(slot) { slot.key_complete_until } else { self.revision };
-        let is_guess = slot.doubt >= Some(RecordDoubt::Guessed);
+        let is_guess =
+            matches!(slot.doubt, Some(RecordDoubt::Guessed | RecordDoubt::MaybeOutdated));
 
         is_latest_put(slot, next) && slot.compacted_by <= live_until && !is_guess
     }
 
-    fn is_compacted_in_a_copy(&self, slot: &HistorySlot<'_>, next: Option<NextRecord>) -> bool {
+    fn is_compacted_in_a_copy(
+        &self,
+        slot: &HistorySlot<'_>,
+        next: Option<NextRecordOfKey>,
+    ) -> bool {
         slot.compacted_by <= self.revision && !self.is_live_but_missing_from_a_copy(slot, next)
     }
 
-    fn is_record_needed(&self, slot: &HistorySlot<'_>, next: Option<NextRecord>) -> bool {
+    fn is_record_needed(&self, slot: &HistorySlot<'_>, next: Option<NextRecordOfKey>) -> bool {
         let mod_revision = slot.revision.main;
         let is_compacted = self.is_compacted_in_a_copy(slot, next);
 
@@ -188,9 +197,9 @@ impl<'a> RecordSelection<'a> {
 
         if slot.tombstone {
             // Newer servers keep a deletion at the compact revision.
-            return mod_revision == self.compact_revision
-                && slot.found_in.contains(BASE_COPY)
-                && !is_compacted;
+            let did_server_keep_tombstone_at_compaction =
+                mod_revision == self.compact_revision && slot.found_in.contains(BASE_COPY);
+            return did_server_keep_tombstone_at_compaction && !is_compacted;
         }
 
         let Some(next) = next else { return !is_compacted };
@@ -200,10 +209,10 @@ impl<'a> RecordSelection<'a> {
         !is_superseded && !was_key_recreated && survives_compaction
     }
 
-    fn doubt_about_key(
+    fn doubt_affecting_key(
         &self,
         slot: &HistorySlot<'_>,
-        next: Option<NextRecord>,
+        next: Option<NextRecordOfKey>,
     ) -> Option<RecordDoubt> {
         let is_latest = next.is_none();
         let doubt_affects_key = slot.doubt.is_some_and(|doubt| match doubt {
@@ -225,6 +234,6 @@ impl<'a> RecordSelection<'a> {
     }
 }
 
-fn is_latest_put(slot: &HistorySlot<'_>, next: Option<NextRecord>) -> bool {
+fn is_latest_put(slot: &HistorySlot<'_>, next: Option<NextRecordOfKey>) -> bool {
     next.is_none() && !slot.tombstone
 }

@@ -59,7 +59,8 @@ pub(super) fn possible_effects<'a>(
     let write_sequences = match &request.txn {
         Some(txn) if txn.count() > MAX_TXNS_PER_REQUEST => return None,
         Some(txn) => {
-            possible_write_sequences(keys, txn, TxnId::OUTERMOST, TxnId::OUTERMOST, revision)
+            let unused_parent_id = TxnId::OUTERMOST;
+            possible_write_sequences(keys, txn, unused_parent_id, TxnId::OUTERMOST, revision)
         }
         None => vec![request.writes().collect()],
     };
@@ -137,7 +138,8 @@ fn possible_compare_results(
 
     for compare in compares {
         let outcome = keys.evaluate_compare(compare, revision);
-        if outcome.is_certain && !outcome.likely_holds {
+        let certainly_fails = outcome.is_certain && !outcome.likely_holds;
+        if certainly_fails {
             return vec![false];
         }
         likely_succeeds &= outcome.likely_holds;
@@ -176,7 +178,7 @@ struct EffectBuilder<'k, 'a> {
 
 impl<'a> EffectBuilder<'_, 'a> {
     /// The same bytes in the WAL's file, so that the values of a whole WAL need no memory.
-    fn borrow_from_entry(&self, bytes: &[u8]) -> Option<&'a [u8]> {
+    fn find_same_bytes_in_entry(&self, bytes: &[u8]) -> Option<&'a [u8]> {
         let offset = memchr::memmem::find(self.entry_data, bytes)?;
         self.entry_data.get(offset..)?.get(..bytes.len())
     }
@@ -233,10 +235,10 @@ impl<'a> EffectBuilder<'_, 'a> {
         old_record: Option<KeyValueRef<'a>>,
     ) -> Option<KeyValueRef<'a>> {
         Some(KeyValueRef {
-            key: self.borrow_from_entry(&put.key)?,
+            key: self.find_same_bytes_in_entry(&put.key)?,
             value: match old_record {
                 Some(old) if put.ignore_value => old.value,
-                _ => self.borrow_from_entry(&put.value)?,
+                _ => self.find_same_bytes_in_entry(&put.value)?,
             },
             lease: match old_record {
                 Some(old) if put.ignore_lease => old.lease,
@@ -250,14 +252,14 @@ impl<'a> EffectBuilder<'_, 'a> {
 
     fn delete_range(&mut self, range: Interval<'_>) -> Option<()> {
         if let Some(key) = range.single() {
-            self.delete_key(self.borrow_from_entry(key)?);
+            self.delete_key(self.find_same_bytes_in_entry(key)?);
             return Some(());
         }
 
         let keys = self.keys;
         self.effect.may_delete_unknown_keys |= keys.may_have_unknown_keys_before(self.revision);
 
-        let first_key = self.borrow_from_entry(range.from())?;
+        let first_key = self.find_same_bytes_in_entry(range.from())?;
         for key in keys.keys_from(first_key).take_while(|key| range.contains(key)) {
             self.delete_key(key);
         }
@@ -268,7 +270,8 @@ impl<'a> EffectBuilder<'_, 'a> {
         let lookup = self.keys.look_up_before(key, self.revision);
         let may_exist = lookup.live_record.is_some() || !lookup.is_certain;
         if may_exist {
-            self.add_record(tombstone_for(key), None, lookup.is_certain);
+            let no_doubt = None;
+            self.add_record(tombstone_for(key), no_doubt, lookup.is_certain);
         }
     }
 
@@ -281,7 +284,8 @@ impl<'a> EffectBuilder<'_, 'a> {
             let live_record = lookup.live_record.and_then(HistorySlot::key_value);
             if live_record.is_some_and(|kv| kv.lease == lease) {
                 // A missing record may have given the key another lease.
-                let doubt = if lookup.is_certain { None } else { Some(RecordDoubt::MaybeOutdated) };
+                let may_have_changed_lease = !lookup.is_certain;
+                let doubt = may_have_changed_lease.then_some(RecordDoubt::MaybeOutdated);
                 self.add_record(tombstone_for(key), doubt, lookup.is_certain);
             }
         }

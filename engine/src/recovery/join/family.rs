@@ -50,6 +50,9 @@ impl CopySet {
 /// The position in a family of the copy whose leaves stay in place in the joined db.
 pub(super) const BASE_COPY: usize = 0;
 
+/// It takes two members to outvote an intact copy, even one that belongs to no member.
+pub(super) const MIN_VOTES_OF_INTACT_COPY: usize = 1;
+
 /// What a copy has in common with its family.
 #[derive(Clone, Copy)]
 pub(super) enum SharedHistory {
@@ -146,7 +149,7 @@ impl<'a> CopyFamily<'a> {
             let matching = candidates.iter().find(|candidate| candidate.relation.shares_raft_log());
             next_to_add = matching.map(|candidate| candidate.copy);
         }
-        sort_best_base_first(&mut copies);
+        sort_most_reusable_db_first(&mut copies);
 
         for FamilyCandidate { copy, relation } in candidates {
             if relation.may_share_records() {
@@ -171,14 +174,14 @@ impl<'a> CopyFamily<'a> {
         self.copies.iter().filter(|related| related.shares_raft_log()).map(|related| related.copy)
     }
 
-    fn select(&self, set: CopySet) -> impl Iterator<Item = &'a ReadableCopy<'a>> + Clone {
+    fn copies_in(&self, set: CopySet) -> impl Iterator<Item = &'a ReadableCopy<'a>> + Clone {
         let positions = (0..self.copies.len()).filter(move |position| set.contains(*position));
         positions.map(|position| self.copies[position].copy)
     }
 
     /// A backup or a second copy can inherit a member's flipped bit, so only members have a vote.
     pub(super) fn count_distinct_members(&self, set: CopySet) -> usize {
-        let members = self.select(set).filter_map(|copy| copy.wal_owner);
+        let members = self.copies_in(set).filter_map(|copy| copy.wal_owner);
 
         let mut count = 0;
         for (position, member) in members.clone().enumerate() {
@@ -192,12 +195,12 @@ impl<'a> CopyFamily<'a> {
 
     pub(super) fn is_single_file_with_bad_checksum(&self, set: CopySet) -> bool {
         set.is_single_copy()
-            && self.select(set).all(|copy| copy.files.checksum == FileChecksum::Fails)
+            && self.copies_in(set).all(|copy| copy.files.checksum == FileChecksum::Fails)
     }
 }
 
 /// The file that is compacted furthest and has the most leaves needs the fewest new pages.
-fn sort_best_base_first(copies: &mut [RelatedCopy<'_>]) {
+fn sort_most_reusable_db_first(copies: &mut [RelatedCopy<'_>]) {
     copies.shared_sort_by_key(|related| {
         let compact_revision = related.copy.db_commits().map(|commit| commit.marks.finished).max();
         Reverse((compact_revision, related.copy.db.leaves.len()))

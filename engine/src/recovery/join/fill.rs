@@ -42,22 +42,24 @@ pub(super) fn fill_history_from_wal<'a>(
 
     for (part_number, part) in wal_parts.iter().enumerate() {
         let filled_revision = filler.revision;
-        let mut anchors =
-            part.anchors.iter().copied().skip_while(|anchor| anchor.revision < filled_revision);
-        let first_anchor = anchors.next().or_else(|| filler.guess_first_anchor(part, db_positions));
-        let Some(mut anchor) = first_anchor else { continue };
+        let mut known_revisions =
+            part.anchors.iter().copied().skip_while(|known| known.revision < filled_revision);
+        let first_known = known_revisions
+            .next()
+            .or_else(|| filler.guess_revision_before_writes(part, db_positions));
+        let Some(mut known) = first_known else { continue };
 
-        filler.copy_db_slots_up_to(anchor.revision);
-        for next_anchor in anchors {
+        filler.copy_db_slots_up_to(known.revision);
+        for next_known in known_revisions {
             progress.go_on()?;
-            if next_anchor.revision >= anchor.revision {
-                filler.fill_between_anchors(part, anchor, next_anchor);
-                anchor = next_anchor;
+            if next_known.revision >= known.revision {
+                filler.fill_between_known_revisions(part, known, next_known);
+                known = next_known;
             }
         }
 
         let revision_limit = first_proven_revision(&wal_parts[part_number + 1..]);
-        filler.fill_after_last_anchor(part, anchor, revision_limit, progress)?;
+        filler.fill_after_last_known_revision(part, known, revision_limit, progress)?;
     }
     filler.copy_db_slots_up_to(target.revision);
 
@@ -69,8 +71,8 @@ pub(super) fn fill_history_from_wal<'a>(
 }
 
 fn first_proven_revision(wal_parts: &[ContiguousEntries<'_, '_>]) -> Option<i64> {
-    let mut anchors = wal_parts.iter().flat_map(|part| &part.anchors);
-    anchors.find(|anchor| !anchor.is_guess).map(|anchor| anchor.revision)
+    let mut known_revisions = wal_parts.iter().flat_map(|part| &part.anchors);
+    known_revisions.find(|known| !known.is_guess).map(|known| known.revision)
 }
 
 enum WriteOutcome<'a> {
@@ -144,7 +146,7 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
     }
 
     /// If no db has a later record, entries without an anchor most likely go on from here.
-    fn guess_first_anchor(
+    fn guess_revision_before_writes(
         &self,
         part: &ContiguousEntries<'_, 'a>,
         db_positions: &[RevisionAtIndex],
@@ -166,19 +168,21 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         follows_all_db_records.then_some(guess)
     }
 
-    fn fill_between_anchors(
+    fn fill_between_known_revisions(
         &mut self,
         part: &ContiguousEntries<'_, 'a>,
         from: RevisionAnchor,
         to: RevisionAnchor,
     ) {
-        let are_anchors_proven = !from.is_guess && !to.is_guess;
+        let are_both_ends_proven = !from.is_guess && !to.is_guess;
         let mut search = self.search_outcomes(part, from, to, RepairScope::SuspectRecords);
-        if search.likeliest_solution.is_none() && search.is_exhaustive && are_anchors_proven {
+        let does_wal_contradict_trusted_records =
+            search.likeliest_solution.is_none() && search.is_exhaustive && are_both_ends_proven;
+        if does_wal_contradict_trusted_records {
             search = self.search_outcomes(part, from, to, RepairScope::AllRecords);
         }
 
-        let is_conclusive = search.is_exhaustive && are_anchors_proven;
+        let is_conclusive = search.is_exhaustive && are_both_ends_proven;
         match search.likeliest_solution {
             Some(solution) => {
                 for solved in solution {
@@ -194,15 +198,15 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         }
     }
 
-    fn fill_after_last_anchor(
+    fn fill_after_last_known_revision(
         &mut self,
         part: &ContiguousEntries<'_, 'a>,
-        last_anchor: RevisionAnchor,
+        last_known: RevisionAnchor,
         revision_limit: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<(), Interrupted> {
-        let mut current = last_anchor;
-        let mut last_proven = last_anchor;
+        let mut current = last_known;
+        let mut last_proven = last_known;
 
         while !part.raft_position(current).has_reached(self.target)
             && revision_limit.is_none_or(|limit| current.revision < limit)
@@ -229,7 +233,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         let write = part.writes.get(current.applied_writes)?;
         let mut outcomes =
             self.possible_outcomes(write, current.revision + 1, RepairScope::SuspectRecords)?;
-        let is_guess = current.is_guess || outcomes.len() > 1;
+        let is_ambiguous = outcomes.len() > 1;
+        let is_guess = current.is_guess || is_ambiguous;
 
         let likeliest = outcomes.pop()?;
         match likeliest {
@@ -262,7 +267,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
             let is_viable = part.can_lead_to(current, to);
             if is_viable && current.applied_writes == to.applied_writes {
                 result.add_solution(&chosen_txns);
-                steps_left = steps_left.saturating_sub(chosen_txns.len() / TXNS_COMPARED_PER_STEP);
+                let comparison_cost = chosen_txns.len() / TXNS_COMPARED_PER_STEP;
+                steps_left = steps_left.saturating_sub(comparison_cost);
             } else if is_viable {
                 if steps_left == 0 {
                     break;
@@ -283,7 +289,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
             };
 
             self.keys.roll_back_to(frame.slot_count);
-            chosen_txns.truncate((frame.before_write.revision - from.revision) as usize);
+            let txns_before_write = (frame.before_write.revision - from.revision) as usize;
+            chosen_txns.truncate(txns_before_write);
             current = self.try_next_outcome(frame, &mut chosen_txns);
         }
 
@@ -332,7 +339,9 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         }
 
         if may_write_nothing {
-            let position = if is_revision_likely { 0 } else { likeliest_last.len() };
+            let least_likely = 0;
+            let most_likely = likeliest_last.len();
+            let position = if is_revision_likely { least_likely } else { most_likely };
             likeliest_last.insert(position, WriteOutcome::NoRevision);
         }
         Some(likeliest_last)

@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{
     copy::FileChecksum,
-    family::{CopyFamily, CopySet, RelatedCopy},
+    family::{CopyFamily, CopySet, MIN_VOTES_OF_INTACT_COPY, RelatedCopy},
     slot::{
         FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP, RecordDoubt, SlotContent,
         are_adjacent, compaction_of_gap_at, is_start_of_txn, last_txn_before, last_txn_up_to,
@@ -69,7 +69,7 @@ struct RecordVariant<'a> {
 }
 
 impl RecordVariant<'_> {
-    fn votes(&self, family: &CopyFamily<'_>) -> usize {
+    fn member_votes(&self, family: &CopyFamily<'_>) -> usize {
         family.count_distinct_members(self.found_in)
     }
 
@@ -78,9 +78,10 @@ impl RecordVariant<'_> {
             return Some(RecordDoubt::ChecksumFailed);
         }
 
+        let do_two_members_agree = || self.member_votes(family) > 1;
         match self.flaw {
             Flaw::None => None,
-            Flaw::Zeros | Flaw::Noise if self.votes(family) > 1 => None,
+            Flaw::Zeros | Flaw::Noise if do_two_members_agree() => None,
             Flaw::Zeros | Flaw::Noise | Flaw::Torn => Some(RecordDoubt::AllCopiesDamaged),
         }
     }
@@ -116,7 +117,8 @@ impl<'a> RecordMerger<'a> {
         let last_shared_revision = source.last_shared_revision();
         let range_end = range.revisions.end.min(start_of_txn(last_shared_revision + 1));
         let compact_revision = self.highest_possible_compaction(range, source);
-        let key_complete_until = survived_compaction(range, range_end).min(last_shared_revision);
+        let key_complete_until =
+            last_compaction_applied_to_range(range, range_end).min(last_shared_revision);
         let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
 
         let records = source.copy.db.records_of(range).iter();
@@ -131,7 +133,7 @@ impl<'a> RecordMerger<'a> {
             if let Some(next_revision) = next_revision
                 && next_revision <= range_end
             {
-                explain_gap_in_readable_range(slot, next_revision, compact_revision);
+                mark_gap_as_compacted_or_empty(slot, next_revision, compact_revision);
             }
 
             if let Some(record) = records.next_if(|record| record.at() == slot.revision) {
@@ -208,7 +210,7 @@ impl<'a> RecordMerger<'a> {
 }
 
 /// A compaction works in the order of revisions, so a record goes before the one that replaces it.
-fn survived_compaction(range: &Row, range_end: Revision) -> i64 {
+fn last_compaction_applied_to_range(range: &Row, range_end: Revision) -> i64 {
     let started_compaction = range.marks.least;
     let finished_compaction = range.marks.finished;
 
@@ -217,7 +219,7 @@ fn survived_compaction(range: &Row, range_end: Revision) -> i64 {
 }
 
 /// A db has nothing between `slot` and `next_revision`: that was compacted, or never existed.
-fn explain_gap_in_readable_range(
+fn mark_gap_as_compacted_or_empty(
     slot: &mut HistorySlot<'_>,
     next_revision: Revision,
     compact_revision: Option<i64>,
@@ -240,12 +242,14 @@ fn store_best_variant<'a>(
 ) {
     variants.sort_by_key(|variant| {
         let flaw_if_suspect = variant.doubt(family).is_some().then_some(variant.flaw);
-        (flaw_if_suspect, Reverse(variant.votes(family)), variant.flaw)
+        (flaw_if_suspect, Reverse(variant.member_votes(family)), variant.flaw)
     });
     let [best, runner_up, ..] = variants.as_slice() else { return };
 
     let is_runner_up_intact = runner_up.doubt(family).is_none();
-    let is_tie = is_runner_up_intact && best.votes(family) <= runner_up.votes(family).max(1);
+    let is_tie = is_runner_up_intact
+        && best.member_votes(family)
+            <= runner_up.member_votes(family).max(MIN_VOTES_OF_INTACT_COPY);
 
     slot.has_conflicting_copy = is_runner_up_intact;
     slot.doubt = if is_tie { Some(RecordDoubt::IntactCopiesDiffer) } else { best.doubt(family) };
@@ -264,14 +268,14 @@ pub(super) fn add_unproven_records<'a>(slots: &mut Vec<HistorySlot<'a>>, family:
             continue;
         }
         let db = &source.copy.db;
-        let unproven =
+        let beyond_shared_history =
             db.records.iter().filter(|record| record.at().main > source.last_shared_revision());
 
-        for record in unproven.clone().filter(|record| record.flaw == Flaw::None) {
+        for record in beyond_shared_history.clone().filter(|record| record.flaw == Flaw::None) {
             replace_if_damaged(slots, record);
         }
 
-        for record in unproven.chain(&db.fragments) {
+        for record in beyond_shared_history.chain(&db.fragments) {
             let revision = record.at();
             let fills_gap = revision.main >= FIRST_WRITE_REVISION
                 && compaction_of_gap_at(slots, revision) == NEVER_COMPACTED;

@@ -109,7 +109,8 @@ fn build_and_verify<'a>(
         if !can_retry_fully_compacted {
             return Ok(None);
         }
-        plan.records = merged.select_records_at(start, start.revision, &plan.bucket_groups);
+        let min_compact_revision = start.revision;
+        plan.records = merged.select_records_at(start, min_compact_revision, &plan.bucket_groups);
     }
 }
 

@@ -46,7 +46,8 @@ impl<'a> PartialKeySpace<'a> {
         let mut previous_position = None;
         if let Some(kv) = slot.key_value() {
             previous_position = self.latest_position_by_key.insert(kv.key, self.slots.len());
-            if kv.lease != 0 {
+            let has_lease = kv.lease != 0;
+            if has_lease {
                 self.all_keys_by_lease.entry(kv.lease).or_default().insert(kv.key);
             }
         }
@@ -83,7 +84,8 @@ impl<'a> PartialKeySpace<'a> {
     }
 
     pub fn may_have_unknown_keys_before(&self, revision: i64) -> bool {
-        self.all_gaps_compacted_by >= revision
+        let are_missing_records_obsolete = self.all_gaps_compacted_by < revision;
+        !are_missing_records_obsolete
     }
 
     pub fn look_up_before(&self, key: &[u8], revision: i64) -> KeyLookup<'_, 'a> {
@@ -107,7 +109,8 @@ impl<'a> PartialKeySpace<'a> {
     }
 
     pub fn evaluate_compare(&self, compare: &Compare, txn_revision: i64) -> CompareOutcome {
-        let Some(key) = Interval::new(&compare.key, &compare.range_end).single() else {
+        let single_key = Interval::new(&compare.key, &compare.range_end).single();
+        let Some(key) = single_key else {
             return CompareOutcome { likely_holds: true, is_certain: false };
         };
 

@@ -127,7 +127,7 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
             &self.wal,
             &self.slots,
             &self.known_positions,
-            self.first_refusable_index(),
+            self.first_index_with_possible_auth_or_alarm(),
         );
         let filled = fill_history_from_wal(
             self.family,
@@ -149,7 +149,10 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
     }
 
     /// The first entry that servers may have refused, because of authentication or an alarm.
-    fn first_refusable_index(&self) -> u64 {
+    fn first_index_with_possible_auth_or_alarm(&self) -> u64 {
+        const FROM_THE_START: u64 = 0;
+        const NEVER: u64 = u64::MAX;
+
         let mut restricted_indexes = Vec::new();
         let mut unrestricted_indexes = Vec::new();
         for commit in self.db_commits.iter() {
@@ -168,14 +171,14 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
         let Some(first_restricted) = restricted_indexes.into_iter().min() else {
             let is_nothing_known = unrestricted_indexes.is_empty();
-            return if is_nothing_known { 0 } else { u64::MAX };
+            return if is_nothing_known { FROM_THE_START } else { NEVER };
         };
 
         let last_unrestricted =
             unrestricted_indexes.into_iter().filter(|index| *index < first_restricted).max();
         match last_unrestricted {
             Some(index) => self.wal.last_index_reachable_from(index).min(first_restricted),
-            None => 0,
+            None => FROM_THE_START,
         }
     }
 
@@ -214,7 +217,8 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
         let mut plans = Vec::new();
         for (rank, range) in ranges.into_iter().enumerate() {
-            if rank < MAX_TRIED_STARTS || range.start.index == EMPTY_STORE_INDEX {
+            let replays_from_empty_store = range.start.index == EMPTY_STORE_INDEX;
+            if rank < MAX_TRIED_STARTS || replays_from_empty_store {
                 let plan = self.plan_replay(range);
                 if plan.is_complete() {
                     plans.push(plan);
@@ -269,9 +273,9 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
             .map(|commit| started_compaction(commit).min(start.revision))
             .fold(0, i64::max);
         let mut records = self.select_records_at(start, min_compact_revision, &bucket_groups);
-        let is_in_history =
+        let is_in_uncompacted_history =
             |&revision: &i64| revision > records.compact_revision && revision <= start.revision;
-        if self.revisions_with_inexact_deletions.iter().any(is_in_history) {
+        if self.revisions_with_inexact_deletions.iter().any(is_in_uncompacted_history) {
             records.has_full_history = false;
         }
 

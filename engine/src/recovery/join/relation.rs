@@ -1,7 +1,7 @@
 //! Compares two inputs for signs that they share a raft log, and for signs that they diverged.
 
 use super::{
-    copy::ReadableCopy,
+    copy::{BOOTSTRAP_TERM, ReadableCopy},
     requests::{always_creates_revision, can_have_written, decode_entry, decode_request},
 };
 use crate::{
@@ -59,12 +59,15 @@ impl<'a> ComparableCopy<'a> {
             .entries_up_to(commit.index)
             .iter()
             .rev()
-            .take_while(|logged| logged.damaged_ranges_before == last_applied.damaged_ranges_before)
+            .take_while(|wal_entry| {
+                wal_entry.damaged_ranges_before == last_applied.damaged_ranges_before
+            })
             .take(MAX_SEARCHED_ENTRIES)
-            .filter_map(|logged| decode_request(&logged.entry));
+            .filter_map(|wal_entry| decode_request(&wal_entry.entry));
 
         let mut has_matching_put = false;
-        for revision in (last_revision - MAX_COMPARED_REVISIONS + 1..=last_revision).rev() {
+        let first_compared_revision = last_revision - MAX_COMPARED_REVISIONS + 1;
+        for revision in (first_compared_revision..=last_revision).rev() {
             let Some(record) = self.first_record_of_txn(revision) else { break };
             let Ok(kv) = KeyValueRef::decode(record.message) else { return false };
 
@@ -73,7 +76,8 @@ impl<'a> ComparableCopy<'a> {
                     has_matching_put |= !record.tombstone;
                     break;
                 }
-                if always_creates_revision(&request) {
+                let would_have_written_other_record = always_creates_revision(&request);
+                if would_have_written_other_record {
                     return false;
                 }
             }
@@ -85,7 +89,7 @@ impl<'a> ComparableCopy<'a> {
 /// What the comparisons of one copy with those of a family have shown.
 #[derive(Default)]
 pub(super) struct CopyRelation {
-    has_matching_raft_index: bool,
+    agrees_at_some_raft_index: bool,
     has_same_members: bool,
     pub has_diverged: bool,
     pub last_shared_revision: i64,
@@ -93,28 +97,29 @@ pub(super) struct CopyRelation {
 
 impl CopyRelation {
     pub fn shares_raft_log(&self) -> bool {
-        self.has_matching_raft_index && !self.has_diverged
+        self.agrees_at_some_raft_index && !self.has_diverged
     }
 
     pub fn may_share_records(&self) -> bool {
-        self.last_shared_revision > 0 || (self.has_same_members && !self.has_diverged)
+        let has_common_put = self.last_shared_revision > 0;
+        has_common_put || (self.has_same_members && !self.has_diverged)
     }
 
     pub fn add_comparison(&mut self, left: &ComparableCopy<'_>, right: &ComparableCopy<'_>) {
         let records = compare_records(left, right);
-        self.last_shared_revision = self.last_shared_revision.max(records.last_equal_put);
+        self.last_shared_revision = self.last_shared_revision.max(records.last_equal_put_revision);
         self.has_diverged |= records.has_diverged
             || cluster_ids_differ(left.copy, right.copy)
-            || has_removed_owner_of(left.copy, right.copy)
-            || has_removed_owner_of(right.copy, left.copy);
-        self.has_matching_raft_index |=
+            || has_removed_wal_owner_of(left.copy, right.copy)
+            || has_removed_wal_owner_of(right.copy, left.copy);
+        self.agrees_at_some_raft_index |=
             left.has_applied_wal_of(right.copy) || right.has_applied_wal_of(left.copy);
 
-        let has_equal_put = records.last_equal_put > 0;
+        let has_equal_put = records.last_equal_put_revision > 0;
         for left_commit in left.copy.db_commits() {
             for right_commit in right.copy.db_commits() {
                 self.has_same_members |= have_same_member_ids(left_commit, right_commit);
-                self.has_matching_raft_index |=
+                self.agrees_at_some_raft_index |=
                     has_equal_put && are_at_same_entry(left_commit, right_commit);
             }
         }
@@ -132,18 +137,19 @@ impl CopyRelation {
             let is_same_term = left.entry.term == right.entry.term;
             if is_same_term && left.entry.data == right.entry.data {
                 // Only a request has an id that no other history repeats.
-                let is_request = is_normal_entry(&left.entry) && !left.entry.data.is_empty();
-                self.has_matching_raft_index |= is_request;
+                let has_unique_request_id =
+                    is_normal_entry(&left.entry) && !left.entry.data.is_empty();
+                self.agrees_at_some_raft_index |= has_unique_request_id;
                 continue;
             }
 
             // Each member writes the entries of term 1 itself.
-            let is_after_bootstrap = left.entry.term.max(right.entry.term) > 1;
+            let is_after_bootstrap = left.entry.term.max(right.entry.term) > BOOTSTRAP_TERM;
             if is_after_bootstrap && left.is_checksum_verified && right.is_checksum_verified {
-                let are_both_final = Some(left.entry.index) <= committed_in_both
+                let are_both_known_committed = Some(left.entry.index) <= committed_in_both
                     && left_copy.is_after_all_damage(left)
                     && right_copy.is_after_all_damage(right);
-                self.has_diverged |= is_same_term || are_both_final;
+                self.has_diverged |= is_same_term || are_both_known_committed;
             }
         }
     }
@@ -151,7 +157,7 @@ impl CopyRelation {
 
 struct RecordComparison {
     /// Its revision, or 0 if there is none.
-    last_equal_put: i64,
+    last_equal_put_revision: i64,
     has_diverged: bool,
 }
 
@@ -160,7 +166,7 @@ fn compare_records(
     right_copy: &ComparableCopy<'_>,
 ) -> RecordComparison {
     let mut right_records = right_copy.intact_records.iter().peekable();
-    let mut last_equal_put = 0;
+    let mut last_equal_put_revision = 0;
 
     for left in &left_copy.intact_records {
         let revision = left.at();
@@ -169,13 +175,13 @@ fn compare_records(
 
         let is_equal = left.message == right.message;
         if !is_equal && !can_damage_explain_difference(left.message, right.message) {
-            return RecordComparison { last_equal_put, has_diverged: true };
+            return RecordComparison { last_equal_put_revision, has_diverged: true };
         }
         if is_equal && !left.tombstone {
-            last_equal_put = revision.main;
+            last_equal_put_revision = revision.main;
         }
     }
-    RecordComparison { last_equal_put, has_diverged: false }
+    RecordComparison { last_equal_put_revision, has_diverged: false }
 }
 
 /// Damage changes one byte, or a part of the value, and never the length.
@@ -212,7 +218,7 @@ fn are_at_same_entry(left: &Commit, right: &Commit) -> bool {
 }
 
 /// Whether a forced start or a removal lies between `copy` and the last entries of `other`.
-fn has_removed_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
+fn has_removed_wal_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bool {
     let Some(owner) = other.wal_owner else { return false };
     let member = MemberId(owner.node_id());
 
@@ -221,7 +227,7 @@ fn has_removed_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -> bo
         .filter_map(|commit| commit.table(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     is_removed_in_db
-        || copy.wal_entries.iter().any(|logged| is_forced_removal(&logged.entry, member))
+        || copy.wal_entries.iter().any(|wal_entry| is_forced_removal(&wal_entry.entry, member))
 }
 
 fn is_forced_removal(entry: &EntryRef<'_>, member: MemberId) -> bool {
@@ -230,8 +236,8 @@ fn is_forced_removal(entry: &EntryRef<'_>, member: MemberId) -> bool {
     }
     let Decoded::ConfChange(change) = decode_entry(entry) else { return false };
 
-    let is_forced = change.id() == 0;
-    is_forced
+    let is_from_force_new_cluster = change.id() == 0;
+    is_from_force_new_cluster
         && change.r#type() == ConfChangeType::RemoveNode
         && MemberId(change.node_id()) == member
 }

@@ -166,7 +166,11 @@ impl JoinReport {
             RecordDoubt::UnprovenVersion | RecordDoubt::IntactCopiesDiffer => {
                 self.add_unverified_data(message)
             }
-            _ => self.add_missing_data(message),
+            RecordDoubt::AllCopiesDamaged
+            | RecordDoubt::ChecksumFailed
+            | RecordDoubt::ContradictsWal
+            | RecordDoubt::Guessed
+            | RecordDoubt::MaybeOutdated => self.add_missing_data(message),
         }
     }
 }

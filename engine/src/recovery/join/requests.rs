@@ -10,7 +10,9 @@ use crate::{
     },
     input::replay::{
         kv::Interval,
-        matching::writes::{is_plain, keeps as keeps_old_value_or_lease},
+        matching::writes::{
+            is_plain as needs_no_lease_or_old_record, keeps as keeps_old_value_or_lease,
+        },
     },
 };
 
@@ -31,7 +33,9 @@ pub(super) fn always_creates_revision(request: &InternalRaftRequest) -> bool {
     let is_unconditional = txns.all(|(.., txn)| txn.compare.is_empty() && txn.failure.is_empty());
 
     is_unconditional
-        && request.writes().any(|write| matches!(write, KeyWrite::Put(put) if is_plain(put)))
+        && request
+            .writes()
+            .any(|write| matches!(write, KeyWrite::Put(put) if needs_no_lease_or_old_record(put)))
 }
 
 /// Whether `request` needs a lease that is not known to exist, an old record, or an old revision.

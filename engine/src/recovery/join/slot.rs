@@ -8,6 +8,7 @@ use crate::{formats::pb::wire::KeyValueRef, keyspace::schema::Revision};
 
 pub(super) const EMPTY_STORE_REVISION: i64 = 1;
 pub(super) const FIRST_WRITE_REVISION: i64 = 2;
+const FIRST_SUB_REVISION: i64 = 0;
 
 /// As [`HistorySlot::gap_compacted_by`]: nothing is missing.
 pub(super) const NO_GAP: i64 = 0;
@@ -36,6 +37,12 @@ pub(super) enum RecordDoubt {
     Guessed,
     /// A later record of its key may be missing.
     MaybeOutdated,
+}
+
+impl RecordDoubt {
+    pub fn has_value_from_intact_source(self) -> bool {
+        matches!(self, Self::UnprovenVersion | Self::IntactCopiesDiffer)
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -109,17 +116,25 @@ impl<'a> HistorySlot<'a> {
 
     /// Whether its key was written at its revision, even if the value or version may be wrong.
     pub fn is_write_certain(&self) -> bool {
-        self.doubt <= Some(RecordDoubt::AllCopiesDamaged)
+        matches!(
+            self.doubt,
+            None | Some(
+                RecordDoubt::UnprovenVersion
+                    | RecordDoubt::IntactCopiesDiffer
+                    | RecordDoubt::AllCopiesDamaged
+            )
+        )
     }
 }
 
 pub(super) fn is_start_of_txn(revision: Revision) -> bool {
-    revision.sub < 0
+    revision.sub < FIRST_SUB_REVISION
 }
 
 /// The highest transaction that can have a record before `revision`.
 pub(super) fn last_txn_before(revision: Revision) -> i64 {
-    if revision.sub <= 0 { revision.main - 1 } else { revision.main }
+    let has_no_earlier_record_in_txn = revision.sub <= FIRST_SUB_REVISION;
+    if has_no_earlier_record_in_txn { revision.main - 1 } else { revision.main }
 }
 
 /// The highest transaction that can have a record at or before `revision`.

@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::{
     chain::JoinedWal,
-    family::{CopyFamily, CopySet},
+    family::{CopyFamily, CopySet, MIN_VOTES_OF_INTACT_COPY},
     relation::count_differing_bytes,
 };
 use crate::{
@@ -97,7 +97,8 @@ impl<'f, 'a> DbCommits<'f, 'a> {
         let mut commits = Vec::new();
         for (source_copy, copy) in family.copies_sharing_raft_log().enumerate() {
             for commit in &copy.db.commits {
-                let may_predate_restore = commit.is_free && !cluster_began_empty;
+                let is_on_free_pages = commit.is_free;
+                let may_predate_restore = is_on_free_pages && !cluster_began_empty;
                 if !may_predate_restore || has_matching_wal_entry(commit, wal) {
                     commits.push(SourcedCommit { source_copy, commit });
                 }
@@ -148,7 +149,7 @@ impl<'f, 'a> DbCommits<'f, 'a> {
         );
         let is_etcd_3_4 = commits.iter().all(|sourced| sourced.commit.term.is_none());
         // etcd 3.4 changes its leases without a new index.
-        let allow_different_keys = group == BucketGroup::Leases && is_etcd_3_4;
+        let can_keys_change_at_same_index = group == BucketGroup::Leases && is_etcd_3_4;
 
         let mut joined = JoinedBuckets::empty(group, applied_index);
         for name in group.bucket_names() {
@@ -158,7 +159,7 @@ impl<'f, 'a> DbCommits<'f, 'a> {
                     table: sourced.commit.table(name)?,
                 })
             }));
-            let versions = distinct_intact_versions(name, &copies, allow_different_keys);
+            let versions = distinct_intact_versions(name, &copies, can_keys_change_at_same_index);
             let records = match joined.choose_by_vote(versions, self.family) {
                 Some(records) => records,
                 None => joined.merge_damaged_copies(name, &copies, self.family),
@@ -219,8 +220,11 @@ impl JoinedBuckets {
         let (winner, losers) = versions.split_first()?;
 
         // Releases store members differently, and a new cluster gets its own.
-        if self.group != BucketGroup::Members {
-            let is_tie = losers.iter().any(|loser| votes(loser).max(1) >= votes(winner));
+        let must_copies_agree = self.group != BucketGroup::Members;
+        if must_copies_agree {
+            let is_tie = losers
+                .iter()
+                .any(|loser| votes(loser).max(MIN_VOTES_OF_INTACT_COPY) >= votes(winner));
             self.copies_differ |= is_tie;
         }
 
@@ -238,14 +242,14 @@ impl JoinedBuckets {
         trusted.retain(|copy| {
             !family.is_single_file_with_bad_checksum(CopySet::only(copy.source_copy))
         });
-        self.is_complete &= !trusted.is_empty() && !have_common_gap(&trusted);
+        self.is_complete &= !trusted.is_empty() && !is_some_key_range_lost_in_all(&trusted);
         let sources = if self.is_complete { trusted.as_slice() } else { copies };
 
         let mut merged = Records::new();
         for copy in sources {
             self.source_copies.insert(copy.source_copy);
             for (key, value) in &copy.table.records {
-                let has_better_source = self.is_complete && copy.has_gap_at(key);
+                let has_better_source = self.is_complete && copy.is_unreadable_at(key);
                 if has_better_source {
                     continue;
                 }
@@ -276,7 +280,7 @@ struct BucketCopy<'a> {
 }
 
 impl BucketCopy<'_> {
-    fn has_gap_at(&self, key: &[u8]) -> bool {
+    fn is_unreadable_at(&self, key: &[u8]) -> bool {
         let mut gaps = self.table.gaps.iter();
         gaps.any(|(start, end)| {
             start.as_slice() <= key && end.as_deref().is_none_or(|end| key < end)
@@ -285,9 +289,9 @@ impl BucketCopy<'_> {
 }
 
 /// If ranges overlap, the start of one lies in all of them.
-fn have_common_gap(copies: &[BucketCopy<'_>]) -> bool {
+fn is_some_key_range_lost_in_all(copies: &[BucketCopy<'_>]) -> bool {
     let mut gap_starts = copies.iter().flat_map(|copy| &copy.table.gaps).map(|(start, _)| start);
-    gap_starts.any(|key| copies.iter().all(|copy| copy.has_gap_at(key)))
+    gap_starts.any(|key| copies.iter().all(|copy| copy.is_unreadable_at(key)))
 }
 
 /// The content on which some copies of a bucket agree.

@@ -56,7 +56,7 @@ impl<'a> TxnReconciler<'_, 'a> {
         keys: &PartialKeySpace<'a>,
     ) -> Option<RebuiltTxn<'a>> {
         let txn_slots = slots_of_txn(self.db_slots, self.revision);
-        let gaps_compacted_by = self.compaction_of_all_gaps(txn_slots);
+        let gaps_compacted_by = self.compact_revision_covering_all_gaps(txn_slots);
         let are_sub_revisions_known = effect.are_sub_revisions_known();
         let mut unmatched_by_key =
             map_of(txn_slots.iter().filter_map(|slot| Some((slot.key_value()?.key, slot))));
@@ -71,8 +71,9 @@ impl<'a> TxnReconciler<'_, 'a> {
             let mut from_db = unmatched_by_key.remove(key);
             if from_db.is_none() && are_sub_revisions_known {
                 // Damage can change the key too.
-                let suspect = at_same_revision.filter(|slot| slot.is_suspect());
-                from_db = suspect.and_then(|slot| unmatched_by_key.remove(slot.key_value()?.key));
+                let with_possibly_damaged_key = at_same_revision.filter(|slot| slot.is_suspect());
+                from_db = with_possibly_damaged_key
+                    .and_then(|slot| unmatched_by_key.remove(slot.key_value()?.key));
             }
             if let Some(from_db) = from_db {
                 if are_sub_revisions_known && from_db.revision != from_wal.revision {
@@ -88,10 +89,11 @@ impl<'a> TxnReconciler<'_, 'a> {
                 gaps_compacted_by
             };
             let is_revision_taken = are_sub_revisions_known && at_same_revision.is_some();
-            let fits_into_gap = from_wal.compacted_by >= self.revision && !is_revision_taken;
-            let is_key_unchanged =
+            let may_dbs_lack_record = from_wal.compacted_by >= self.revision;
+            let fits_into_gap = may_dbs_lack_record && !is_revision_taken;
+            let do_dbs_show_key_unchanged =
                 keys.latest_record(key).is_some_and(|old| old.key_complete_until >= self.revision);
-            if fits_into_gap && !is_key_unchanged {
+            if fits_into_gap && !do_dbs_show_key_unchanged {
                 if !are_sub_revisions_known {
                     from_wal.revision.sub = unused_sub_revisions.next()?;
                 }
@@ -116,7 +118,7 @@ impl<'a> TxnReconciler<'_, 'a> {
         Some(RebuiltTxn { records, has_inexact_deletions })
     }
 
-    fn compaction_of_all_gaps(&self, txn_slots: &[HistorySlot<'_>]) -> i64 {
+    fn compact_revision_covering_all_gaps(&self, txn_slots: &[HistorySlot<'_>]) -> i64 {
         let of_leading_gap = compaction_of_gap_at(self.db_slots, start_of_txn(self.revision));
         txn_slots.iter().map(|slot| slot.gap_compacted_by).fold(of_leading_gap, i64::max)
     }
@@ -154,22 +156,22 @@ impl<'a> TxnReconciler<'_, 'a> {
             return Some(HistorySlot { doubt, ..slot });
         }
 
-        if !self.may_repair(from_db, stored, expected) {
+        if !self.may_replace_with_wal_record(from_db, stored, expected) {
             return None;
         }
         let content = SlotContent::FromWal(Box::new(expected));
         Some(HistorySlot { content, found_in: CopySet::EMPTY, doubt: None, ..slot })
     }
 
-    fn may_repair(
+    fn may_replace_with_wal_record(
         &self,
         from_db: &HistorySlot<'_>,
         stored: KeyValueRef<'_>,
         expected: KeyValueRef<'_>,
     ) -> bool {
-        let can_be_damage =
+        let can_be_in_place_corruption =
             stored.key.len() == expected.key.len() && stored.value.len() == expected.value.len();
-        if !can_be_damage {
+        if !can_be_in_place_corruption {
             return false;
         }
         if from_db.has_conflicting_copy {
@@ -181,7 +183,14 @@ impl<'a> TxnReconciler<'_, 'a> {
             || KeyValueRef { value: expected.value, lease: expected.lease, ..stored } == expected;
         match from_db.doubt {
             Some(RecordDoubt::ChecksumFailed) => may_repair_all,
-            Some(_) => only_value_or_lease_differs(),
+            Some(
+                RecordDoubt::UnprovenVersion
+                | RecordDoubt::IntactCopiesDiffer
+                | RecordDoubt::AllCopiesDamaged
+                | RecordDoubt::ContradictsWal
+                | RecordDoubt::Guessed
+                | RecordDoubt::MaybeOutdated,
+            ) => only_value_or_lease_differs(),
             None => may_repair_all && only_value_or_lease_differs(),
         }
     }
