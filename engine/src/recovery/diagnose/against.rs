@@ -82,11 +82,13 @@ pub fn against_log(
         return Ok(None);
     }
     // Nothing shows which of its entries the server skipped.
-    if wal.began_beside_db {
+    let was_wal_recreated_for_existing_db = wal.began_beside_db;
+    if was_wal_recreated_for_existing_db {
         return Ok(None);
     }
 
-    if replay.broken.is_some() {
+    let is_wal_damaged = replay.broken.is_some();
+    if is_wal_damaged {
         return compare_with_wal_before_damage(opened, options, progress);
     }
     let comparison = if wal.is_complete() {
@@ -174,14 +176,14 @@ fn compare_with_complete_wal(
     let db_may_have_extra_writes = opened.known_current_revision()
         > rebuilt.known_current_revision()
         || comparison.as_ref().is_some_and(Against::is_unclear_which_is_right);
-    if db_may_have_extra_writes && forced_start_position(opened, replay).is_some() {
+    if db_may_have_extra_writes && force_new_cluster_position(opened, replay).is_some() {
         return compare_newest_records(opened, replay);
     }
     Ok(comparison)
 }
 
 /// The position among the WAL's entries at which a forced start overrode earlier ones.
-fn forced_start_position(opened: &Opened, replay: &Report) -> Option<usize> {
+fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
     let is_only_voter = replay.target.alone;
     opened.raft_files()?.as_log().overridden_by_force(is_only_voter)
 }
@@ -189,7 +191,8 @@ fn forced_start_position(opened: &Opened, replay: &Report) -> Option<usize> {
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
 /// are left out.
 fn are_leases_comparable(replay: &Report) -> bool {
-    replay.line > Line::V3_4 || replay.is_at_end()
+    let stores_leases_with_consistent_index = replay.line > Line::V3_4;
+    stores_leases_with_consistent_index || replay.is_at_end()
 }
 
 /// Whether some server gets the data in `opened` from `entries` alone.
@@ -241,7 +244,7 @@ fn do_overridden_entries_explain_db(
     const MAX_REPLAYS: usize = 8;
 
     let Some(raft_files) = opened.raft_files() else { return Ok(false) };
-    let Some(forced_start) = forced_start_position(opened, replay) else { return Ok(false) };
+    let Some(forced_start) = force_new_cluster_position(opened, replay) else { return Ok(false) };
     let wal_entries = &raft_files.as_log().entries;
     let Some(first_forced) = wal_entries.get(forced_start) else { return Ok(false) };
     let first_forced_index = first_forced.entry.index;
@@ -366,8 +369,8 @@ struct DifferenceExplainer<'e> {
 impl DifferenceExplainer<'_> {
     fn explain_key_difference(&self, difference: KeySpaceDifference) -> Finding {
         let KeySpaceDifference { first_revision, finding } = difference;
-        self.ambiguous_txn_note(first_revision)
-            .or_else(|| self.restart_note(&finding, first_revision))
+        self.member_dependent_txn_note(first_revision)
+            .or_else(|| self.restart_dependent_entry_note(&finding, first_revision))
             .unwrap_or(finding)
     }
 
@@ -375,14 +378,15 @@ impl DifferenceExplainer<'_> {
         // Who may revoke a lease depends on its keys.
         let is_lease = matches!(finding.place, Place::Record { bucket: bucket::LEASE, .. });
         let depends_on_keys = is_lease && finding.code == Code::LogDiffers;
-        if depends_on_keys && let Some(note) = self.ambiguous_txn_note(None) {
+        let unknown_revision = None;
+        if depends_on_keys && let Some(note) = self.member_dependent_txn_note(unknown_revision) {
             return note;
         }
 
-        self.restart_note(&finding, None).unwrap_or(finding)
+        self.restart_dependent_entry_note(&finding, unknown_revision).unwrap_or(finding)
     }
 
-    fn ambiguous_txn_note(&self, first_differing_revision: Option<i64>) -> Option<Finding> {
+    fn member_dependent_txn_note(&self, first_differing_revision: Option<i64>) -> Option<Finding> {
         let ambiguous_txns = &self.rebuild.divergent;
         let precedes_difference = |txn: &&Divergent| {
             first_differing_revision.is_none_or(|revision| txn.revision < revision)
@@ -399,7 +403,7 @@ impl DifferenceExplainer<'_> {
     }
 
     /// An upgrade of the member has the same effect as a restart.
-    fn restart_note(
+    fn restart_dependent_entry_note(
         &self,
         finding: &Finding,
         first_differing_revision: Option<i64>,

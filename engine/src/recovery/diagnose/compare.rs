@@ -66,7 +66,8 @@ pub fn compare(
     };
     // A compaction keeps the newest record of each key, and HashKV covers it. Later records may
     // hide it at `common_revision`.
-    if differing.count == 0 && (1..common_revision).contains(&compact_revision) {
+    let may_later_writes_hide_difference = (1..common_revision).contains(&compact_revision);
+    if differing.count == 0 && may_later_writes_hide_difference {
         keys_revision = compact_revision;
         differing = compare_keys_at(left, right, compact_revision, progress)?;
     }
@@ -151,7 +152,7 @@ impl DifferingKeys {
         self.count += 1;
         self.differ_beyond_values |= match (left, right) {
             (Some(left), Some(right)) => !are_equal_except_value(&left.kv, &right.kv),
-            _ => true,
+            (None, _) | (_, None) => true,
         };
         if self.first_keys.len() < MAX_LISTED_KEYS {
             self.first_keys.push(key.to_vec());
@@ -226,7 +227,8 @@ fn compare_keys_unchanged_since_older(
     let is_left_older = left.current_revision() <= right.current_revision();
     let older = if is_left_older { left } else { right };
     let newer = if is_left_older { right } else { left };
-    let older_view = View::at(older, None, progress)?;
+    let latest_revision = None;
+    let older_view = View::at(older, latest_revision, progress)?;
     let newer_view = View::at(newer, Some(newer.compact_revision()), progress)?;
 
     let mut differing = DifferingKeys::new(newer, older);

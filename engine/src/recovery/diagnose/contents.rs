@@ -39,7 +39,8 @@ pub(super) fn check_cluster_records(
 
 fn check_alarms(store: &Store<'_>, diagnosis: &mut DiagnosisBuilder) -> Result<(), bolt::Error> {
     // The verification reports alarms without explaining their effect on the cluster.
-    diagnosis.remove_findings(Code::Alarm);
+    let superseded_generic_code = Code::Alarm;
+    diagnosis.remove_findings(superseded_generic_code);
 
     for alarm in small::alarms(store)?.records {
         let place = Place::Record { bucket: bucket::ALARM, key: Vec::new() };

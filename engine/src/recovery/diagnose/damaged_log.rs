@@ -40,7 +40,9 @@ pub(super) fn find_changed_records(
 }
 
 pub(super) fn is_same_on_all_servers(replay: &Report) -> bool {
-    replay.divergent.is_empty() && replay.undecided.is_none()
+    let has_member_dependent_txn = !replay.divergent.is_empty();
+    let has_restart_dependent_entry = replay.undecided.is_some();
+    !has_member_dependent_txn && !has_restart_dependent_entry
 }
 
 /// The last committed entry of the db up to which the WAL has all since the first.
@@ -70,7 +72,7 @@ fn compare_common_records(
 
     let mut changed = Vec::new();
     let mut confirmed_changes = 0;
-    let mut matches_needed_to_confirm = 0_usize;
+    let mut matches_needed_to_rule_out_revision_shift = 0_usize;
     for from_wal in wal_bucket.items() {
         let from_wal = from_wal?;
         let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
@@ -88,11 +90,12 @@ fn compare_common_records(
         // Another write at this revision may mean that the server numbered its writes differently
         // from here on. As many matching writes after it rule that out.
         if is_same_write {
-            matches_needed_to_confirm = matches_needed_to_confirm.saturating_sub(1);
+            matches_needed_to_rule_out_revision_shift =
+                matches_needed_to_rule_out_revision_shift.saturating_sub(1);
         } else {
-            matches_needed_to_confirm += 1;
+            matches_needed_to_rule_out_revision_shift += 1;
         }
-        if matches_needed_to_confirm == 0 {
+        if matches_needed_to_rule_out_revision_shift == 0 {
             confirmed_changes = changed.len();
         }
     }

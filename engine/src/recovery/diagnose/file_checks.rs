@@ -40,7 +40,8 @@ pub(crate) fn check_files(
 ) -> Result<Verification, AgainstError> {
     let is_data_usable = data_checks.is_usable();
     let mut checks = check_db_file(opened, data_checks, progress)?;
-    if opened.located().member.is_some() {
+    let is_data_dir = opened.located().member.is_some();
+    if is_data_dir {
         // The db of a member never has a checksum, and the check `trailer` says so.
         checks.findings.retain(|finding| finding.code != Code::NoTrailer);
     }
@@ -132,7 +133,7 @@ fn check_db_file(
     }
 
     let detail_suffix = match opened.applied_entries() {
-        Some(_) => ", with the WAL applied",
+        Some(_wal_entries) => ", with the WAL applied",
         None if opened.has_applied_deltas() => ", with the deltas applied",
         None => return Ok(checks),
     };

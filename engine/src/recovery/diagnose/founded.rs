@@ -16,6 +16,8 @@ use crate::{
 
 /// A cluster that has been in use for longer is no surprise.
 const MAX_NEW_CLUSTER_AGE_SECONDS: u64 = 24 * 3600;
+
+const BOOTSTRAP_TERM: u64 = 1;
 /// `kubeadm init` writes this key, and no API server does.
 const KUBEADM_CONFIG_KEY: &[u8] = b"/registry/configmaps/kube-system/kubeadm-config";
 
@@ -71,8 +73,9 @@ fn unexpected_kubernetes_bootstrap_warning(
         return Ok(None);
     }
 
+    let latest_revision = None;
     let was_set_up_by_kubeadm =
-        !View::at(&key_space, None, progress)?.keys(KUBEADM_CONFIG_KEY).is_empty();
+        !View::at(&key_space, latest_revision, progress)?.keys(KUBEADM_CONFIG_KEY).is_empty();
     if was_set_up_by_kubeadm {
         return Ok(None);
     }
@@ -87,5 +90,7 @@ fn unexpected_kubernetes_bootstrap_warning(
 /// The initial members are added in term 1.
 fn has_admin_changed_members(raft_files: &RaftFiles) -> bool {
     let mut entries = raft_files.as_log().entries.iter().map(|logged| &logged.entry);
-    entries.any(|entry| entry.term > 1 && entry.r#type == Some(EntryType::ConfChange as i32))
+    entries.any(|entry| {
+        entry.term > BOOTSTRAP_TERM && entry.r#type == Some(EntryType::ConfChange as i32)
+    })
 }

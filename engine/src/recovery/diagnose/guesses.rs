@@ -84,7 +84,7 @@ impl OutcomeSearch {
         guessed_entries: &[GuessedEntry],
         score: ReplayScore,
     ) -> Option<OutcomeGuesses> {
-        let suspects: Vec<u64> = guessed_entries
+        let possibly_misguessed: Vec<u64> = guessed_entries
             .iter()
             .rev()
             .filter(|entry| entry.revision_before < score.first_wrong_revision)
@@ -93,15 +93,16 @@ impl OutcomeSearch {
             .collect();
 
         // If a request is flipped, its record may match the next one.
-        let has_new_suspect = suspects.iter().any(|index| !self.suspected_indexes.contains(index));
+        let has_new_suspect =
+            possibly_misguessed.iter().any(|index| !self.suspected_indexes.contains(index));
         let is_promising =
             self.best_score.is_none_or(|best| score > best || (score == best && has_new_suspect));
         if is_promising {
             self.best_score = Some(score);
-            for indexes in index_sets_to_flip(&suspects).iter().rev() {
+            for indexes in index_sets_to_flip(&possibly_misguessed).iter().rev() {
                 self.pending_stack.push(failed.with_flipped(indexes));
             }
-            self.suspected_indexes.extend(suspects);
+            self.suspected_indexes.extend(possibly_misguessed);
         }
 
         if self.suspected_indexes.is_empty() {
@@ -122,20 +123,21 @@ impl OutcomeSearch {
     }
 }
 
-/// The likely sets come first. `suspects` begins with the latest entry.
+/// The likely sets come first. `possibly_misguessed` begins with the latest entry.
 ///
 /// A crash flips consecutive suspects. A pair moves an accepted request to another place.
-fn index_sets_to_flip(suspects: &[u64]) -> Vec<BTreeSet<u64>> {
-    let consecutive = |first: usize, last: usize| set_of(suspects[first..=last].iter().copied());
+fn index_sets_to_flip(possibly_misguessed: &[u64]) -> Vec<BTreeSet<u64>> {
+    let consecutive =
+        |first: usize, last: usize| set_of(possibly_misguessed[first..=last].iter().copied());
 
     let mut index_sets = Vec::new();
-    for (position, &suspect) in suspects.iter().enumerate() {
+    for (position, &suspect) in possibly_misguessed.iter().enumerate() {
         index_sets.push(consecutive(0, position));
         index_sets.push(set_of([suspect]));
     }
 
-    for (last, &last_suspect) in suspects.iter().enumerate() {
-        for (first, &first_suspect) in suspects[..last].iter().enumerate() {
+    for (last, &last_suspect) in possibly_misguessed.iter().enumerate() {
+        for (first, &first_suspect) in possibly_misguessed[..last].iter().enumerate() {
             index_sets.push(consecutive(first, last));
             index_sets.push(set_of([first_suspect, last_suspect]));
         }

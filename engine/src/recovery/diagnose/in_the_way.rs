@@ -39,7 +39,8 @@ pub fn files_blocking_start(opened: &Opened, discard_db: bool) -> Option<Vec<Pat
 
     let db_index = if must_rebuild_db { 0 } else { replay.consistent_index };
     let is_db_behind_snapshot = replay.refused_at.is_some();
-    if replay.line >= Line::V3_7 {
+    let reads_raft_snapshot_from_wal = replay.line >= Line::V3_7;
+    if reads_raft_snapshot_from_wal {
         let wal = opened.raft_files()?.as_log();
         let wal_has_later_snapshot =
             wal.valid_snapshots().any(|snapshot| snapshot.index() > db_index);

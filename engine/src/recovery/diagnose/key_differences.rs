@@ -122,7 +122,7 @@ fn inspect_differing_keys(
                 [Some(from_db), Some(from_wal)] => {
                     are_equal_except_value(&from_db.kv, &from_wal.kv)
                 }
-                _ => false,
+                [None, _] | [_, None] => false,
             };
         }
     }
@@ -153,7 +153,9 @@ fn find_record_under_wrong_revision(
         // The value of a put has its revision. All deletions of a key have the same value.
         let is_put = kv.version > 0;
         let revision_order = from_db.key.cmp(from_wal.key);
-        if revision_order.is_ne() && from_db.value == from_wal.value && is_put {
+        let is_same_put_under_other_revision =
+            revision_order.is_ne() && from_db.value == from_wal.value && is_put;
+        if is_same_put_under_other_revision {
             let changed = ChangedValues {
                 count: 1,
                 first_records: vec![describe_record(kv.key, key.revision.main)],

@@ -74,8 +74,8 @@ pub(super) fn unused_data_findings(
     opened: &Opened,
     unused_files: &[Stray],
 ) -> impl Iterator<Item = Finding> {
-    let needed_files = unused_files.iter().filter(|file| file.is_needed);
-    needed_files.map(move |file| unused_data_finding(opened, file))
+    let files_with_data_member_lacks = unused_files.iter().filter(|file| file.is_needed);
+    files_with_data_member_lacks.map(move |file| unused_data_finding(opened, file))
 }
 
 fn verdict_for_unused_data(finding: &Finding) -> Verdict {

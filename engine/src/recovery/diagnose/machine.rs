@@ -21,7 +21,8 @@ pub(super) fn undersized_next_segment(opened: &Opened) -> Option<PathBuf> {
     let wal_dir = &opened.files()?.wal_dir;
 
     let mut first_undersized = None;
-    for name in ["0.tmp", "1.tmp"] {
+    let preallocated_segment_names = ["0.tmp", "1.tmp"];
+    for name in preallocated_segment_names {
         let path = wal_dir.join(name);
         let Some(size) = opened.size_of(&path) else { continue };
         if size >= SEGMENT_BYTES {

@@ -207,7 +207,9 @@ fn report_unopenable_db(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     match opened.db_state() {
         Some(DbState::Missing) => diagnosis.add(verdict, missing_db_finding(opened)),
         Some(DbState::Blank) => diagnosis.add(verdict, blank_db_finding(opened)),
-        _ => diagnosis.add(Verdict::SalvageOnly, unreadable_db_finding(opened)),
+        Some(DbState::Unreadable | DbState::Damaged | DbState::Sound) | None => {
+            diagnosis.add(Verdict::SalvageOnly, unreadable_db_finding(opened))
+        }
     }
 }
 
@@ -218,8 +220,8 @@ fn add_verification_findings(verification: &Verification, diagnosis: &mut Diagno
             Severity::Damage => Verdict::SalvageOnly,
             Severity::Warning | Severity::Note => Verdict::Healthy,
         };
-        // It is normal that a db has no checksum.
-        if finding.code != Code::NoTrailer {
+        let is_normal_lack_of_checksum = finding.code == Code::NoTrailer;
+        if !is_normal_lack_of_checksum {
             diagnosis.add(verdict, with_usage_advice(finding));
         }
     }

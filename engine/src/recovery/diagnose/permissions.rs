@@ -13,6 +13,8 @@ use crate::{
 const READ: u32 = 0o4;
 const READ_WRITE: u32 = 0o6;
 const READ_WRITE_SEARCH: u32 = 0o7;
+const OWNER_BITS_SHIFT: u32 = 6;
+const GROUP_BITS_SHIFT: u32 = 3;
 
 /// A file or directory that etcd needs, but that its user may not read or write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,9 +39,9 @@ pub(crate) struct ServerUser {
 impl ServerUser {
     fn permissions_on(&self, file: &Metadata) -> u32 {
         if file.uid() == self.uid {
-            file.mode() >> 6
+            file.mode() >> OWNER_BITS_SHIFT
         } else if self.gid.is_none_or(|gid| gid == file.gid()) {
-            file.mode() >> 3
+            file.mode() >> GROUP_BITS_SHIFT
         } else {
             file.mode()
         }
@@ -78,7 +80,7 @@ fn recursive_repair_commands(
     root: &Path,
 ) -> Vec<String> {
     let operand = shell::quote(shell::operand(root));
-    let owner_permissions = file.mode() >> 6;
+    let owner_permissions = file.mode() >> OWNER_BITS_SHIFT;
 
     let mut commands = Vec::new();
     if file.uid() != user.uid {

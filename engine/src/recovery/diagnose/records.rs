@@ -123,9 +123,10 @@ pub(super) fn compare_bucket_with_replay(
     });
     let after_replay = changed.as_ref().unwrap_or(&before_replay);
 
+    let values_depend_on_server_flags = bucket_name == bucket::LEASE;
     let differs = |key: &&[u8]| match (stored.get(*key), after_replay.get(*key)) {
         // The shortest time to live depends on the flags of a server.
-        (Some(_), Some(_)) if bucket_name == bucket::LEASE => false,
+        (Some(_), Some(_)) if values_depend_on_server_flags => false,
         (stored_value, replayed_value) => stored_value != replayed_value,
     };
     let differing_keys = set_of(stored.keys().chain(after_replay.keys()).copied().filter(differs));
@@ -180,7 +181,8 @@ fn sum_of_live_key_hashes(
     key_space: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<u64, mvcc::Error> {
-    let index = KeyIndex::build(key_space.bucket(), i64::MAX, progress)?;
+    let no_revision_limit = i64::MAX;
+    let index = KeyIndex::build(key_space.bucket(), no_revision_limit, progress)?;
     let sum = index.sum(|_, record| {
         let kv = record.kv;
         let metadata = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];

@@ -12,7 +12,7 @@ use crate::{
     formats::bolt::{self, Bucket},
     formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
     input::replay::{Ambiguous, Error, Rerun, State, kv::Interval},
-    keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable},
+    keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable as is_visible_to_clients},
     keyspace::schema::{RecordKey, Revision, Store, bucket},
 };
 
@@ -87,9 +87,9 @@ impl ReplayMismatch {
 
         for _ in 0..=max_retries(replay, checked_db) {
             let mut decider =
-                OutcomeDecider::new(&db_keys, checked_db.last_index_in_file, &guesses);
+                AmbiguousRequestDecider::new(&db_keys, checked_db.last_index_in_file, &guesses);
             let replayed = replay.run(&mut |entry| decider.accepts(entry), progress)?;
-            let OutcomeDecider { guessed_entries, first_unconfirmed_index, .. } = decider;
+            let AmbiguousRequestDecider { guessed_entries, first_unconfirmed_index, .. } = decider;
 
             let mut mismatch = Self {
                 db_revision: db_keys.current_revision(),
@@ -100,7 +100,8 @@ impl ReplayMismatch {
             mismatch.compare_histories(replay, &replayed, checked_db, progress)?;
             mismatch.compare_live_keys(replay, &replayed, &db_keys, progress)?;
             // Hashing the passwords of a replay takes long.
-            if first_mismatch.is_none() || mismatch.keys.is_empty() {
+            let is_first_attempt = first_mismatch.is_none();
+            if is_first_attempt || mismatch.keys.is_empty() {
                 mismatch.compare_leases_and_auth(replay, &replayed, checked_db)?;
             }
             if mismatch.is_empty() {
@@ -240,7 +241,8 @@ impl ReplayMismatch {
         db_keys: &KeySpace<'_>,
         progress: &dyn Progress,
     ) -> Result<(), mvcc::Error> {
-        let db_index = KeyIndex::build(db_keys.bucket(), i64::MAX, progress)?;
+        let no_revision_limit = i64::MAX;
+        let db_index = KeyIndex::build(db_keys.bucket(), no_revision_limit, progress)?;
         if self.keys.is_empty() && db_index.readable_keys()? == replayed.keys().readable_keys()? {
             return Ok(());
         }
@@ -252,7 +254,7 @@ impl ReplayMismatch {
                 Ok(Some(expected)) => without_value(expected) == without_value(record.kv),
                 Ok(None) | Err(_) => false,
             };
-            if !matches_replay && is_readable(record.kv.key) {
+            if !matches_replay && is_visible_to_clients(record.kv.key) {
                 differing.push(*record);
             }
         })?;
@@ -302,7 +304,7 @@ fn max_retries(replay: Rerun<'_>, checked_db: &CheckedDb<'_>) -> u64 {
 }
 
 /// Decides the requests on which servers disagree, for one replay.
-struct OutcomeDecider<'d, 'a> {
+struct AmbiguousRequestDecider<'d, 'a> {
     db_keys: &'d KeySpace<'a>,
     last_index_in_db_file: u64,
     guesses: &'d OutcomeGuesses,
@@ -310,7 +312,7 @@ struct OutcomeDecider<'d, 'a> {
     first_unconfirmed_index: Option<u64>,
 }
 
-impl<'d, 'a> OutcomeDecider<'d, 'a> {
+impl<'d, 'a> AmbiguousRequestDecider<'d, 'a> {
     fn new(
         db_keys: &'d KeySpace<'a>,
         last_index_in_db_file: u64,
@@ -437,7 +439,9 @@ fn client_records<'a>(
         .into_iter()
         .flatten()
         .map(|item| Record::decode(&item?));
-    records.filter(|record| record.as_ref().map_or(true, |record| is_readable(record.kv.key)))
+    records.filter(|record| {
+        record.as_ref().map_or(true, |record| is_visible_to_clients(record.kv.key))
+    })
 }
 
 fn find_record<'a>(

@@ -83,8 +83,9 @@ impl ServerStart {
             .or_else(|| outcome_unknown(missing_permission(opened)?.describe_for_owner()));
 
         // Only the node's settings show whether the limit was raised from its default of 1.
+        const DEFAULT_MAX_LEARNERS: usize = 1;
         let learners = opened.learners_on_disk();
-        if problem.is_none() && server >= Server::V3_6 && learners > 1 {
+        if problem.is_none() && server >= Server::V3_6 && learners > DEFAULT_MAX_LEARNERS {
             let why = format!(
                 "the db lists {learners} learners, so etcd only starts with \
                  --max-learners={learners} or higher"
@@ -173,12 +174,14 @@ fn find_db_open_problem(opened: &Opened, server: Server) -> Option<StartProblem>
 /// on a page of the wrong type. The bbolt of etcd 3.4 does not compare page ids, and accepts a page
 /// with further flags.
 fn would_bbolt_panic_on_open(opened: &Opened, server: Server) -> bool {
+    let validates_page_headers = server > Server::V3_4;
     let is_fatal = |finding: &Finding| match finding.code {
-        Code::PageType | Code::PageId => server > Server::V3_4,
+        Code::PageType | Code::PageId => validates_page_headers,
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
         _ => false,
     };
-    opened.walked_page_findings().iter().any(is_fatal)
+    let findings_in_pages_read_on_open = opened.walked_page_findings();
+    findings_in_pages_read_on_open.iter().any(is_fatal)
 }
 
 fn find_unsupported_downgrade(meta: &MetaRecords, server: Server) -> Option<StartProblem> {

@@ -132,7 +132,7 @@ fn report_partial_last_record(
 
     // Without a db, nothing shows whether the record was complete before.
     let message = match opened.meta_on_disk() {
-        Some(_) => format!(
+        Some(_readable_db_meta) => format!(
             "the last WAL record (at {position}) was only partially written before the crash and \
              was never acknowledged"
         ),

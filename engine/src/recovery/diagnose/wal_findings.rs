@@ -36,7 +36,8 @@ fn check_wal_damage(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
         let is_nothing_lost = damage.bridged;
         let verdict =
             if is_nothing_lost { Verdict::Recoverable } else { Verdict::RecoverableWithLoss };
-        diagnosis.ways_to_read = vec![Way::To(damage.good_to)];
+        let last_usable_index = damage.good_to;
+        diagnosis.ways_to_read = vec![Way::To(last_usable_index)];
         diagnosis.add(verdict, Lacking(damage).finding());
         return;
     }
@@ -70,7 +71,8 @@ fn check_unreadable_raft_snapshots(opened: &Opened, diagnosis: &mut DiagnosisBui
 
 fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
     let Some(replay) = opened.report() else { return };
-    if replay.line >= Line::V3_7 {
+    let applies_refused_txns_at_startup = replay.line < Line::V3_7;
+    if !applies_refused_txns_at_startup {
         return;
     }
     let refused_txns = &replay.divergent;
@@ -151,7 +153,8 @@ fn check_v2_store(opened: &Opened, diagnosis: &mut DiagnosisBuilder) {
             diagnosis.add_warning(Verdict::Healthy, Code::V2Unreadable, message);
         }
         // Another finding already reports missing entries.
-        Some(Err(_)) | None => {}
+        Some(Err(_reported_elsewhere)) => {}
+        None => {}
     }
 }
 
@@ -282,7 +285,8 @@ fn check_raft_snapshot_ahead_of_db(
     replay: &Report,
     diagnosis: &mut DiagnosisBuilder,
 ) {
-    let Some(snapshot_index) = replay.refused_at else { return };
+    let raft_snapshot_ahead_of_db = replay.refused_at;
+    let Some(snapshot_index) = raft_snapshot_ahead_of_db else { return };
     let has_lost_entries = replay.broken.as_ref().is_some_and(|damage| !damage.bridged);
     if has_lost_entries {
         return;
@@ -316,7 +320,8 @@ fn check_raft_snapshot_ahead_of_db(
 }
 
 fn check_missing_start_of_wal(opened: &Opened, replay: &Report, diagnosis: &mut DiagnosisBuilder) {
-    let Some(db_index) = replay.without_snapfile else { return };
+    let db_index_if_no_snapshot_fits_wal = replay.without_snapfile;
+    let Some(db_index) = db_index_if_no_snapshot_fits_wal else { return };
 
     let cause = match missing_raft_snapshot_index(opened) {
         Some(_) => {
