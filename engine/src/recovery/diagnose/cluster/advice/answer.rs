@@ -129,7 +129,9 @@ impl QuorumAnswer {
     /// nevertheless.
     pub fn in_words(&self) -> Option<String> {
         let Self { voters, intact, damaged, needed, .. } = *self;
-        (voters > 0).then(|| describe_voter_counts(VoterCounts { voters, intact, damaged, needed }))
+        let are_voters_known = voters > 0;
+        are_voters_known
+            .then(|| describe_voter_counts(VoterCounts { voters, intact, damaged, needed }))
     }
 }
 

@@ -28,9 +28,10 @@ use crate::{
 pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumAnswer {
     let voters = || member_ids(&quorum.conf.voters);
     let damaged = gathered.damaged_member_count(&quorum.intact);
+    let voters_among_inputs = &quorum.here;
     QuorumAnswer {
         voters: quorum.conf.voters.len(),
-        here: quorum.here.len(),
+        here: voters_among_inputs.len(),
         intact: quorum.intact.len(),
         damaged,
         needed: quorum.conf.majority(),
@@ -38,7 +39,7 @@ pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumA
         complete: quorum.complete,
         voter_ids: voters().map(|id| id.to_string()).collect(),
         missing_ids: voters()
-            .filter(|id| !quorum.here.contains(id))
+            .filter(|id| !voters_among_inputs.contains(id))
             .map(|id| id.to_string())
             .collect(),
         learner_ids: quorum.conf.learners.iter().map(|id| format!("{id:x}")).collect(),
@@ -53,11 +54,11 @@ pub(super) fn member_answers(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
 ) -> Vec<MemberAnswer> {
-    let suspects =
+    let suspected_of_wrong_data =
         checked.divergence.as_ref().map(DataDivergence::suspect_inputs).unwrap_or_default();
     let mut rows = Vec::new();
     for input in gathered.inputs() {
-        let verdict = verdict_after_comparison(gathered, checked, input, &suspects);
+        let verdict = verdict_after_comparison(gathered, checked, input, &suspected_of_wrong_data);
         rows.push(member_answer(gathered, checked, input, verdict));
     }
     rows
@@ -71,7 +72,7 @@ fn verdict_after_comparison(
     input: ComparedInput<'_>,
     suspected_of_wrong_data: &[InputIndex],
 ) -> Option<Verdict> {
-    let verdict_alone = input.facts.verdict()?;
+    let verdict_on_own_files = input.facts.verdict()?;
 
     let is_wal_applied_to_other_db =
         gathered.survey.pair.is_some_and(|pair| pair.log == input.index.as_usize());
@@ -80,14 +81,18 @@ fn verdict_after_comparison(
     }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
-        return Some(verdict_alone.max(Verdict::RecoverableWithLoss));
+        return Some(verdict_on_own_files.max(Verdict::RecoverableWithLoss));
     }
 
     let is_on_other_timeline = checked.dirs_of_other_histories.contains(&input.index);
     let must_not_start = is_on_other_timeline
         || suspected_of_wrong_data.contains(&input.index)
         || checked.is_unsafe_to_start(input.index, input.facts);
-    Some(if must_not_start { verdict_alone.max(Verdict::Recoverable) } else { verdict_alone })
+    Some(if must_not_start {
+        verdict_on_own_files.max(Verdict::Recoverable)
+    } else {
+        verdict_on_own_files
+    })
 }
 
 fn member_answer(
@@ -98,6 +103,7 @@ fn member_answer(
 ) -> MemberAnswer {
     let ComparedInput { index, facts, standing } = input;
     let log = facts.log.as_ref();
+    let last_wal_entry = log.filter(|log| !log.from_db).map(|log| log.last());
     let commit_index = log.map(|log| log.committed(facts.member));
 
     MemberAnswer {
@@ -125,8 +131,8 @@ fn member_answer(
         revision: facts.state.as_ref().map(|state| state.revision),
         last_write: facts.state.as_ref().map(|state| state.written),
         keys: facts.state.as_ref().and_then(|state| state.keys),
-        last_index: log.filter(|log| !log.from_db).map(|log| log.last().index),
-        last_term: log.filter(|log| !log.from_db).map(|log| log.last().term),
+        last_index: last_wal_entry.as_ref().map(|entry| entry.index),
+        last_term: last_wal_entry.as_ref().map(|entry| entry.term),
         known_index: commit_index,
         entries_uncommitted: facts.state.as_ref().map(|state| state.entries_uncommitted),
         revision_committed: facts.state.as_ref().and_then(|state| state.revision_committed),
@@ -183,11 +189,13 @@ pub(super) fn missing_write_answers(
     checked: &CheckedDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
-    for (entries, writes) in gathered.alone {
+    let unshared_entries = gathered.alone;
+    for (entries, writes) in unshared_entries {
         rows.push(missing_entries_answer(gathered, entries, writes));
     }
 
-    for comparison in gathered.files {
+    let snapshot_comparisons = gathered.files;
+    for comparison in snapshot_comparisons {
         let snapshot = InputIndex::new(comparison.place);
         let chosen = InputIndex::new(comparison.beside);
         if let Some(writes) = &comparison.ahead {
@@ -235,7 +243,8 @@ fn missing_revisions_answer(
         |input: InputIndex| Some(gathered.facts.for_input(input)?.state.as_ref()?.revision);
     let missing_revisions = match (revision_of(older), revision_of(newer)) {
         (Some(older_revision), Some(newer_revision)) => {
-            Some((older_revision.saturating_add(1), newer_revision))
+            let first_missing_revision = older_revision.saturating_add(1);
+            Some((first_missing_revision, newer_revision))
         }
         _ => None,
     };

@@ -5,7 +5,7 @@ use super::{
     answer_sections::{difference_answers, member_answers, missing_write_answers, quorum_answer},
     choice_reason::reason_for_choice,
     cluster_findings::findings_about_cluster,
-    context::{Gathered, has_damage},
+    context::{Gathered, has_damage, is_proven_complete},
     difference_findings::{missing_entry_findings, snapshot_findings},
     divergence_findings::summarize_divergence,
     input_findings::{findings_about_each_input, unreadable_input_finding},
@@ -48,7 +48,8 @@ pub fn judge(gathered: &Gathered<'_>) -> Answer {
         DataDivergence::between_data_dirs(gathered.facts, gathered.survey, gathered.contents)
             .into_confirmed();
     let checked = CheckedDecision { recovery, divergence, ..CheckedDecision::default() };
-    build_answer(gathered, &checked, &RecoverySettings::default(), &[])
+    let no_wal_members = &[];
+    build_answer(gathered, &checked, &RecoverySettings::default(), no_wal_members)
 }
 
 fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
@@ -99,7 +100,7 @@ pub(crate) fn build_answer(
     let with_user_paths = Gathered { command: &command_with_user_paths, ..*gathered };
     // One backup stands for a folder that has nothing else to give.
     let is_complete_single_input =
-        is_single_input && checked.recovery.as_ref().is_some_and(Recovery::is_whole);
+        is_single_input && checked.recovery.as_ref().is_some_and(is_proven_complete);
     let step_context = if is_complete_single_input { gathered } else { &with_user_paths };
     let next = plan_next_steps(step_context, checked, given, wal_members);
 
@@ -113,8 +114,9 @@ pub(crate) fn build_answer(
         settle: steps_to_resolve_possible_loss(gathered, checked, given, is_loss_unproven),
         choices: checked.choices.clone(),
         summary,
-        next_step: (!next.outline.is_empty()).then(|| next.outline.join(", then ")),
-        is_next_step_one_command: next.outline.len() == 1,
+        next_step: (!next.action_summaries.is_empty())
+            .then(|| next.action_summaries.join(", then ")),
+        is_next_step_one_command: next.action_summaries.len() == 1,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
         salvage: checked.salvage.clone(),
         recover_from: gathered.chosen_index().map(|chosen| gathered.path(chosen)),
@@ -122,7 +124,7 @@ pub(crate) fn build_answer(
         reason: reason_for_choice(gathered, checked),
         quorum: gathered.quorum().map(|quorum| quorum_answer(gathered, quorum)),
         findings,
-        next_short: with_replacements(&next.steps, |step| step.short.as_deref()),
+        next_short: with_replacements(&next.steps, |step| step.in_short_procedure.as_deref()),
         next_for_copy: steps_for_copied_data_dir(&with_user_paths, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINER_GUIDE_SECTION),
         next: next.steps,
@@ -183,6 +185,6 @@ fn is_undamaged_input(input: &Facts, is_single_input: bool) -> bool {
         Some(Verdict::Healthy | Verdict::Recoverable) => !has_damage(input.findings()),
         // An empty data dir alone is fine. Next to others, it means that a member is missing.
         Some(Verdict::Empty) => is_single_input,
-        Some(_) | None => false,
+        Some(Verdict::RecoverableWithLoss | Verdict::SalvageOnly) | None => false,
     }
 }

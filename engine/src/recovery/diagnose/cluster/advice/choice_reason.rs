@@ -72,29 +72,31 @@ fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
 }
 
 fn reason_for_choosing_data_dir(gathered: &Gathered<'_>, chosen: &Facts) -> Option<String> {
-    let last_entry = chosen.reach()?;
+    let last_recoverable_entry = chosen.reach()?;
     // The chosen input has lost its db, so its WAL is paired with the db of another input.
     if let Some(wal_and_db) = gathered.survey.pair {
         return Some(format!(
             "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the \
              data of {}",
-            last_entry.index,
-            last_entry.term,
+            last_recoverable_entry.index,
+            last_recoverable_entry.term,
             gathered.path_at(wal_and_db.db)
         ));
     }
 
-    let is_db_ahead_of_wal =
-        chosen.log.as_ref().is_none_or(|log| log.last().index < last_entry.index || log.from_db);
+    let is_db_ahead_of_wal = chosen
+        .log
+        .as_ref()
+        .is_none_or(|log| log.last().index < last_recoverable_entry.index || log.from_db);
     if is_db_ahead_of_wal {
         return Some(format!(
             "its db contains every entry up to {} (all committed), and no available WAL continues \
              from that entry",
-            last_entry.index
+            last_recoverable_entry.index
         ));
     }
     Some(format!(
         "its WAL is the most up-to-date: it ends with entry {} of term {}",
-        last_entry.index, last_entry.term
+        last_recoverable_entry.index, last_recoverable_entry.term
     ))
 }

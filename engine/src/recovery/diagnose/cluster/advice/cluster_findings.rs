@@ -118,7 +118,8 @@ fn last_modified_timeline_note(
     let times: Vec<Option<u64>> =
         exclusive_inputs.iter().map(|inputs| last_modified(inputs)).collect();
     let are_times_equal = times.iter().min() == times.iter().max();
-    if are_times_equal || times.contains(&None) {
+    let is_any_time_unknown = times.contains(&None);
+    if are_times_equal || is_any_time_unknown {
         return None;
     }
 
@@ -132,13 +133,16 @@ fn last_modified_timeline_note(
 }
 
 fn uncommitted_membership_finding(quorum: &Quorum) -> Option<Finding> {
-    let message = if let Some((index, old_membership)) = &quorum.pending {
+    let possibly_uncommitted_change = &quorum.pending;
+    let change_blocking_election = &quorum.outvoted;
+
+    let message = if let Some((index, old_membership)) = possibly_uncommitted_change {
         format!(
             "entry {index} changes the membership and is possibly uncommitted. Before that entry, \
              the voters were {}",
             member_id_list(&old_membership.voters)
         )
-    } else if let Some((index, old_membership)) = &quorum.outvoted
+    } else if let Some((index, old_membership)) = change_blocking_election
         && !quorum.intact.is_empty()
     {
         format!(
@@ -163,14 +167,19 @@ fn missing_quorum_finding(
     let voters = quorum.conf.voters.len();
     let voters_among_inputs = quorum.here.len();
     // For a single voter, the diagnosis of its own dir is sufficient.
-    if quorum.majority || voters == 0 || (voters == 1 && voters_among_inputs > 0) {
+    let is_only_voter_an_input = voters == 1 && voters_among_inputs > 0;
+    let are_voters_unknown = voters == 0;
+    let has_intact_quorum = quorum.majority;
+    if has_intact_quorum || are_voters_unknown || is_only_voter_an_input {
         return None;
     }
 
     // These voters never joined, because their nodes were set up with another cluster id. They
     // cannot have later writes.
     let never_joined = voters_with_other_cluster_id(gathered).len();
-    if never_joined > 0 && voters_among_inputs + never_joined == voters {
+    let absent_voters_never_joined =
+        never_joined > 0 && voters_among_inputs + never_joined == voters;
+    if absent_voters_never_joined {
         return None;
     }
 

@@ -14,7 +14,12 @@ use crate::{
 /// Term 1 has only the bootstrap entries, and an elected leader at once appends an entry with a
 /// higher term.
 fn never_had_leader(input: &Facts) -> bool {
-    input.log.as_ref().is_some_and(|log| log.whole && log.from_start && log.last().term == 1)
+    const BOOTSTRAP_TERM: u64 = 1;
+
+    input.log.as_ref().is_some_and(|log| {
+        let is_complete_since_first_start = log.whole && log.from_start;
+        is_complete_since_first_start && log.last().term == BOOTSTRAP_TERM
+    })
 }
 
 /// Returns the peer URLs that `input` lists for the member `id`, or `None` if its db is unreadable

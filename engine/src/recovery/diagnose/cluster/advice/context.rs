@@ -10,7 +10,7 @@ use crate::{
     },
     recovery::{
         diagnose::cluster::{
-            choice::backup_standing::FileStanding,
+            choice::{backup_standing::FileStanding, best_state::Recovery},
             comparison::{
                 contents::{Contents, Held},
                 facts::{Conf, Facts, LogFacts, StateFacts},
@@ -18,6 +18,7 @@ use crate::{
             },
         },
         input_index::{InputIndex, PerInput},
+        ledger::LedgerLine,
     },
 };
 
@@ -52,12 +53,16 @@ pub(super) struct ComparedInput<'g> {
 impl ComparedInput<'_> {
     /// A WAL is distrusted if it is damaged or an outdated copy, for example.
     pub fn has_trusted_wal(&self) -> bool {
-        self.standing.discount.is_none()
+        let reason_for_distrust = self.standing.discount;
+        reason_for_distrust.is_none()
     }
 
     /// Whether the other WALs prove that this member once had more entries, votes or terms.
     pub fn is_outdated_copy(&self) -> bool {
-        matches!(self.standing.discount, Some(Discount::RolledBack | Discount::Forgetful))
+        let reason_for_distrust = self.standing.discount;
+        let lacks_committed_entries = matches!(reason_for_distrust, Some(Discount::RolledBack));
+        let has_lost_votes_or_entries = matches!(reason_for_distrust, Some(Discount::Forgetful));
+        lacks_committed_entries || has_lost_votes_or_entries
     }
 
     pub fn is_former_member(&self) -> bool {
@@ -76,6 +81,18 @@ pub(super) fn member_ids(raw_ids: &[u64]) -> impl Iterator<Item = MemberId> {
 /// Converts the positions in a released field.
 pub(super) fn input_indexes(positions: &[usize]) -> Vec<InputIndex> {
     positions.iter().copied().map(InputIndex::new).collect()
+}
+
+pub(super) fn may_lose_writes(report: &LedgerLine) -> bool {
+    report.is_open()
+}
+
+pub(super) fn is_proven_complete(recovery: &Recovery) -> bool {
+    recovery.is_whole()
+}
+
+pub(super) fn has_recoverable_db(input: &Facts) -> bool {
+    input.usable().is_some()
 }
 
 pub(super) fn has_damage(findings: &[Finding]) -> bool {
@@ -105,7 +122,8 @@ pub(super) fn files_to_move_before_start(data_dir: &Facts) -> &[PathBuf] {
 
 /// A snapshot file has no `applied` index, so that of the last raft entry in its db is used.
 pub(super) fn applied_index(state: &StateFacts) -> u64 {
-    state.applied.unwrap_or(state.contained)
+    let last_index_in_db = state.contained;
+    state.applied.unwrap_or(last_index_in_db)
 }
 
 impl<'g> Gathered<'g> {
@@ -192,7 +210,9 @@ impl<'g> Gathered<'g> {
     /// data was built from the inputs, such as one input's WAL on another's db, the facts describe
     /// the result (`paired`).
     pub(crate) fn chosen(&self) -> Option<&Facts> {
-        self.paired.or(self.facts.get(self.survey.chosen?))
+        let chosen_input = self.facts.get(self.survey.chosen?);
+        let combined_from_inputs = self.paired;
+        combined_from_inputs.or(chosen_input)
     }
 
     /// Returns the cluster's voters and learners from the first source that has any voter: the most
@@ -262,7 +282,8 @@ impl<'g> Gathered<'g> {
         let with_member_id = self
             .inputs()
             .filter(|input| input.facts.is_wiped() && input.standing.role == Role::Voter);
-        with_member_id.count() + self.wiped_dirs().len()
+        let without_member_id = self.wiped_dirs();
+        with_member_id.count() + without_member_id.len()
     }
 
     pub(super) fn has_running_member(&self) -> bool {
@@ -272,7 +293,7 @@ impl<'g> Gathered<'g> {
     /// This requires complete WALs from enough voters to overlap every majority, and the chosen
     /// data must reach the end of the newest trusted WAL.
     pub(super) fn recovers_all_acknowledged_entries(&self) -> bool {
-        let has_enough_wals = self.quorum().is_some_and(|quorum| quorum.complete);
+        let wals_overlap_every_majority = self.quorum().is_some_and(|quorum| quorum.complete);
         let last_recovered_entry = self.chosen().and_then(Facts::reach);
         let last_logged_entry = self
             .inputs()
@@ -280,7 +301,7 @@ impl<'g> Gathered<'g> {
             .filter_map(|input| input.facts.log.as_ref().map(LogFacts::last))
             .max();
 
-        has_enough_wals
+        wals_overlap_every_majority
             && last_recovered_entry.is_some()
             && last_recovered_entry >= last_logged_entry
     }

@@ -33,7 +33,8 @@ pub(super) fn find_corrupt_member_step(gathered: &Gathered<'_>) -> Option<Step> 
     let mut paths = gathered.input_paths();
     paths.extend(placeholders("member"));
     let mut wal_dirs = gathered.given_wal_dirs();
-    if !wal_dirs.is_empty() {
+    let needs_wal_dir_per_member = !wal_dirs.is_empty();
+    if needs_wal_dir_per_member {
         wal_dirs.extend(placeholders("wal"));
     }
 

@@ -1,7 +1,7 @@
 //! The findings about data that one input has and another lacks.
 
 use super::{
-    context::Gathered,
+    context::{Gathered, may_lose_writes},
     words::{describe_differing_keys, describe_range, key_list},
 };
 use crate::{
@@ -22,14 +22,17 @@ pub(super) fn missing_entry_findings(
     checked: &CheckedDecision,
 ) -> Vec<Finding> {
     // With a recovery, the check has found that these are no acknowledged writes that it lacks.
-    let severity = if !gathered.is_single_timeline() || checked.recovery.is_some() {
+    let was_checked_for_lost_writes = checked.recovery.is_some();
+    let are_differences_expected = !gathered.is_single_timeline();
+    let severity = if are_differences_expected || was_checked_for_lost_writes {
         Severity::Note
     } else {
         Severity::Warning
     };
 
     let mut findings = Vec::new();
-    for (entries, writes) in gathered.alone {
+    let unshared_entries = gathered.alone;
+    for (entries, writes) in unshared_entries {
         if !were_discarded_by_later_leader(gathered, entries) {
             let message = describe_missing_entries(gathered, entries, writes);
             findings.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
@@ -66,8 +69,10 @@ fn describe_missing_entries(gathered: &Gathered<'_>, entries: &Alone, writes: &H
 
 /// Terms show this only if all inputs have one cluster and one timeline.
 pub(super) fn were_discarded_by_later_leader(gathered: &Gathered<'_>, entries: &Alone) -> bool {
-    let standing = gathered.survey.standings.get(entries.place);
-    gathered.is_single_timeline() && standing.is_some_and(|standing| standing.overruled.is_some())
+    let holding_input = entries.place;
+    let standing = gathered.survey.standings.get(holding_input);
+    let discarded_range = standing.and_then(|standing| standing.overruled);
+    gathered.is_single_timeline() && discarded_range.is_some()
 }
 
 /// Reports how each snapshot file relates to the input that it was compared with, unless the
@@ -78,10 +83,13 @@ pub(super) fn snapshot_findings(
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     for snapshot in gathered.files {
+        let snapshot_input = snapshot.place;
+        let chosen_input = snapshot.beside;
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
-        let has_reported_loss = file_reports
-            .any(|report| report.input_index.as_usize() == snapshot.place && report.is_open());
-        if has_reported_loss || have_diverged(checked, snapshot.place, snapshot.beside) {
+        let has_reported_loss = file_reports.any(|report| {
+            report.input_index.as_usize() == snapshot_input && may_lose_writes(report)
+        });
+        if has_reported_loss || have_diverged(checked, snapshot_input, chosen_input) {
             continue;
         }
 
@@ -165,7 +173,7 @@ fn unrelated_snapshot_finding(gathered: &Gathered<'_>, snapshot: &FileStanding) 
 
     // Without a chosen dir, it is open which of them to use.
     let severity = match gathered.survey.chosen {
-        Some(_) => Severity::Warning,
+        Some(_chosen_input) => Severity::Warning,
         None => Severity::Damage,
     };
     Finding::new(severity, Code::SnapshotUnrelated, Place::File, message)

@@ -50,7 +50,8 @@ impl KubernetesDistribution {
 
     fn from_config_in_data_dir(data_dir: &Path) -> Option<Self> {
         let config_file = os::open_input(&data_dir.join("config")).ok()?;
-        if !data_dir.join("name").is_file() {
+        let has_k3s_name_file = data_dir.join("name").is_file();
+        if !has_k3s_name_file {
             return None;
         }
 
@@ -62,7 +63,8 @@ impl KubernetesDistribution {
     fn from_input_path(path: &Path) -> Option<Self> {
         let distribution = Self::from_db_path(path.canonicalize().ok()?.to_str()?)?;
         // The path may be that of a copy.
-        distribution.is_program_known().then_some(Self { data_dir: None, ..distribution })
+        let with_unknown_data_dir = Self { data_dir: None, ..distribution };
+        with_unknown_data_dir.is_program_known().then_some(with_unknown_data_dir)
     }
 
     fn is_program_known(&self) -> bool {
@@ -176,8 +178,7 @@ fn has_k3s_member_names(input: &Facts) -> bool {
     let file_name = input.path.file_name().unwrap_or_default().to_string_lossy();
     let is_named_like_k3s_snapshot =
         file_name.starts_with("etcd-snapshot-") || file_name.starts_with("on-demand-");
+    let may_be_date = |suffix: &str| suffix.parse::<u32>().is_ok();
     suffixes.iter().all(is_eight_hex_digits)
-        && suffixes
-            .iter()
-            .any(|suffix| is_named_like_k3s_snapshot || suffix.parse::<u32>().is_err())
+        && suffixes.iter().any(|suffix| is_named_like_k3s_snapshot || !may_be_date(suffix))
 }

@@ -73,7 +73,8 @@ pub(super) fn findings_about_divergence(
         findings.push(content_differs(message.to_owned()));
     }
 
-    if divergence.evidence() == DivergenceEvidence::Missing && gathered.survey.chosen.is_none() {
+    let is_correct_data_unknown = divergence.evidence() == DivergenceEvidence::Missing;
+    if is_correct_data_unknown && gathered.survey.chosen.is_none() {
         let message = format!(
             "a quorum requires {} of the {} voters, but these files do not show that enough \
              voters agree. A higher revision does not indicate which member is correct",
@@ -136,7 +137,7 @@ fn explain_why_input_is_wrong(
                  is wrong"
             )
         }
-        _ => format!(
+        DivergenceEvidence::Wal | DivergenceEvidence::Missing => format!(
             "{wrong_path} differs from {correct_paths} and from the WAL, so {wrong_path} is wrong"
         ),
     }

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::{Gathered, applied_index},
+    context::{Gathered, applied_index, has_recoverable_db},
     etcdctl::EtcdctlCommands,
     node_commands::ClusterNodes,
     roster::MemberRoster,
@@ -38,13 +38,16 @@ pub(super) fn identify_diverged_members(
     let has_correct_input = |id: &MemberId| {
         divergence.correct_inputs().iter().any(|input| divergence.member_of(*input) == Some(*id))
     };
-    if members.is_empty() || members.iter().any(has_correct_input) {
+    let is_attribution_contradictory = members.iter().any(has_correct_input);
+    if members.is_empty() || is_attribution_contradictory {
         return None;
     }
 
     // A data dir may be that of a member which was replaced already.
     let membership = gathered.membership();
-    members.retain(|id| membership.voters.contains(&id.0) || membership.learners.contains(&id.0));
+    let is_current_member =
+        |id: &MemberId| membership.voters.contains(&id.0) || membership.learners.contains(&id.0);
+    members.retain(is_current_member);
     Some(members)
 }
 
@@ -57,7 +60,8 @@ pub(super) fn member_name_list(gathered: &Gathered<'_>, members: &[MemberId]) ->
 /// is preferred to a copy.
 fn data_dir_of<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
     let dirs = gathered.facts.iter().filter(|input| !input.is_file && input.member == Some(id));
-    dirs.max_by_key(|input| input.running)
+    let prefer_dir_in_use = |dir: &&Facts| dir.running;
+    dirs.max_by_key(prefer_dir_in_use)
 }
 
 /// Returns whether the member `id` may be running: its data dir is in use, or is not among the
@@ -191,7 +195,7 @@ pub(super) fn back_up_each_voter_steps(
                 let why = format!("take a snapshot of {display_name} as a backup");
                 if data_dir.running {
                     steps.push(save_running_member_step(nodes, id, &why, &output));
-                } else if data_dir.usable().is_some() {
+                } else if has_recoverable_db(data_dir) {
                     steps.push(step(
                         why,
                         gathered.command_line(&save_stopped_member_task(data_dir, output)),
@@ -230,10 +234,10 @@ pub(super) fn list_differing_keys_step(
     gathered: &Gathered<'_>,
     divergence: &DataDivergence,
 ) -> Option<Step> {
-    let mut first_path_of_each_group =
-        divergence.contents.groups.iter().filter_map(|group| {
-            gathered.facts.get(*group.first()?).map(|input| input.path.clone())
-        });
+    let groups_with_equal_data = &divergence.contents.groups;
+    let mut first_path_of_each_group = groups_with_equal_data
+        .iter()
+        .filter_map(|group| gathered.facts.get(*group.first()?).map(|input| input.path.clone()));
     let task = Task::Diff(first_path_of_each_group.next()?, first_path_of_each_group.next()?);
     Some(step("list the keys that differ", gathered.command_line(&task)))
 }
@@ -246,8 +250,8 @@ pub(super) fn confirm_agreement_step(
 ) -> Step {
     let roster = MemberRoster::new(nodes.gathered);
     let urls = roster.client_urls(&roster.sorted_by_name(divergence.voters.iter().copied()));
-    let urls = Vec::from_iter(urls.iter().filter_map(|urls| urls.first().cloned()));
-    let etcdctl = EtcdctlCommands::new(nodes, &urls);
+    let one_url_per_voter = Vec::from_iter(urls.iter().filter_map(|urls| urls.first().cloned()));
+    let etcdctl = EtcdctlCommands::new(nodes, &one_url_per_voter);
 
     let why = format!(
         "check that members with the same raftAppliedIndex have the same revision. A diverged \

@@ -39,15 +39,20 @@ pub(super) fn add_save_db_and_wal_steps(
     let mut outputs = Vec::new();
     for (number, method) in (1..).zip(chosen.recovery_methods()) {
         // A save with the log would refuse this db, because the two differ.
-        let method = if *method == Way::Plain { &Way::NoWal } else { method };
+        let would_apply_contradicting_wal = *method == Way::Plain;
+        let method = if would_apply_contradicting_wal { &Way::NoWal } else { method };
         let output = PathBuf::from(format!("{output_name}-{number}.db"));
         // `lacks_dependent` warns of writes whose outcome depends on the restored keys, which the
         // WAL does not have.
-        let why = match (method, chosen.log.as_ref().filter(|log| log.restored.is_some())) {
-            (Way::FromWal, Some(log)) => format!(
-                "save the post-restore writes, which exist only in the WAL{}",
-                log.lacks_dependent()
-            ),
+        let wal_since_restore = chosen.log.as_ref().filter(|log| log.restored.is_some());
+        let why = match (method, wal_since_restore) {
+            (Way::FromWal, Some(log)) => {
+                let dependent_writes_warning = log.lacks_dependent();
+                format!(
+                    "save the post-restore writes, which exist only in the \
+                     WAL{dependent_writes_warning}"
+                )
+            }
             (method, _) => format!("save {}", describe_saved_data(method)),
         };
         let save = Task::save_data_dir(chosen, method.clone(), output.clone());

@@ -33,14 +33,16 @@ pub(super) fn unreadable_input_finding(input: &Facts) -> Option<Finding> {
 
 fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Finding> {
     let path = input.path.display();
-    if input.stranger {
+    let is_db_of_other_cluster = input.stranger;
+    if is_db_of_other_cluster {
         let message = format!(
             "{path} has no WAL, and its db has no members in common with the other data dirs. The \
              db belongs to another cluster and was not compared"
         );
         return Some(Finding::damage(Code::Stranger, Place::File, message));
     }
-    if !has_only_db(input) || gathered.facts.len() <= 1 {
+    let is_only_input = gathered.facts.len() <= 1;
+    if !has_only_db(input) || is_only_input {
         return None;
     }
 
@@ -115,8 +117,9 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
 
 fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let (first_index, last_index) = input.standing.overruled?;
+    let unshared_entries = gathered.alone;
     let discarded =
-        gathered.alone.iter().find(|(entries, _)| entries.place == input.index.as_usize());
+        unshared_entries.iter().find(|(entries, _)| entries.place == input.index.as_usize());
     let keys =
         discarded.map(|(_, writes)| key_list(writes.count, &writes.keys)).unwrap_or_default();
 
@@ -166,7 +169,8 @@ fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Opt
 /// if the input has entries that a later leader did not have, which makes the revisions
 /// incomparable.
 pub(super) fn revisions_behind(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<i64> {
-    let is_comparable = input.standing.diverged.is_none() && input.standing.behind.is_some();
+    let conflicts_with_later_leader = input.standing.diverged.is_some();
+    let is_comparable = !conflicts_with_later_leader && input.standing.behind.is_some();
     if !is_comparable {
         return None;
     }

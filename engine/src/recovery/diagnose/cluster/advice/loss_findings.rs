@@ -1,7 +1,7 @@
 //! Words the ledger as findings: each loss once.
 
 use super::{
-    context::Gathered,
+    context::{Gathered, may_lose_writes},
     words::{describe_range, key_list},
 };
 use crate::{
@@ -29,13 +29,15 @@ pub(super) fn findings_about_losses(
     let mut findings = checked.recovery.as_ref().map(recovery_loss_findings).unwrap_or_default();
 
     if let Some(salvage) = &checked.salvage {
-        let describe_hole = |hole: &Finding| {
+        let describe_missing_part = |hole: &Finding| {
             format!(
                 "the newest data (revision {}) is incomplete: {}",
                 salvage.revision, hole.message
             )
         };
-        findings.extend(salvage.holes.iter().map(|hole| warning(hole.code, describe_hole(hole))));
+        findings.extend(
+            salvage.holes.iter().map(|hole| warning(hole.code, describe_missing_part(hole))),
+        );
     }
 
     for choice in &checked.choices {
@@ -83,7 +85,9 @@ fn warning(code: Code, message: String) -> Finding {
 }
 
 pub(super) fn has_proven_loss(recovery: &Recovery) -> bool {
-    !recovery.left_out.is_empty() || !recovery.holes.is_empty()
+    let omits_known_writes = !recovery.left_out.is_empty();
+    let has_parts_without_intact_copy = !recovery.holes.is_empty();
+    omits_known_writes || has_parts_without_intact_copy
 }
 
 pub(super) fn describe_choice(gathered: &Gathered<'_>, choice: &Choice) -> String {
@@ -125,20 +129,23 @@ fn describe_losses(file_reports: &[LedgerLine]) -> Vec<LossDescription> {
 
 fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
     let mut groups: Vec<FilesWithSameLoss> = Vec::new();
-    for report in file_reports.iter().filter(|report| report.is_open()) {
+    for report in file_reports.iter().filter(|report| may_lose_writes(report)) {
         // Clear the fields that identify the file, so that equal losses compare as equal.
-        let loss = LedgerLine {
+        let loss_without_file = LedgerLine {
             input: String::new(),
             path: String::new(),
             input_index: InputIndex::default(),
             ..report.clone()
         };
-        match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss)) {
+        match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss_without_file)) {
             Some(group) => {
-                group.loss.revisions = group.loss.revisions.max(loss.revisions);
+                group.loss.revisions = group.loss.revisions.max(loss_without_file.revisions);
                 group.paths.push(report.path.clone());
             }
-            None => groups.push(FilesWithSameLoss { loss, paths: vec![report.path.clone()] }),
+            None => groups.push(FilesWithSameLoss {
+                loss: loss_without_file,
+                paths: vec![report.path.clone()],
+            }),
         }
     }
     groups
@@ -147,8 +154,10 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
 fn is_same_loss(first: &LedgerLine, second: &LedgerLine) -> bool {
     // Deltas (incremental backups of etcd-backup-restore) are grouped even though their revisions
     // differ.
-    if second.kind == PartKind::Delta {
-        return *first == LedgerLine { revisions: first.revisions, ..second.clone() };
+    let is_incremental_backup = second.kind == PartKind::Delta;
+    if is_incremental_backup {
+        let second_ignoring_revisions = LedgerLine { revisions: first.revisions, ..second.clone() };
+        return *first == second_ignoring_revisions;
     }
     first == second
 }

@@ -48,7 +48,8 @@ pub(super) fn move_files_aside_command(files: &[PathBuf]) -> String {
 
 /// Returns the `mv` command that appends `suffix` to the name of `path`, ignoring a trailing slash.
 fn rename_command(path: &Path, suffix: &str) -> String {
-    let mut new_path = path.components().as_path().as_os_str().to_owned();
+    let without_trailing_slash = path.components().as_path();
+    let mut new_path = without_trailing_slash.as_os_str().to_owned();
     new_path.push(suffix);
     shell::line(["mv".as_ref(), &*shell::operand(path), &shell::operand(&new_path)])
 }

@@ -4,14 +4,14 @@ use std::path::Path;
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::Gathered,
+    context::{Gathered, is_proven_complete},
     distribution_steps::KubernetesDistribution,
     export_steps::{add_save_db_and_wal_steps, add_v2_export_step},
     node_commands::ClusterNodes,
     recover_command::{EarlierBump, recover_task, recovery_output_name},
     roster::{MemberRoster, NewClusterMembers},
     step::{
-        Step, mark_as_fallback, replace_in_procedure_for_copy, replace_in_short_procedure,
+        Step, mark_as_fallback, replace_in_procedure_for_copied_dir, replace_in_short_procedure,
         set_condition, step,
     },
     task::{NodeAction, Task},
@@ -183,12 +183,13 @@ fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
 
     let restore_index = wal_input.log.as_ref()?.restored?;
     let replays_wal_of_db_first = wal_and_db.after_own;
-    let db_index = if replays_wal_of_db_first {
+    let last_index_of_db_input = if replays_wal_of_db_first {
         db_input.reach()?.index
     } else {
         db_input.state.as_ref()?.contained
     };
-    if db_input.is_file || db_index > restore_index {
+    let has_entries_after_restore = last_index_of_db_input > restore_index;
+    if db_input.is_file || has_entries_after_restore {
         return None;
     }
 
@@ -207,7 +208,8 @@ fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
 fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
     let voters_with_data_dir = match gathered.quorum() {
         Some(quorum) if !quorum.conf.voters.is_empty() => {
-            quorum.here.len() + voters_with_other_cluster_id(gathered).len()
+            let voters_among_inputs = quorum.here.len();
+            voters_among_inputs + voters_with_other_cluster_id(gathered).len()
         }
         _ if gathered.has_only_backups() => return 0,
         _ => gathered.data_dirs().count(),
@@ -237,7 +239,8 @@ impl NewClusterPlan<'_> {
         let command = gathered.command_line(&task);
 
         let mut recover = step(self.explain_recovery(bump), &command);
-        recover.warns_of_loss = !self.recovery.left_out.is_empty() || !self.recovery.is_whole();
+        recover.warns_of_loss =
+            !self.recovery.left_out.is_empty() || !is_proven_complete(self.recovery);
         let mut steps = vec![recover];
 
         if let Some(distribution) = KubernetesDistribution::detect(gathered.facts) {
@@ -245,9 +248,13 @@ impl NewClusterPlan<'_> {
             return steps;
         }
 
-        if self.nodes.settings.is_none() {
+        let command_prints_start_steps = self.nodes.settings.is_some();
+        if !command_prints_start_steps {
             steps.extend(self.manual_start_steps(&output_name));
-            replace_in_procedure_for_copy(&mut steps, self.procedure_for_copy(&command));
+            replace_in_procedure_for_copied_dir(
+                &mut steps,
+                self.procedure_for_copied_dir(&command),
+            );
         }
         if let Some(short_steps) = self.short_procedure(task, &command) {
             replace_in_short_procedure(&mut steps, short_steps);
@@ -269,7 +276,8 @@ impl NewClusterPlan<'_> {
     }
 
     fn describe_data(&self) -> String {
-        let keys = if self.checked.salvage.is_some() {
+        let has_salvage_to_compare_with = self.checked.salvage.is_some();
+        let keys = if has_salvage_to_compare_with {
             key_count_clause(self.recovery)
         } else {
             String::new()
@@ -283,7 +291,7 @@ impl NewClusterPlan<'_> {
         if !recovery.left_out.is_empty() {
             return "The result is missing the data listed in the warnings".to_owned();
         }
-        if !recovery.is_whole() {
+        if !is_proven_complete(recovery) {
             return "The result may be missing the data listed in the warnings".to_owned();
         }
         let has_unused_files = recovery.ledger.iter().any(|report| report.cause.deserves_note());
@@ -293,9 +301,8 @@ impl NewClusterPlan<'_> {
             );
         }
 
-        if gathered.recovers_all_acknowledged_entries()
-            && self.chosen.verdict() <= Some(Verdict::Recoverable)
-        {
+        let is_no_worse_than_recoverable = self.chosen.verdict() <= Some(Verdict::Recoverable);
+        if gathered.recovers_all_acknowledged_entries() && is_no_worse_than_recoverable {
             let has_several_voters =
                 gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() > 1);
             return if has_several_voters {
@@ -327,7 +334,7 @@ impl NewClusterPlan<'_> {
         }
     }
 
-    fn procedure_for_copy(&self, recover_command: &str) -> Vec<Step> {
+    fn procedure_for_copied_dir(&self, recover_command: &str) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let why_recover = format!(
             "recover {} for a new cluster. {}",
@@ -338,9 +345,10 @@ impl NewClusterPlan<'_> {
             "start each member on its node, as shown in the recovery output{}",
             describe_membership_changes(gathered, self.checked)
         );
+        let no_command = "";
         vec![
             step(why_recover, recover_command),
-            step(why_start, "").with_preparations(preparations_for_first_start(gathered)),
+            step(why_start, no_command).with_preparations(preparations_for_first_start(gathered)),
         ]
     }
 
@@ -349,7 +357,9 @@ impl NewClusterPlan<'_> {
         let completeness = self.describe_completeness();
 
         let is_single_known_node = self.nodes.settings.is_some() && self.members.voters.len() <= 1;
-        if self.old_cluster == OldCluster::CanStart || is_single_known_node {
+        let is_recover_command_enough =
+            self.old_cluster == OldCluster::CanStart || is_single_known_node;
+        if is_recover_command_enough {
             // This command says itself how to go on.
             let why = format!(
                 "recover {data} for a new cluster. {completeness}{}",
@@ -361,8 +371,11 @@ impl NewClusterPlan<'_> {
             return None;
         }
 
-        let loss_hint =
-            if self.recovery.is_whole() { "" } else { ". You must explicitly accept any loss" };
+        let loss_hint = if is_proven_complete(self.recovery) {
+            ""
+        } else {
+            ". You must explicitly accept any loss"
+        };
         Some(self.in_place_recovery_steps(task, &format!("{data}. {completeness}{loss_hint}")))
     }
 
@@ -382,8 +395,8 @@ impl NewClusterPlan<'_> {
             steps.push(stop.with_preparations(["power off any etcd node that you cannot reach"]));
         }
 
-        if let Task::Recover { apply, others_stopped, .. } = &mut task {
-            *apply = true;
+        if let Task::Recover { apply: installs_on_node, others_stopped, .. } = &mut task {
+            *installs_on_node = true;
             *others_stopped = has_several_voters;
         }
         let first_member = self.member_to_bootstrap(&voters);
@@ -440,7 +453,7 @@ impl NewClusterPlan<'_> {
         let mut start_command = Start::new(&nodes, &all_members, &initial_cluster);
         start_command.db_bytes = self.recovery.db_bytes;
 
-        let mut preparations = preparations_for_first_start(gathered);
+        let mut first_step_preparations = preparations_for_first_start(gathered);
         let mut changes = describe_membership_changes(gathered, self.checked);
         let mut steps = Vec::new();
         for node in &nodes {
@@ -451,10 +464,12 @@ impl NewClusterPlan<'_> {
                  node's own unit or manifest, or this command{changes}",
                 data_dir.display()
             );
-            let arguments = start_command.with_quota(node, &data_dir, None, self.given.quota_bytes);
+            let separate_wal_dir = None;
+            let arguments =
+                start_command.with_quota(node, &data_dir, separate_wal_dir, self.given.quota_bytes);
             steps.push(
                 step(why, shell::line(arguments))
-                    .with_preparations(std::mem::take(&mut preparations)),
+                    .with_preparations(std::mem::take(&mut first_step_preparations)),
             );
             changes.clear();
         }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::{
-    context::{Gathered, input_indexes},
+    context::{Gathered, input_indexes, may_lose_writes},
     corrupt_alarm_steps::find_corrupt_member_step,
     doctor_commands::{
         doctor_command, doctor_command_for_all, doctor_command_with_file,
@@ -14,7 +14,7 @@ use super::{
     rejoin_steps::RemainingCluster,
     running_member_steps::add_running_member_steps,
     single_timeline_steps::add_single_timeline_steps,
-    step::{Step, mark_as_fallback, step, step_with_loss, with_replacements},
+    step::{Step, mark_as_fallback, step, step_with_loss_warning, with_replacements},
     step_list::StepList,
     task::Task,
     undecided_steps::candidate_state_steps,
@@ -69,16 +69,17 @@ pub(super) fn plan_next_steps(
     next.extend("compare the data dirs of all voters", find_corrupt_member_step(gathered));
     if should_clear_nospace_first(gathered, checked) {
         remaining_cluster.add_clear_nospace_steps(&mut next.steps);
-        next.set_outline_if_first(["compact and defragment", "disarm the NOSPACE alarm"]);
+        next.summarize_if_first(["compact and defragment", "disarm the NOSPACE alarm"]);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not
     // enough.
-    if checked.divergence.is_none() {
+    let is_health_check_meaningful = checked.divergence.is_none();
+    if is_health_check_meaningful {
         add_running_member_steps(&nodes, &mut next);
     }
 
     add_unused_file_steps(gathered, given, &mut next.steps);
-    next.set_outline_if_first(["check the extra files in the data dir, which etcd ignores"]);
+    next.summarize_if_first(["check the extra files in the data dir, which etcd ignores"]);
     next.extend(
         "check the other timeline of the continuous archive",
         earlier_timeline_steps(gathered, checked),
@@ -139,7 +140,7 @@ fn check_cluster_step(
     }
 
     let why = format!("check the members of cluster {id} separately, ignoring the other inputs");
-    step_with_loss(why, doctor_command(gathered, &inputs))
+    step_with_loss_warning(why, doctor_command(gathered, &inputs))
 }
 
 fn check_each_timeline_steps(
@@ -160,26 +161,27 @@ fn check_each_timeline_steps(
                  inputs",
                 gathered.path_list(&inputs)
             );
-            steps.push(step_with_loss(why, doctor_command(gathered, &inputs)));
+            steps.push(step_with_loss_warning(why, doctor_command(gathered, &inputs)));
         }
     }
     steps
 }
 
 /// Returns the advice for a user who examined one data dir whose node is unknown, such as a copy.
-/// It is the `manual_steps`, each replaced by its shorter `for_copy` version if it has one.
+/// It is the `manual_steps`, each replaced by its shorter `for_copied_dir` version if it has one.
 /// For one stopped, intact voter of two, it may first ask for the other data dir, because the two
 /// together may need no new cluster.
 pub(super) fn steps_for_copied_data_dir(
     gathered: &Gathered<'_>,
     manual_steps: &[Step],
 ) -> Vec<Step> {
-    let mut steps = with_replacements(manual_steps, |step| step.for_copy.as_deref());
+    let mut steps = with_replacements(manual_steps, |step| step.for_copied_dir.as_deref());
 
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again
     // without a new cluster.
     let needs_other_voter = gathered.quorum().is_some_and(|quorum| {
-        quorum.conf.voters.len() == 2 && quorum.here.len() == 1 && quorum.intact.len() == 1
+        let voters_among_inputs = quorum.here.len();
+        quorum.conf.voters.len() == 2 && voters_among_inputs == 1 && quorum.intact.len() == 1
     });
     let has_wal_dir = gathered.has_separate_wal_dir();
     let has_only_conditional_steps = steps.iter().all(|step| step.only_if.is_some());
@@ -230,15 +232,14 @@ fn earlier_timeline_steps(gathered: &Gathered<'_>, checked: &CheckedDecision) ->
     // `PartKind::ArchivedTimeline` is a timeline, and `PartOrigin::Input` marks the one that was
     // read as the input.
     let timelines = input_reports.filter(|report| {
-        report.is_open()
-            && report.kind == PartKind::ArchivedTimeline
-            && report.origin != PartOrigin::Input
+        let was_read_as_input = report.origin == PartOrigin::Input;
+        may_lose_writes(report) && report.kind == PartKind::ArchivedTimeline && !was_read_as_input
     });
 
     let why = "check this earlier timeline, and recover it if the cluster was rolled back by \
         mistake. The later timeline and the other inputs are ignored";
     let doctor = |path: &str| Task::Doctor { paths: vec![path.into()], wal_dirs: Vec::new() };
     timelines
-        .map(|report| step_with_loss(why, gathered.command_line(&doctor(&report.path))))
+        .map(|report| step_with_loss_warning(why, gathered.command_line(&doctor(&report.path))))
         .collect()
 }

@@ -55,10 +55,11 @@ impl<'n> ClusterNodes<'n> {
     /// settings itself.
     pub fn manifest(&self, member_names: &[String]) -> Option<PathBuf> {
         let NodeLaunchSettings { manifest, member_name: manifest_member, .. } = self.settings?;
-        let is_installed = ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
+        let is_system_path_on_every_node =
+            ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
         let describes_these_members = self.gathered.membership().voters.len() <= 1
             || member_names.iter().all(|name| Some(name) == manifest_member.as_ref());
-        (is_installed || describes_these_members).then(|| manifest.clone())
+        (is_system_path_on_every_node || describes_these_members).then(|| manifest.clone())
     }
 
     /// Returns a step whose etcdsnap command performs `action`, to be run on the nodes of the
@@ -80,9 +81,10 @@ impl<'n> ClusterNodes<'n> {
         );
         let why_replace =
             format!("replace {display_name} with a new member on its node. The old data is kept");
+        let endpoint_override = None;
         vec![
             step(why_check, command(NodeAction::Examine)).on_node(),
-            step(why_replace, command(NodeAction::Rejoin(None))).on_node(),
+            step(why_replace, command(NodeAction::Rejoin(endpoint_override))).on_node(),
         ]
     }
 
@@ -126,7 +128,7 @@ impl<'n> ClusterNodes<'n> {
         let etcdsnap_step = self.action_step(why, NodeAction::Stop, &[name]);
         match (&self.distribution, self.settings) {
             (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
-            (None, Some(_)) => etcdsnap_step,
+            (None, Some(_known_settings)) => etcdsnap_step,
             (None, None) => {
                 let why = format!(
                     "{why}. If etcd runs in a static pod or a container, stop that instead"
@@ -171,7 +173,8 @@ impl<'n> ClusterNodes<'n> {
     /// manual ones.
     pub fn with_short_leader_check(&self, manual: Step, why: &str) -> Step {
         if self.can_etcdsnap_control() {
-            manual.with_short_form([self.action_step(why, NodeAction::Examine, &[])])
+            let on_any_member = &[];
+            manual.with_short_form([self.action_step(why, NodeAction::Examine, on_any_member)])
         } else {
             manual
         }

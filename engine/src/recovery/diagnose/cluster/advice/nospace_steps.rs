@@ -26,11 +26,8 @@ pub(super) fn add_clear_nospace_steps(
     // Each member must be defragmented once.
     let urls: Vec<String> = urls.iter().filter_map(|urls| urls.first().cloned()).collect();
     let all_members = EtcdctlCommands::new(nodes, &urls);
-    let timing = if gathered.facts.iter().all(|input| input.running || input.is_file) {
-        ""
-    } else {
-        " once the members are running"
-    };
+    let are_all_members_running = gathered.facts.iter().all(|input| input.running || input.is_file);
+    let timing = if are_all_members_running { "" } else { " once the members are running" };
     let mut introduction = format!(
         "{timing}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm \
          the alarm{}",
@@ -38,7 +35,8 @@ pub(super) fn add_clear_nospace_steps(
     );
 
     // A server refuses to compact the same revision twice.
-    if state.compact_revision < state.revision {
+    let has_uncompacted_revisions = state.compact_revision < state.revision;
+    if has_uncompacted_revisions {
         let first_member = EtcdctlCommands::new(nodes, urls.get(..1).unwrap_or_default());
         let status = first_member.line(&["endpoint", "status", "--write-out=json"]);
         let print_revision =
@@ -77,8 +75,11 @@ pub(super) fn should_clear_nospace_first(
 ) -> bool {
     let will_start_members = gathered.has_intact_quorum()
         && gathered.facts.iter().any(|input| is_startable(input) && !input.running);
+    let needs_history_for_comparison = checked.divergence.is_some();
+    let etcd_refuses_compaction = is_corrupt_alarm_active(gathered);
+
     gathered.has_running_member()
-        && checked.divergence.is_none()
-        && !is_corrupt_alarm_active(gathered)
+        && !needs_history_for_comparison
+        && !etcd_refuses_compaction
         && !will_start_members
 }

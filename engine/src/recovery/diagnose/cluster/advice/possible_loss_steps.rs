@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::Gathered,
+    context::{Gathered, may_lose_writes},
     divergence_steps::list_differing_keys_step,
     recover_command::{EarlierBump, recover_task, recovery_output_name},
-    step::{Step, step, step_with_loss},
+    step::{Step, step, step_with_loss_warning},
     task::Task,
 };
 use crate::{
@@ -106,7 +106,7 @@ impl PossibleLossAdvisor<'_> {
              that data will be missing from the result",
             self.recovery.base
         );
-        step_with_loss(why, self.recover_command(&self.arguments, EarlierBump::Placeholder))
+        step_with_loss_warning(why, self.recover_command(&self.arguments, EarlierBump::Placeholder))
     }
 
     fn check_with_more_data_step(&self) -> Step {
@@ -154,7 +154,7 @@ impl PossibleLossAdvisor<'_> {
             "leave out {} if you know that the other inputs are newer",
             listed(omitted.iter().map(|argument| argument.path.display()), MAX_LISTED_PATHS)
         );
-        Some(step_with_loss(why, self.repeated_command(&kept)))
+        Some(step_with_loss_warning(why, self.repeated_command(&kept)))
     }
 
     fn contributes_to_recovery(&self, path: &str) -> bool {
@@ -176,12 +176,12 @@ impl PossibleLossAdvisor<'_> {
         }
 
         // The directory would bring such a file back.
-        let is_in_given_directory = input.is_file()
+        let would_return_through_given_directory = input.is_file()
             && self
                 .arguments
                 .iter()
                 .any(|argument| argument.path != input && input.starts_with(&argument.path));
-        !is_in_given_directory
+        !would_return_through_given_directory
     }
 
     /// Returns whether the comparison with the file at `path` suggests that the recovered data
@@ -190,7 +190,7 @@ impl PossibleLossAdvisor<'_> {
     /// missing from the recovered data.
     fn suggests_damaged_recovery(&self, path: &str) -> bool {
         self.recovery.ledger.iter().any(|report| {
-            report.path == path && report.is_open() && report.cause.suggests_damaged_state()
+            report.path == path && may_lose_writes(report) && report.cause.suggests_damaged_state()
         })
     }
 
@@ -217,7 +217,7 @@ impl PossibleLossAdvisor<'_> {
              will skip the WAL entries that you moved",
             listed(&paths, MAX_LISTED_PATHS)
         );
-        Some(step_with_loss(
+        Some(step_with_loss_warning(
             why,
             shell::line([&["mv", "-n", "--"], paths.as_slice(), &["."]].concat()),
         ))
@@ -251,7 +251,7 @@ impl PossibleLossAdvisor<'_> {
             narrowed_arguments.iter().any(|argument| member_dir.starts_with(&argument.path))
         };
 
-        let possible_losses = self.recovery.ledger.iter().filter(|report| report.is_open());
+        let possible_losses = self.recovery.ledger.iter().filter(|report| may_lose_writes(report));
         let mut omitted_paths: Vec<&str> = possible_losses
             .map(|report| report.path.as_str())
             .filter(|path| !is_still_included(path))
@@ -270,13 +270,13 @@ impl PossibleLossAdvisor<'_> {
             "leave out {} if you know that the recovered data is correct",
             listed(omitted_paths, MAX_LISTED_PATHS)
         );
-        Some(step_with_loss(why, self.repeated_command(&narrowed_arguments)))
+        Some(step_with_loss_warning(why, self.repeated_command(&narrowed_arguments)))
     }
 
     /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
     fn examine_alone_step(&self, path: &str) -> Step {
         let task = Task::Doctor { paths: vec![PathBuf::from(path)], wal_dirs: Vec::new() };
-        step_with_loss(
+        step_with_loss_warning(
             format!("check what {path} contains. All other inputs are ignored"),
             self.gathered.command_line(&task),
         )
@@ -285,7 +285,8 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the command line that repeats the user's command, `recover` or `doctor`, on the
     /// paths in `arguments`.
     fn repeated_command(&self, arguments: &[GivenPath]) -> String {
-        if self.given.is_recovery {
+        let user_ran_recover = self.given.is_recovery;
+        if user_ran_recover {
             return self.recover_command(arguments, EarlierBump::AsGiven);
         }
         let doctor = Task::Doctor { paths: paths_of(arguments), wal_dirs: wal_dirs_of(arguments) };
@@ -303,10 +304,12 @@ impl PossibleLossAdvisor<'_> {
 
         let mut task =
             recover_task(gathered, given, earlier_bump, &output_name, recovery.bump_revision);
-        if let Task::Recover { paths, wal_dirs, is_repeated, .. } = &mut task {
+        if let Task::Recover { paths, wal_dirs, is_repeated: needs_new_output_names, .. } =
+            &mut task
+        {
             // The user's command may have written its outputs already, so this asks for new names
             // for them.
-            *is_repeated = true;
+            *needs_new_output_names = true;
             *paths = paths_of(arguments);
             *wal_dirs = wal_dirs_of(arguments);
         }

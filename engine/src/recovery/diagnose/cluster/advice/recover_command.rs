@@ -39,10 +39,11 @@ pub(super) fn recover_task(
 ) -> Task {
     let is_k3s_or_rke2 = KubernetesDistribution::detect(gathered.facts).is_some();
     let manifest = given.node_launch.as_ref().map(|settings| settings.manifest.clone());
+    let left_for_user_to_fill_in = Some(None);
     let restored_with_bump = match earlier_bump {
         EarlierBump::Omitted => None,
         EarlierBump::AsGiven => given.restored_with_bump.map(Some),
-        EarlierBump::Placeholder => Some(None),
+        EarlierBump::Placeholder => left_for_user_to_fill_in,
     };
 
     Task::Recover {
@@ -108,5 +109,6 @@ pub(super) fn recovery_output_name(gathered: &Gathered<'_>, chosen: &Facts) -> S
     let revision = chosen.state.as_ref().map_or(0, |state| state.revision);
     hasher.write_i64(revision);
 
-    format!("recovered-{revision}-{:06x}", hasher.finish() & 0xff_ffff)
+    let short_hash = hasher.finish() & 0xff_ffff;
+    format!("recovered-{revision}-{short_hash:06x}")
 }

@@ -1,6 +1,6 @@
 //! The findings about the data that was chosen for recovery.
 
-use super::context::Gathered;
+use super::context::{Gathered, is_proven_complete};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     recovery::diagnose::cluster::{
@@ -94,8 +94,9 @@ fn unproven_restore_finding(
              was restored. This recovery assumes that the backup was {backup_path}"
         )
     };
+    let is_bump_zero_or_round = restore.is_usual;
     match restore.bump {
-        Some(bump) if restore.is_usual => message += &format!(", with a bump of {bump}"),
+        Some(bump) if is_bump_zero_or_round => message += &format!(", with a bump of {bump}"),
         Some(bump) => {
             message += &format!(
                 ", with a bump of {bump}. If the cluster was restored with a different revision \
@@ -108,8 +109,9 @@ fn unproven_restore_finding(
         }
     }
 
-    let is_confirmed_by_wal = restore.explained > 0;
-    if !is_confirmed_by_wal && !is_backup_proven && recovery.is_whole() {
+    let matching_revisions_in_wal = restore.explained;
+    let is_confirmed_by_wal = matching_revisions_in_wal > 0;
+    if !is_confirmed_by_wal && !is_backup_proven && is_proven_complete(recovery) {
         message += ". No WAL entry confirms that this backup was restored. If the restore used a \
             different backup, the recovered keys and values are wrong";
     }

@@ -12,7 +12,7 @@ use super::{
     returning_member::{JoinRole, ReturningMember},
     roster::MemberRoster,
     step::{
-        Step, mark_as_fallback, replace_in_procedure_for_copy, replace_in_short_procedure,
+        Step, mark_as_fallback, replace_in_procedure_for_copied_dir, replace_in_short_procedure,
         set_condition, step,
     },
     task::Task,
@@ -49,7 +49,7 @@ struct RejoinPlan<'r> {
     dirs_to_start: Vec<&'r Facts>,
     dirs_to_replace: Vec<&'r Facts>,
     /// A few words for each data dir, in the order of the inputs.
-    outline: Vec<String>,
+    action_summaries: Vec<String>,
 }
 
 impl<'r> RemainingCluster<'r> {
@@ -89,7 +89,8 @@ impl<'r> RemainingCluster<'r> {
             .filter(|id| !never_joined.contains(id) && !is_stopped(*id));
 
         let mut voters = self.roster.sorted_by_name(candidates);
-        voters.shared_sort_by_key(|id| !self.gathered.has_input_of(*id));
+        let known_running_first = |id: &MemberId| !self.gathered.has_input_of(*id);
+        voters.shared_sort_by_key(known_running_first);
         voters
     }
 
@@ -112,7 +113,8 @@ impl<'r> RemainingCluster<'r> {
             return None;
         }
         let plan = self.plan_rejoin();
-        if plan.outline.is_empty() {
+        let has_member_to_bring_back = !plan.action_summaries.is_empty();
+        if !has_member_to_bring_back {
             return None;
         }
 
@@ -135,7 +137,7 @@ impl<'r> RemainingCluster<'r> {
         let has_only_leader_check = main_steps.len() == 1;
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
         if has_only_leader_check && let [damaged] = plan.dirs_to_replace.as_slice() {
-            self.attach_procedure_for_copy(damaged, &mut main_steps);
+            self.attach_procedure_for_copied_dir(damaged, &mut main_steps);
         }
         set_condition(&mut main_steps, IF_OTHERS_RUN);
 
@@ -143,7 +145,7 @@ impl<'r> RemainingCluster<'r> {
         steps.extend(self.steps_after_failed_start(plan.dirs_to_start, &etcdctl));
         Some(vec![
             "check whether the other members are running".to_owned(),
-            joined_with_and(&plan.outline),
+            joined_with_and(&plan.action_summaries),
         ])
     }
 
@@ -170,10 +172,10 @@ impl<'r> RemainingCluster<'r> {
             let needs_other_release = data_dir.has(Code::RefusingRelease);
 
             if is_current && (starts_unchanged || needs_other_release) {
-                plan.outline.push(format!("start {}", self.display_name(data_dir)));
+                plan.action_summaries.push(format!("start {}", self.display_name(data_dir)));
                 plan.dirs_to_start.push(data_dir);
             } else if !self.has_already_rejoined(data_dir) {
-                plan.outline.push(format!("replace {}", self.display_name(data_dir)));
+                plan.action_summaries.push(format!("replace {}", self.display_name(data_dir)));
                 plan.dirs_to_replace.push(data_dir);
             }
         }
@@ -205,7 +207,8 @@ impl<'r> RemainingCluster<'r> {
         etcdctl: &EtcdctlCommands,
     ) -> Vec<Step> {
         // A new member gets the same versions and the same log from its leader.
-        data_dirs.retain(|dir| !dir.has(Code::RefusingRelease));
+        let needs_other_release = |dir: &Facts| dir.has(Code::RefusingRelease);
+        data_dirs.retain(|dir| !needs_other_release(dir));
 
         let mut steps = self.replacement_steps(&data_dirs, etcdctl);
         let only_if = format!(
@@ -220,14 +223,17 @@ impl<'r> RemainingCluster<'r> {
     /// Attaches a shorter alternative to the `steps` that replace the member of `damaged`, for a
     /// user who examined a copy of that dir. It uses etcdsnap's rejoin command if that can do the
     /// job, and otherwise the command that lists the manual steps.
-    fn attach_procedure_for_copy(&self, damaged: &Facts, steps: &mut [Step]) {
+    fn attach_procedure_for_copied_dir(&self, damaged: &Facts, steps: &mut [Step]) {
         let display_name = self.display_name(damaged);
         if self.rejoin_role(damaged).can_use_rejoin_command(self.nodes) {
-            replace_in_procedure_for_copy(steps, self.nodes.rejoin_with_placeholder(&display_name));
+            replace_in_procedure_for_copied_dir(
+                steps,
+                self.nodes.rejoin_with_placeholder(&display_name),
+            );
         } else {
             let why =
                 format!("replace {display_name} with a new member. This command lists the steps");
-            replace_in_procedure_for_copy(
+            replace_in_procedure_for_copied_dir(
                 steps,
                 vec![step(why, self.gathered.command_line(&Task::ListManualSteps))],
             );
@@ -245,8 +251,12 @@ impl<'r> RemainingCluster<'r> {
             }
 
             let name = self.display_name(dir.facts);
-            let mut join_steps =
-                self.add_back_steps(dir.facts, &[], &EtcdctlCommands::new(self.nodes, urls));
+            let none_joining_later = &[];
+            let mut join_steps = self.add_back_steps(
+                dir.facts,
+                none_joining_later,
+                &EtcdctlCommands::new(self.nodes, urls),
+            );
             set_condition(
                 &mut join_steps,
                 &format!("only if {name}, which was removed, should become a member again"),
@@ -322,7 +332,7 @@ impl<'r> RemainingCluster<'r> {
             learners if data_dir.member.is_some_and(|id| learners.contains(&id.0)) => {
                 JoinRole::Learner
             }
-            _ => JoinRole::Voter,
+            _others_occupying_learner_slot => JoinRole::Voter,
         }
     }
 
@@ -333,7 +343,9 @@ impl<'r> RemainingCluster<'r> {
     fn replacement_steps(&self, dirs: &[&Facts], etcdctl: &EtcdctlCommands) -> Vec<Step> {
         let mut steps: Vec<Step> =
             dirs.iter().map(|data_dir| self.removal_step(data_dir, etcdctl)).collect();
-        if matches!(dirs, [only] if self.rejoin_role(only).can_use_rejoin_command(self.nodes)) {
+        let is_removed_by_rejoin_command =
+            matches!(dirs, [only] if self.rejoin_role(only).can_use_rejoin_command(self.nodes));
+        if is_removed_by_rejoin_command {
             replace_in_short_procedure(&mut steps, Vec::new());
         }
 
@@ -413,13 +425,14 @@ impl<'r> RemainingCluster<'r> {
         };
 
         if role.can_use_rejoin_command(self.nodes) {
+            let endpoint_override = None;
             replace_in_short_procedure(
                 &mut steps,
                 vec![self.nodes.rejoin_step(
                     &display_name,
                     data_dir.member,
                     &self.member_name_if_known(data_dir),
-                    None,
+                    endpoint_override,
                 )],
             );
         }
@@ -456,13 +469,14 @@ impl<'r> RemainingCluster<'r> {
             "start etcd on that node with the settings printed by `member add`{}",
             self.nodes.start_caveat()
         );
+        let no_known_member_names = &[];
         vec![
             move_data_dir_away_step(data_dir, &display_name),
             step(
                 format!("add {display_name} to the cluster again{placeholder_hint}"),
                 with_retries(&add_command),
             ),
-            self.nodes.start_step(&why_start, &[]),
+            self.nodes.start_step(&why_start, no_known_member_names),
         ]
     }
 }

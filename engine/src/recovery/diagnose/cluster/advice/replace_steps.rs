@@ -92,7 +92,8 @@ impl<'r> MemberReplacement<'r> {
 
     /// etcd allows only one learner by default.
     fn join_role_of_voters(&self) -> JoinRole {
-        if self.kept_learners.is_empty() { JoinRole::LearnerThenVoter } else { JoinRole::Voter }
+        let is_learner_slot_free = self.kept_learners.is_empty();
+        if is_learner_slot_free { JoinRole::LearnerThenVoter } else { JoinRole::Voter }
     }
 
     fn replacement_need(&self, id: MemberId) -> ReplacementNeed {
@@ -146,7 +147,7 @@ impl<'r> MemberReplacement<'r> {
             let mut removal =
                 step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
             if is_removed_by_rejoin_command {
-                removal = removal.with_short_form([]);
+                removal = removal.omitted_from_short_procedure();
             }
             need.append_with_condition(vec![removal], steps);
         }
@@ -242,7 +243,7 @@ impl ReplacementNeed {
                  files"
             )),
             Some(dir) if dir.is_wiped() => Self::Always("its data dir is empty".to_owned()),
-            Some(_) => Self::Always("its data dir is damaged".to_owned()),
+            Some(_damaged_dir) => Self::Always("its data dir is damaged".to_owned()),
         }
     }
 

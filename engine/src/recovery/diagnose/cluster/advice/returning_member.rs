@@ -96,7 +96,8 @@ impl ReturningMember<'_> {
         let all_members: Vec<Member> = roster.members_with_unique_names().collect();
         let initial_cluster = roster.initial_cluster(members);
         let start_command = Start::new(&nodes, &all_members, &initial_cluster);
-        let arguments = start_command.words(&roster.node(member), &data_dir, None);
+        let separate_wal_dir = None;
+        let arguments = start_command.words(&roster.node(member), &data_dir, separate_wal_dir);
 
         let membership_hint = if self.is_membership_uncertain {
             ". For --initial-cluster, use what `member add` printed"

@@ -45,7 +45,8 @@ pub(crate) struct NewClusterMembers {
 impl MemberRoster {
     /// Collects the names and URLs of all members that the inputs' dbs list.
     pub(crate) fn new(gathered: &Gathered<'_>) -> Self {
-        Self::with_wal_members(gathered, &[])
+        let no_wal_members = &[];
+        Self::with_wal_members(gathered, no_wal_members)
     }
 
     /// Collects the names and URLs of all members for use in command lines. The chosen input takes
@@ -139,7 +140,8 @@ impl MemberRoster {
         if !raft_voters.is_empty() {
             evidence.voters = Some(raft_voters.iter().map(|id| id.0).collect());
         }
-        evidence.heard.extend(gathered.facts.iter().filter_map(|input| input.member));
+        let known_to_have_run = &mut evidence.heard;
+        known_to_have_run.extend(gathered.facts.iter().filter_map(|input| input.member));
         for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
             add_evidence_from_wal(&mut evidence, wal, &raft_voters);
         }
@@ -234,7 +236,7 @@ fn drop_unusable_name_and_urls(member: &mut Member) {
 /// would only use memory.
 fn drop_urls_exceeding_argument_limit(members: &mut BTreeMap<MemberId, Member>) {
     let initial_cluster_length =
-        |member: &Member| joined_length(&member.peer_urls, member.name.len() + 1);
+        |member: &Member| joined_length(&member.peer_urls, member.name.len() + "=".len());
     let has_too_many_members = members.len() > MAX_MEMBERS;
     let does_initial_cluster_fit = !has_too_many_members
         && members.values().map(initial_cluster_length).sum::<usize>() <= MAX_ARGUMENT_BYTES;
@@ -242,7 +244,8 @@ fn drop_urls_exceeding_argument_limit(members: &mut BTreeMap<MemberId, Member>) 
         if !does_initial_cluster_fit {
             member.peer_urls.clear();
         }
-        if joined_length(&member.client_urls, 0) > MAX_ARGUMENT_BYTES {
+        let no_prefix = 0;
+        if joined_length(&member.client_urls, no_prefix) > MAX_ARGUMENT_BYTES {
             member.client_urls.clear();
         }
     }
@@ -251,15 +254,20 @@ fn drop_urls_exceeding_argument_limit(members: &mut BTreeMap<MemberId, Member>) 
 /// Adds the voters that `wal` shows to have run, and those that it shows being added, so that it
 /// would also show their start.
 fn add_evidence_from_wal(evidence: &mut Stored, wal: &LogFacts, voters: &[MemberId]) {
-    let has_proposed_entry = |id: &&MemberId| wal.proposers.contains_key(&(id.0 as u16));
-    evidence.heard.extend(voters.iter().filter(has_proposed_entry));
+    let has_proposed_entry = |id: &&MemberId| {
+        let request_id_prefix = id.0 as u16;
+        wal.proposers.contains_key(&request_id_prefix)
+    };
+    let known_to_have_run = &mut evidence.heard;
+    known_to_have_run.extend(voters.iter().filter(has_proposed_entry));
 
     let Some(last_change) = &wal.change else { return };
     let old_membership = &last_change.before;
     let is_newly_added = |id: &MemberId| {
         !old_membership.voters.contains(&id.0) && !old_membership.learners.contains(&id.0)
     };
-    evidence.watched.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
+    let logged_since_joining = &mut evidence.watched;
+    logged_since_joining.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
 }
 
 /// Returns `members` without the former members whose name a current member has. An old backup
@@ -282,5 +290,5 @@ fn without_replaced_members(
 /// Returns the length in bytes of `urls` as one argument, in which each has a prefix of
 /// `prefix_length` bytes and a trailing comma.
 fn joined_length(urls: &[String], prefix_length: usize) -> usize {
-    urls.iter().map(|url| url.len() + prefix_length + 1).sum()
+    urls.iter().map(|url| url.len() + prefix_length + ",".len()).sum()
 }

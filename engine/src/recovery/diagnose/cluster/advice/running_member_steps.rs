@@ -22,7 +22,8 @@ pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut Step
             [health_check_step(nodes, &running_members)],
         );
         // The snapshot of one member is enough if all of them have the same data.
-        running_members.truncate(1);
+        let snapshots_needed_of_healthy_cluster = 1;
+        running_members.truncate(snapshots_needed_of_healthy_cluster);
     }
 
     let snapshot_steps = running_members.iter().map(|member| member_snapshot_step(nodes, member));
@@ -32,9 +33,11 @@ pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut Step
 /// What etcd has bootstrapped on a wiped dir is not worth a snapshot if another input may have the
 /// data.
 fn running_members_worth_saving<'g>(gathered: &Gathered<'g>) -> Vec<&'g Facts> {
+    const EMPTY_STORE_REVISION: i64 = 1;
+
     let is_new_cluster = |input: &Facts| {
         has_warning(input, Code::NewlyFounded)
-            || input.state.as_ref().is_some_and(|state| state.revision <= 1)
+            || input.state.as_ref().is_some_and(|state| state.revision <= EMPTY_STORE_REVISION)
     };
     let has_older_data =
         gathered.facts.iter().any(|input| !is_new_cluster(input) && !input.has_nothing());
@@ -107,7 +110,8 @@ pub(super) fn save_snapshot_step(
     output: &Path,
 ) -> Step {
     // A snapshot comes from one endpoint.
-    let etcdctl = EtcdctlCommands::new(nodes, client_urls.get(..1).unwrap_or_default());
+    let single_endpoint = client_urls.get(..1).unwrap_or_default();
+    let etcdctl = EtcdctlCommands::new(nodes, single_endpoint);
     let etcdsnap_command =
         nodes.gathered.command_line(&Task::SaveRunning { output: output.to_owned() });
     let etcdsnap_step = step(
@@ -115,7 +119,8 @@ pub(super) fn save_snapshot_step(
         etcdctl.with_environment(&etcdsnap_command),
     );
     // A node may have no etcdctl.
-    if nodes.settings.is_some() {
+    let may_node_lack_etcdctl = nodes.settings.is_some();
+    if may_node_lack_etcdctl {
         return etcdsnap_step;
     }
 

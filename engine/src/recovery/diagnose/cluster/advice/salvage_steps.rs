@@ -4,7 +4,7 @@ use super::{
     context::Gathered,
     new_cluster_steps::{key_count_clause, quorum_lost_clause},
     recover_command::{EarlierBump, recover_task},
-    step::{Step, step, step_with_loss, with_condition},
+    step::{Step, step, step_with_loss_warning, with_condition},
 };
 use crate::{
     base::finding::{Code, counted},
@@ -51,7 +51,7 @@ pub(super) fn salvage_step(
         IF_NO_OTHER_COPY
     };
     Some(with_condition(
-        step_with_loss(why, command),
+        step_with_loss_warning(why, command),
         &format!("{only_if}{}", quorum_lost_clause(gathered)),
     ))
 }
@@ -61,7 +61,9 @@ pub(super) fn salvage_step(
 /// pieced together on request, so the step cannot name a revision.
 fn salvage_db_without_wal_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
     let [input] = gathered.facts else { return None };
-    if input.is_file || input.member.is_some() || !input.has(Code::HotCopy) {
+    let is_member_identified = input.member.is_some();
+    let was_copied_during_writes = input.has(Code::HotCopy);
+    if input.is_file || is_member_identified || !was_copied_during_writes {
         return None;
     }
 

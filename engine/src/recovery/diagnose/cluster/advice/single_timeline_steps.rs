@@ -72,13 +72,13 @@ pub(super) fn add_single_timeline_steps(
             next.steps.extend(steps);
         }
         None => add_steps_without_chosen_input(gathered, checked, next),
-        Some(_) if gathered.has_running_member() => {
+        Some(_chosen) if gathered.has_running_member() => {
             next.steps.push(stop_and_check_again_step(gathered, checked, old_cluster))
         }
         Some(chosen) => {
             let summary =
                 add_recovery_steps(nodes, checked, given, chosen, old_cluster, &mut next.steps);
-            next.set_outline_if_first(summary);
+            next.summarize_if_first(summary);
         }
     }
 
@@ -113,7 +113,8 @@ fn add_old_cluster_steps(
         && needs_snapshot_of_each_member(gathered, divergence)
     {
         add_save_and_compare_steps(nodes, divergence, next);
-        if divergence.evidence() != DivergenceEvidence::Wal {
+        let wal_shows_wrong_members = divergence.evidence() == DivergenceEvidence::Wal;
+        if !wal_shows_wrong_members {
             return OldCluster::Unavailable;
         }
     } else {
@@ -121,8 +122,8 @@ fn add_old_cluster_steps(
     }
 
     match remaining_cluster.add_minority_rejoin_steps(&mut next.steps) {
-        Some(outline) => {
-            next.set_outline_if_first(outline);
+        Some(action_summaries) => {
+            next.summarize_if_first(action_summaries);
             OldCluster::MayBeRunning
         }
         None => OldCluster::Unavailable,
@@ -150,8 +151,8 @@ fn add_intact_quorum_steps(
         next.steps.extend(stop_diverged_members_steps(nodes, diverged_members));
     }
 
-    let start_outline = add_start_steps(nodes, checked, quorum, intact, &mut next.steps);
-    next.set_outline_if_first(start_outline);
+    let start_summaries = add_start_steps(nodes, checked, quorum, intact, &mut next.steps);
+    next.summarize_if_first(start_summaries);
     add_replacement_and_alarm_steps(nodes, checked, quorum, intact, &mut next.steps);
 
     if let Some(divergence) = &checked.divergence
@@ -164,14 +165,15 @@ fn add_intact_quorum_steps(
             let added_steps = next.steps.get_mut(first_added_step..).unwrap_or_default();
             add_snapshot_source_condition(gathered, divergence, added_steps);
         }
-        let keep_data_hint = if next.outline.is_empty() { ", and keep the old data" } else { "" };
-        next.outline.push(format!("replace {diverged_names}{keep_data_hint}"));
+        let keep_data_hint =
+            if next.action_summaries.is_empty() { ", and keep the old data" } else { "" };
+        next.action_summaries.push(format!("replace {diverged_names}{keep_data_hint}"));
     }
 
     let urls = intact.client_urls(gathered).concat();
     let removed_names = remaining_cluster.add_removed_member_steps(&urls, &mut next.steps);
-    if !next.outline.is_empty() && !removed_names.is_empty() {
-        next.outline.push(format!("add {} again", joined_with_and(&removed_names)));
+    if !next.action_summaries.is_empty() && !removed_names.is_empty() {
+        next.action_summaries.push(format!("add {} again", joined_with_and(&removed_names)));
     }
 }
 
@@ -185,7 +187,8 @@ fn add_replacement_and_alarm_steps(
     let gathered = nodes.gathered;
     let urls = intact.client_urls(gathered);
     let has_corrupt_alarm = is_corrupt_alarm_active(gathered);
-    if !should_clear_nospace_first(gathered, checked) && !has_corrupt_alarm {
+    let is_nospace_cleared_earlier = should_clear_nospace_first(gathered, checked);
+    if !is_nospace_cleared_earlier && !has_corrupt_alarm {
         add_clear_nospace_steps(nodes, &urls, steps);
     }
 
@@ -254,7 +257,8 @@ fn quorum_assuming_absent_voters_intact(
 ) -> Quorum {
     let mut quorum = gathered.survey.quorum.clone().unwrap_or_default();
     quorum.conf = gathered.membership();
-    let absent_voters = divergence.voters.iter().filter(|id| !quorum.here.contains(id));
+    let voters_among_inputs = &quorum.here;
+    let absent_voters = divergence.voters.iter().filter(|id| !voters_among_inputs.contains(id));
     quorum.intact.extend(absent_voters);
     quorum
 }
@@ -285,15 +289,24 @@ fn add_save_and_compare_steps(
             let wrong_paths = gathered.path_list(&divergence.wrong_inputs());
             let find_source =
                 format!("take a snapshot of each member to find the source of {wrong_paths}");
-            next.extend_with_outline(&[find_source.as_str(), "replace that member"], backup_steps);
+            next.extend_with_summaries(
+                &[find_source.as_str(), "replace that member"],
+                backup_steps,
+            );
         }
         _ if divergence.has_snapshots() => {
-            let outline = ["see which keys differ", "take a snapshot of each member"];
-            next.extend_with_outline(&outline, diff_step.into_iter().chain(backup_steps));
+            let action_summaries = ["see which keys differ", "take a snapshot of each member"];
+            next.extend_with_summaries(
+                &action_summaries,
+                diff_step.into_iter().chain(backup_steps),
+            );
         }
         _ => {
-            let outline = ["take a snapshot of each member", "compare them"];
-            next.extend_with_outline(&outline, backup_steps.into_iter().chain(diff_step));
+            let action_summaries = ["take a snapshot of each member", "compare them"];
+            next.extend_with_summaries(
+                &action_summaries,
+                backup_steps.into_iter().chain(diff_step),
+            );
         }
     }
 }

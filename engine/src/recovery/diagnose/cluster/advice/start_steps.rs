@@ -31,7 +31,7 @@ use crate::{
 const MAX_NORMAL_LAG: u64 = 100;
 
 /// Adds the steps that start the stopped members of the `intact` quorum. Where needed, steps to
-/// free disk space or move damaged files away come first. Returns an outline, which is empty if no
+/// free disk space or move damaged files away come first. Returns a summary, which is empty if no
 /// member needs starting.
 pub(super) fn add_start_steps(
     nodes: &ClusterNodes<'_>,
@@ -62,7 +62,8 @@ pub(super) fn add_start_steps(
         ),
     };
 
-    let mut outline = Vec::from_iter(builder.add_preparation(&stopped_members).map(str::to_owned));
+    let mut action_summaries =
+        Vec::from_iter(builder.add_preparation(&stopped_members).map(str::to_owned));
     let mut repairs_permissions = false;
     for (position, &id) in stopped_members.iter().enumerate() {
         if let Some(repair) = builder.repair_permissions_step(id) {
@@ -76,10 +77,10 @@ pub(super) fn add_start_steps(
     builder.attach_short_procedure(&stopped_members, &loss_statement);
 
     if repairs_permissions {
-        outline.push("repair the permissions".to_owned());
+        action_summaries.push("repair the permissions".to_owned());
     }
-    outline.push(builder.summarize_start(&stopped_members));
-    outline
+    action_summaries.push(builder.summarize_start(&stopped_members));
+    action_summaries
 }
 
 struct StartStepBuilder<'b> {
@@ -93,7 +94,7 @@ struct StartStepBuilder<'b> {
 }
 
 impl StartStepBuilder<'_> {
-    /// Returns what the user must do before starting `members`, for the outline. Only a full disk
+    /// Returns what the user must do before starting `members`, for the summary. Only a full disk
     /// gets its step here.
     fn add_preparation(&mut self, members: &[MemberId]) -> Option<&'static str> {
         let gathered = self.nodes.gathered;
@@ -179,7 +180,9 @@ impl StartStepBuilder<'_> {
              dir{}{blocking_hint}{introduction}",
             self.nodes.start_caveat()
         );
-        self.steps.push(self.nodes.start_step(&why, &[self.roster.name(id)]).with_short_form([]));
+        self.steps.push(
+            self.nodes.start_step(&why, &[self.roster.name(id)]).omitted_from_short_procedure(),
+        );
     }
 
     /// In the short procedure, one step starts all `members`.
@@ -188,7 +191,7 @@ impl StartStepBuilder<'_> {
         let why = format!("{}{timing}. {loss_statement}", self.summarize_start(members));
         let start_all = self.nodes.short_start_step(&why, &self.roster.names_of(members));
         if let Some(last_step) = self.steps.last_mut() {
-            last_step.short = Some(vec![start_all]);
+            last_step.in_short_procedure = Some(vec![start_all]);
         }
     }
 

@@ -34,13 +34,13 @@ pub struct Step {
     action: String,
     /// `why` without the situation.
     #[serde(skip)]
-    instructions: String,
+    why_without_condition: String,
     /// The steps that replace this one in `Answer::next_short`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) short: Option<Vec<Step>>,
+    pub(super) in_short_procedure: Option<Vec<Step>>,
     /// The steps that replace this one in `Answer::next_for_copy`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) for_copy: Option<Vec<Step>>,
+    pub(super) for_copied_dir: Option<Vec<Step>>,
 }
 
 impl Step {
@@ -55,10 +55,10 @@ impl Step {
             warns_of_loss: false,
             acts_on_node: false,
             preparations: Vec::new(),
-            instructions: action.clone(),
+            why_without_condition: action.clone(),
             action,
-            short: None,
-            for_copy: None,
+            in_short_procedure: None,
+            for_copied_dir: None,
         }
     }
 
@@ -70,8 +70,8 @@ impl Step {
         preparations: impl IntoIterator<Item = S>,
     ) -> Self {
         self.preparations.extend(preparations.into_iter().map(Into::into));
-        self.instructions = Vec::from_iter(self.actions()).join(". Then ");
-        self.why.clone_from(&self.instructions);
+        self.why_without_condition = Vec::from_iter(self.actions()).join(". Then ");
+        self.why.clone_from(&self.why_without_condition);
         self
     }
 
@@ -82,24 +82,28 @@ impl Step {
     }
 
     /// Sets the steps that replace this one in the short procedure, `Answer::next_short`. An empty
-    /// `short` omits it there.
-    pub(super) fn with_short_form(self, short: impl IntoIterator<Item = Step>) -> Self {
-        Self { short: Some(short.into_iter().collect()), ..self }
+    /// `short_steps` omits it there.
+    pub(super) fn with_short_form(self, short_steps: impl IntoIterator<Item = Step>) -> Self {
+        Self { in_short_procedure: Some(short_steps.into_iter().collect()), ..self }
+    }
+
+    pub(super) fn omitted_from_short_procedure(self) -> Self {
+        self.with_short_form([])
     }
 
     /// Returns a copy of this step to replace `manual`, a step of the full recovery instructions,
     /// in a shorter version of them.
     ///
     /// The copy applies in the same situation as `manual` (`only_if`, `fallback_if`), and keeps its
-    /// own `only_if` if `manual` has none. It has no replacements of its own (`short`, `for_copy`).
+    /// own `only_if` if `manual` has none. It has no replacements of its own.
     /// Its explanation has no "only if" prefix, which the caller adds once for each run of steps.
     pub(super) fn in_place_of(&self, manual: &Step) -> Self {
         Self {
             only_if: manual.only_if.clone().or_else(|| self.only_if.clone()),
-            why: self.instructions.clone(),
+            why: self.why_without_condition.clone(),
             fallback_if: manual.fallback_if,
-            short: None,
-            for_copy: None,
+            in_short_procedure: None,
+            for_copied_dir: None,
             ..self.clone()
         }
     }
@@ -107,7 +111,7 @@ impl Step {
     /// Returns the explanation without its "only if" prefix, for output that prints the condition
     /// above the steps.
     pub fn why_alone(&self) -> &str {
-        &self.instructions
+        &self.why_without_condition
     }
 
     /// Returns what the user must do in this step: the preparations, and last the action that the
@@ -121,24 +125,30 @@ pub(super) fn step(why: impl Into<String>, command: impl Into<String>) -> Step {
     Step::new(why.into(), command.into())
 }
 
-pub(super) fn step_with_loss(warning: impl Into<String>, command: impl Into<String>) -> Step {
+pub(super) fn step_with_loss_warning(
+    warning: impl Into<String>,
+    command: impl Into<String>,
+) -> Step {
     Step { warns_of_loss: true, ..step(warning, command) }
 }
 
-/// Makes `short` replace all of `steps` in the short procedure, `Answer::next_short`. The last step
+/// Replaces all of `steps` in the short procedure, `Answer::next_short`. The last step
 /// gets the replacement, and the others get an empty one, which omits them.
-pub(super) fn replace_in_short_procedure(steps: &mut [Step], mut short: Vec<Step>) {
+pub(super) fn replace_in_short_procedure(steps: &mut [Step], mut for_last_step: Vec<Step>) {
     for step in steps.iter_mut().rev() {
-        step.short = Some(std::mem::take(&mut short));
+        step.in_short_procedure = Some(std::mem::take(&mut for_last_step));
     }
 }
 
-/// Makes `replacement` stand for all of `steps` in the procedure shown for a copy of a data dir,
+/// Replaces all of `steps` in the procedure shown for a copy of a data dir,
 /// `Answer::next_for_copy`. The last step gets the replacement, and the others get an empty one,
 /// which omits them.
-pub(super) fn replace_in_procedure_for_copy(steps: &mut [Step], mut replacement: Vec<Step>) {
+pub(super) fn replace_in_procedure_for_copied_dir(
+    steps: &mut [Step],
+    mut for_last_step: Vec<Step>,
+) {
     for step in steps.iter_mut().rev() {
-        step.for_copy = Some(std::mem::take(&mut replacement));
+        step.for_copied_dir = Some(std::mem::take(&mut for_last_step));
     }
 }
 

@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use super::context::is_startable;
+use super::context::{is_proven_complete, is_startable, may_lose_writes};
 use crate::{
     base::{
         finding::{self, Code, Finding, Place, Severity},
@@ -39,23 +39,35 @@ pub(crate) fn with_unused_file_notes(
     let Some(opened) = inputs.opened(input_index) else { return Ok(facts) };
     let Ok(diagnosis) = &mut facts.judged else { return Ok(facts) };
     let findings = &mut diagnosis.findings;
-    let needed_files = &mut facts.strays;
+    let leftovers_with_unique_data = &mut facts.strays;
 
     if let Some(recovery) = recovery {
         let reports = Vec::from_iter(
             recovery.ledger.iter().filter(|report| report.input_index == input_index),
         );
         revise_backup_warnings(findings, recovery, &reports);
-        for file in needed_files.extract_if(.., |file| has_no_missing_writes(file, recovery)) {
+        for file in
+            leftovers_with_unique_data.extract_if(.., |file| has_no_missing_writes(file, recovery))
+        {
             let obsolete_warning = leftovers::unused_data_finding(opened, &file);
             findings.retain(|finding| *finding != obsolete_warning);
         }
 
         // Until all is well, any file may turn out to be needed.
-        let may_suggest_removal = recovery.is_whole() && can_start && needed_files.is_empty();
-        findings.extend(harmless_file_notes(opened, &reports, needed_files, may_suggest_removal));
+        let may_suggest_removal =
+            is_proven_complete(recovery) && can_start && leftovers_with_unique_data.is_empty();
+        findings.extend(harmless_file_notes(
+            opened,
+            &reports,
+            leftovers_with_unique_data,
+            may_suggest_removal,
+        ));
     } else {
-        findings.extend(leftovers::describe_unused_files(opened, needed_files, inputs.progress)?);
+        findings.extend(leftovers::describe_unused_files(
+            opened,
+            leftovers_with_unique_data,
+            inputs.progress,
+        )?);
     }
 
     finding::sort(findings);
@@ -67,14 +79,15 @@ fn revise_backup_warnings(
     recovery: &Recovery,
     reports: &[&LedgerLine],
 ) {
-    let recovery_reports_unapplied_part =
-        reports.iter().any(|report| report.is_open() && report.origin == PartOrigin::Unapplied);
+    let recovery_reports_unapplied_part = reports
+        .iter()
+        .any(|report| may_lose_writes(report) && report.origin == PartOrigin::Unapplied);
     if recovery_reports_unapplied_part {
         findings.retain(|finding| !reports_unapplied_part(finding));
     }
 
     // These warnings come from revisions and keys alone. The ledger has the last word.
-    if recovery.is_whole() {
+    if is_proven_complete(recovery) {
         for finding in findings.iter_mut().filter(|finding| finding.code == Code::ArchiveHistory) {
             finding.severity = Severity::Note;
         }
@@ -86,19 +99,19 @@ fn has_no_missing_writes(unused_file: &Stray, recovery: &Recovery) -> bool {
         || recovery.ledger.iter().filter(|report| Path::new(&report.path) == unused_file.path);
     let was_compared = reports().next().is_some();
     let is_wal_segment = matches!(unused_file.kind, StrayKind::Log { .. });
-    was_compared && !is_wal_segment && !reports().any(LedgerLine::is_open)
+    was_compared && !is_wal_segment && !reports().any(may_lose_writes)
 }
 
 fn harmless_file_notes(
     opened: &Opened,
     reports: &[&LedgerLine],
-    needed_files: &[Stray],
+    leftovers_with_unique_data: &[Stray],
     may_suggest_removal: bool,
 ) -> Vec<Finding> {
     let is_reported_elsewhere = |report: &&LedgerLine| {
-        report.is_open()
+        may_lose_writes(report)
             || report.cause.deserves_note()
-            || needed_files.iter().any(|file| file.path == Path::new(&report.path))
+            || leftovers_with_unique_data.iter().any(|file| file.path == Path::new(&report.path))
     };
 
     let mut notes = Vec::new();
@@ -125,8 +138,11 @@ fn reports_unapplied_part(finding: &Finding) -> bool {
 fn can_delete_without_loss(file_report: &LedgerLine, reports: &[&LedgerLine]) -> bool {
     let mut reports_below =
         reports.iter().filter(|report| Path::new(&report.path).starts_with(&file_report.path));
-    reports_below
-        .all(|report| matches!(report.status, LedgerStatus::Contained | LedgerStatus::Companion))
+    reports_below.all(|report| {
+        let are_writes_recovered = report.status == LedgerStatus::Contained;
+        let holds_no_etcd_data = report.status == LedgerStatus::Companion;
+        are_writes_recovered || holds_no_etcd_data
+    })
 }
 
 /// Returns a note on the leftover file that `report` reports on. If the recovery does not need the
@@ -140,10 +156,10 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
     let is_among_member_files = leftovers::is_in_member_or_wal_dir(opened, path);
     let is_db_from_leader = opened.files()?.received.iter().any(|(_, received)| received == path);
     // Certificates and settings beside `member` are not ours to judge.
-    if !matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::UnreadableFile)
-        || is_db_from_leader
-        || (report.status == LedgerStatus::Companion && !is_among_member_files)
-    {
+    let holds_no_etcd_data = report.status == LedgerStatus::Companion;
+    let is_users_own_file = holds_no_etcd_data && !is_among_member_files;
+    let is_leftover = matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::UnreadableFile);
+    if !is_leftover || is_db_from_leader || is_users_own_file {
         return None;
     }
 
@@ -159,10 +175,13 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
                 .any(Path::is_symlink)
     };
     // A server reads this log unless it gets the WAL dir that the caller gave.
-    let is_in_default_wal_dir = opened.files().is_some_and(|files| {
+    let is_in_overridden_default_wal_dir = opened.files().is_some_and(|files| {
         files.wal_dir != files.member.join("wal") && path.starts_with(files.member.join("wal"))
     });
-    if is_removable && !is_in_default_wal_dir && is_among_member_files && exists_without_symlinks()
+    if is_removable
+        && !is_in_overridden_default_wal_dir
+        && is_among_member_files
+        && exists_without_symlinks()
     {
         message +=
             &format!(". To remove it, run: {}", shell::line(["rm", "-r", "--", &report.path]));

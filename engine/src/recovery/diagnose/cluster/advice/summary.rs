@@ -2,7 +2,7 @@
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::{ComparedInput, Gathered},
+    context::{ComparedInput, Gathered, has_recoverable_db, is_proven_complete, may_lose_writes},
     loss_findings::has_proven_loss,
     start_steps::possible_loss_caveat,
     words::append_sentence,
@@ -34,9 +34,10 @@ use crate::{
 /// Returns the verdict on all inputs together. Verdicts are ordered from best to worst.
 pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Verdict {
     let Some(chosen_verdict) = gathered.chosen().and_then(Facts::verdict) else {
-        let best = gathered.facts.iter().filter_map(Facts::verdict).min();
+        let mildest_verdict = gathered.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
-        return best.unwrap_or(Verdict::SalvageOnly).max(Verdict::RecoverableWithLoss);
+        let best_possible_without_choice = Verdict::RecoverableWithLoss;
+        return mildest_verdict.unwrap_or(Verdict::SalvageOnly).max(best_possible_without_choice);
     };
 
     if !checked.is_recovery_complete() {
@@ -140,6 +141,8 @@ fn recovery_sentence(
     checked: &CheckedDecision,
     recovery: &Recovery,
 ) -> Option<String> {
+    const MAX_LISTED_PATHS: usize = 2;
+
     let sentence = if has_proven_loss(recovery) {
         match neighbour_with_lost_writes(recovery) {
             Some(path) => format!("the recovered data is missing writes that are in {path}"),
@@ -147,11 +150,14 @@ fn recovery_sentence(
         }
     } else if !recovery.unsettled.is_empty() {
         "some values could not be verified".to_owned()
-    } else if !recovery.is_whole() {
-        let possible_losses = recovery.ledger.iter().filter(|report| report.is_open());
+    } else if !is_proven_complete(recovery) {
+        let possible_losses = recovery.ledger.iter().filter(|report| may_lose_writes(report));
         let mut paths = Vec::from_iter(possible_losses.map(|report| &report.path));
         paths.dedup();
-        format!("the recovered data may not include every write from {}", listed(paths, 2))
+        format!(
+            "the recovered data may not include every write from {}",
+            listed(paths, MAX_LISTED_PATHS)
+        )
     } else if overall_verdict(gathered, checked) == Verdict::RecoverableWithLoss {
         "later writes may be missing from all of these files".to_owned()
     } else if recovery.is_joined() {
@@ -243,7 +249,10 @@ fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedDecision) -
             && quorum.majority
             && gathered.must_move_files_before_start(&quorum.intact)
     };
-    let hints_at_more_writes = |input: &Facts| input.has(Code::NewWal) || !input.strays.is_empty();
+    let hints_at_more_writes = |input: &Facts| {
+        let has_leftovers_with_unique_data = !input.strays.is_empty();
+        input.has(Code::NewWal) || has_leftovers_with_unique_data
+    };
     gathered.quorum().is_some_and(is_only_voter_rebuilt)
         && gathered.chosen().is_some_and(|input| !input.is_file)
         && checked.divergence.is_none()
@@ -263,7 +272,8 @@ fn describe_start_of_only_voter(
     checked: &CheckedDecision,
     quorum: &Quorum,
 ) -> String {
-    let data_dir = most_trusted_dir_of(gathered, &quorum.here);
+    let voters_among_inputs = &quorum.here;
+    let data_dir = most_trusted_dir_of(gathered, voters_among_inputs);
     let prediction =
         data_dir.and_then(|dir| checked.start_predictions.for_input(dir.index)?.as_ref());
     let is_release_untested = data_dir.is_some_and(|dir| dir.facts.has(Code::UntestedRelease));
@@ -311,7 +321,8 @@ fn most_trusted_dir_of<'g>(
 /// Returns `None` if there is no such loss, or any other loss too.
 fn neighbour_with_lost_writes(recovery: &Recovery) -> Option<&str> {
     let losses = || recovery.ledger.iter().filter(|report| report.status == LedgerStatus::LeftOut);
-    let has_no_other_loss = recovery.holes.is_empty()
+    let parts_without_intact_copy = &recovery.holes;
+    let has_no_other_loss = parts_without_intact_copy.is_empty()
         && losses()
             .all(|report| matches!(report.origin, PartOrigin::UnusedFile | PartOrigin::Sibling));
     let first_loss = losses().next()?;
@@ -320,7 +331,7 @@ fn neighbour_with_lost_writes(recovery: &Recovery) -> Option<&str> {
 
 /// Returns the summary that explains why no input was chosen for recovery.
 fn why_nothing_was_chosen(gathered: &Gathered<'_>) -> &'static str {
-    let has_usable_data = gathered.facts.iter().any(|input| input.usable().is_some());
+    let has_usable_data = gathered.facts.iter().any(has_recoverable_db);
     match gathered.survey.kinship {
         Kinship::Clusters(_) => "these members belong to different clusters",
         Kinship::Histories { .. } => "the timelines of these members have diverged",

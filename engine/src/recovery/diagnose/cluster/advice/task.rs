@@ -168,8 +168,10 @@ impl RecoverySettings {
             && inputs.iter().all(|input| paths.contains(&input.path))
         {
             paths.retain(|path| !is_input(path));
-            paths.splice(0..0, user_paths.iter().map(|argument| argument.path.clone()));
-            if self.restore_source.is_some() {
+            let at_front = 0..0;
+            paths.splice(at_front, user_paths.iter().map(|argument| argument.path.clone()));
+            let was_backup_built_from_earlier_inputs = self.restore_source.is_some();
+            if was_backup_built_from_earlier_inputs {
                 *wal_dirs =
                     user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }

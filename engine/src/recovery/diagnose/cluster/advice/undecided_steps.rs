@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 
 use super::{
-    context::Gathered,
+    context::{Gathered, has_recoverable_db},
     loss_findings::describe_choice,
-    step::{Step, step, step_with_loss},
+    step::{Step, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
 };
@@ -46,17 +46,19 @@ pub(super) fn add_steps_without_chosen_input(
             && steps.iter().all(|step| step.only_if.is_some());
         let needs_salvage =
             input.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
-        if needs_salvage && !input.has(Code::BigEndian) && checked.salvage.is_none() {
+        let can_salvage_read_it = !input.has(Code::BigEndian);
+        let is_salvage_already_offered = checked.salvage.is_some();
+        if needs_salvage && can_salvage_read_it && !is_salvage_already_offered {
             steps.push(list_readable_data_step(gathered, input));
         }
     }
-    next.set_outline_if_first(["find an intact backup, or save the data that is still readable"]);
+    next.summarize_if_first(["find an intact backup, or save the data that is still readable"]);
 }
 
 fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
     let usable_db_path = |choice: &Choice| {
         let db_input = gathered.facts.for_input(choice.db_input)?;
-        db_input.usable().is_some().then(|| db_input.path.clone())
+        has_recoverable_db(db_input).then(|| db_input.path.clone())
     };
     let first_path = usable_db_path(first)?;
     let second_path = usable_db_path(second)?;
@@ -129,7 +131,7 @@ pub(super) fn candidate_state_steps(
                  inputs",
                 describe_choice(gathered, choice)
             );
-            steps.push(step_with_loss(
+            steps.push(step_with_loss_warning(
                 why,
                 gathered.command_line(&doctor_task_limited_to(gathered, &choice.inputs_to_pass)),
             ));
@@ -184,14 +186,14 @@ fn add_writes_since_restore_step(
          additional input{dependent_writes_warning}",
         member.path.display()
     );
-    steps.push(step_with_loss(why, gathered.command_line(&save)));
+    steps.push(step_with_loss_warning(why, gathered.command_line(&save)));
 }
 
 /// `salvage` refuses a name that implies compression or encryption, so only `.db` stays.
 fn salvage_output_name(input: &Path) -> PathBuf {
     let name = input.file_name().map_or("member".into(), |name| name.to_string_lossy());
     match name.split_once('.') {
-        Some((stem, _)) if !input.is_dir() && !name.ends_with(".db") => {
+        Some((stem, _extensions)) if !input.is_dir() && !name.ends_with(".db") => {
             format!("salvaged-{stem}.db").into()
         }
         _ => format!("salvaged-{name}").into(),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use super::{
     context::{ComparedInput, Gathered},
     doctor_commands::{doctor_command_with_file, doctor_task_with_replacements},
-    step::{Step, step, step_with_loss},
+    step::{Step, step, step_with_loss_warning},
     task::Task,
 };
 use crate::{
@@ -72,7 +72,8 @@ impl UnusedFileAdvisor<'_> {
                         .log
                         .as_ref()
                         .is_some_and(|log| log.last().index >= last_missing_index);
-                    input.member != self.data_dir.member && has_entries
+                    let is_other_member = input.member != self.data_dir.member;
+                    is_other_member && has_entries
                 })
             }
             StrayKind::DataDir(_) => false,
@@ -95,7 +96,7 @@ impl UnusedFileAdvisor<'_> {
                 );
                 let wal_dir =
                     self.data_dir.given_wal_dir.is_some().then(|| unused_file.path.join("wal"));
-                steps.push(step_with_loss(
+                steps.push(step_with_loss_warning(
                     why,
                     self.doctor_command_using(&unused_file.path, wal_dir.as_deref()),
                 ));
@@ -135,7 +136,8 @@ impl UnusedFileAdvisor<'_> {
             .chain([&data_dir.path])
             .find(|dir| segment.starts_with(dir))?;
         // The files of an archive cannot be moved.
-        if !enclosing_dir.is_dir() {
+        let is_inside_archive = !enclosing_dir.is_dir();
+        if is_inside_archive {
             return None;
         }
 
@@ -161,7 +163,8 @@ impl UnusedFileAdvisor<'_> {
         );
 
         let check_command = if *enclosing_dir == data_dir.path {
-            self.doctor_command_using(&copy, None)
+            let new_wal_dir = None;
+            self.doctor_command_using(&copy, new_wal_dir)
         } else {
             self.doctor_command_using(&data_dir.path, Some(&copy))
         };

@@ -33,7 +33,8 @@ pub(super) fn key_list(count: u64, keys: &[Vec<u8>]) -> String {
 /// a compaction may have removed it. Only the keys that are unchanged since then could be compared,
 /// so the count is a lower bound.
 pub(super) fn describe_differing_keys(difference: &Difference) -> String {
-    let bound = if difference.first_revision.is_none() { "at least " } else { "" };
+    let may_compaction_hide_more = difference.first_revision.is_none();
+    let bound = if may_compaction_hide_more { "at least " } else { "" };
     let count = counted(difference.count, "key differs", "keys differ");
     format!("{bound}{count}{}", key_list(difference.count, &difference.keys))
 }
