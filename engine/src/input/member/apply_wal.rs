@@ -63,8 +63,10 @@ pub(super) fn apply_wal(
     {
         facts.began_beside_db = true;
         // A server ignores the raft snapshots of the lost WAL.
-        facts.foreign_files.retain(|path| path.extension() != Some("snap".as_ref()));
-        raft_snapshots.retain(|snapshot| !snapshot.shows_lost_end(wal));
+        let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
+        facts.foreign_files.retain(|path| !is_raft_snapshot(path));
+        let belongs_to_lost_wal = |snapshot: &ReadSnapfile| snapshot.shows_lost_end(wal);
+        raft_snapshots.retain(|snapshot| !belongs_to_lost_wal(snapshot));
     }
 
     let builder = StateBuilder {
@@ -148,10 +150,13 @@ impl BuiltState {
         db_check: DbCheck,
         error: replay::Error,
     ) -> Self {
+        let is_base_empty_placeholder = base == Base::Empty;
         let db = match base_db.origin {
             // Do not return the empty db, because it would look like a valid answer.
-            StateOrigin::Rebuilt { replaced_db: Some(db_file) } if base == Base::Empty => {
-                SelectedDb::from_file(db_file)
+            StateOrigin::Rebuilt { replaced_db: Some(original_db) }
+                if is_base_empty_placeholder =>
+            {
+                SelectedDb::from_file(original_db)
             }
             _ => base_db,
         };
@@ -204,7 +209,8 @@ impl SelectedDb {
         }
 
         opened.base_file = base_file.map(|file| BaseFile { sha256: None, ..file });
-        if opened.origin.replaced_db().is_none() {
+        let is_based_on_given_db = opened.origin.replaced_db().is_none();
+        if is_based_on_given_db {
             opened.outline = outline;
         }
         opened
@@ -230,7 +236,8 @@ impl<'wal> StateBuilder<'_, 'wal> {
     ) -> Result<BuiltState, Error> {
         // Entries are only applied to an intact page tree. If the WAL could replace the db, the
         // records are checked too.
-        let record_check_depth = self.wal_facts.is_complete().then_some(self.options.depth);
+        let can_wal_replace_db = self.wal_facts.is_complete();
+        let record_check_depth = can_wal_replace_db.then_some(self.options.depth);
         let db_check = check_db(db_file.as_ref(), page_findings, record_check_depth, self.progress)
             .map_err(|error| prefer_file_changed_error(error, db_file.as_ref()))?;
 
@@ -241,7 +248,8 @@ impl<'wal> StateBuilder<'_, 'wal> {
         };
 
         let base_db = self.select_db(boot.base, db_file)?;
-        if base_db.received_db_path.is_some() && !is_openable_db(&base_db.source) {
+        let is_db_from_leader = base_db.received_db_path.is_some();
+        if is_db_from_leader && !is_openable_db(&base_db.source) {
             return Ok(BuiltState {
                 db: base_db,
                 db_check: DbCheck::new(DbState::Unreadable),
@@ -272,7 +280,8 @@ impl<'wal> StateBuilder<'_, 'wal> {
 
         if intact_db_meta.is_none() {
             let last_wal_index = wal.last_index().unwrap_or_default();
-            if db_index > last_wal_index {
+            let is_damaged_db_ahead_of_wal = db_index > last_wal_index;
+            if is_damaged_db_ahead_of_wal {
                 // The damaged db contains more than the WAL, so the WAL alone would not give the
                 // newest state.
                 return Err(BootError::LogBehind { committed: db_index, last: last_wal_index });
@@ -290,8 +299,9 @@ impl<'wal> StateBuilder<'_, 'wal> {
             // The member's own db or the WAL alone may be enough.
             let mut remaining_files = self.member_files.clone();
             remaining_files.received.retain(|(index, _)| *index != received_index);
-            let fallback = Boot::new(&remaining_files, wal, intact_db_meta, raft_snapshots);
-            return Ok(fallback.unwrap_or(boot));
+            let boot_without_received_db =
+                Boot::new(&remaining_files, wal, intact_db_meta, raft_snapshots);
+            return Ok(boot_without_received_db.unwrap_or(boot));
         }
         Ok(boot)
     }
@@ -331,7 +341,10 @@ impl<'wal> StateBuilder<'_, 'wal> {
     ) -> Result<bolt::Db<'db>, Error> {
         let bytes = db_file.bytes();
         let image = match self.outline {
-            Some(outline) if base == Base::Db => Image::abridged(bytes, outline.original(bytes)),
+            Some(compressed_snapshot) if base == Base::Db => {
+                let snapshot_metadata = compressed_snapshot.original(bytes);
+                Image::abridged(bytes, snapshot_metadata)
+            }
             _ => Image::of_member(bytes),
         };
         image
@@ -350,7 +363,8 @@ impl<'wal> StateBuilder<'_, 'wal> {
 
         if starts_from_db_file && self.wal_facts.began_beside_db {
             let (meta, _) = MetaRecords::read(&Store::new(*db))?;
-            let target = boot.target(self.wal, meta.consistent_index.unwrap_or_default(), until)?;
+            let db_index = meta.consistent_index.unwrap_or_default();
+            let target = boot.target(self.wal, db_index, until)?;
             return replay::replay_to(db, self.wal, boot, target, self.progress);
         }
 

@@ -41,13 +41,14 @@ impl Committed {
 impl Opened {
     /// How much of the state is known to be committed.
     pub fn committed(&self) -> Committed {
-        if let Some(committed) = self.losses().and_then(|losses| losses.committed) {
+        let known_from_salvage = self.losses().and_then(|losses| losses.committed);
+        if let Some(committed) = known_from_salvage {
             return committed;
         }
-        if let Some(report) = self.report() {
+        if let Some(wal_replay) = self.report() {
             return Committed {
-                entries_uncommitted: report.entries_uncommitted(),
-                revision_committed: Some(report.revision_committed),
+                entries_uncommitted: wal_replay.entries_uncommitted(),
+                revision_committed: Some(wal_replay.revision_committed),
             };
         }
 

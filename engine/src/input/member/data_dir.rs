@@ -20,7 +20,7 @@ pub(super) fn open_member(
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
     let member_files = match &located.member {
-        Some((_, member_dir)) if !options.no_wal => {
+        Some((_kind, member_dir)) if !options.no_wal => {
             Some(options.unpacking.member_files(member_dir, options.wal_dir.as_deref())?)
         }
         _ => None,

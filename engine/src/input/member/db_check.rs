@@ -63,7 +63,8 @@ impl DbCheck {
 }
 
 pub(super) fn parse_member_db(file: &Source) -> Result<bolt::Db<'_>, bolt::Error> {
-    Image::without_trailer(Image::of_member(file.bytes()).database()).db(Limits::default())
+    let db_bytes = Image::of_member(file.bytes()).database();
+    Image::without_trailer(db_bytes).db(Limits::default())
 }
 
 /// Checks the pages of a db that can be opened. Without a WAL, nothing is applied, and later steps
@@ -100,7 +101,8 @@ pub(super) fn check_db(
 
     let meta = MetaRecords::read(&Store::new(db)).ok().map(|(meta, _)| meta);
     let Some(page_findings) = page_findings else {
-        return Ok(DbCheck { meta, ..DbCheck::new(DbState::Sound) });
+        let presumed_intact = DbCheck::new(DbState::Sound);
+        return Ok(DbCheck { meta, ..presumed_intact });
     };
 
     let is_damage = |finding: &Finding| finding.hinders(Purpose::Serving);
@@ -153,12 +155,13 @@ impl Opened {
         let intact_db_findings =
             if is_db_intact { wal.db_check.page_findings.as_deref() } else { None };
 
+        let no_findings: &[Finding] = &[];
         match &wal.replay_outcome {
             ReplayOutcome::Replayed(report) => match report.base {
                 // Intact pages, plus the ones that the replay added.
-                Base::Db if report.applied > 0 && intact_db_findings.is_some() => Some(&[]),
+                Base::Db if report.applied > 0 && intact_db_findings.is_some() => Some(no_findings),
                 Base::Db => intact_db_findings,
-                Base::Empty => Some(&[]),
+                Base::Empty => Some(no_findings),
                 Base::Received(_) => None,
             },
             ReplayOutcome::Failed(_) if self.replaced_db().is_none() => intact_db_findings,
@@ -181,8 +184,9 @@ impl Opened {
     /// The findings in the pages that bbolt visits when it opens the member's db file. It visits
     /// none if the file has a stored freelist.
     pub(crate) fn walked_page_findings(&self) -> &[Finding] {
+        let bbolt_scans_pages_on_open = |check: &DbCheck| !check.has_freelist;
         match self.db_check() {
-            Some(check) if !check.has_freelist => {
+            Some(check) if bbolt_scans_pages_on_open(check) => {
                 check.page_findings.as_deref().unwrap_or_default()
             }
             _ => &[],

@@ -53,16 +53,18 @@ pub(super) fn verify_and_strip_checksum(
     snapshot: Source,
     unpacked: Option<&Unpacked>,
 ) -> Result<Source, Error> {
-    let sha256_hints = unpacked.map_or(States::NONE, |unpacked| &unpacked.hints);
-    let image = Image::split(snapshot.bytes()).with_hints(sha256_hints);
+    let no_checkpoints = States::NONE;
+    let sha256_checkpoints = unpacked.map_or(no_checkpoints, |unpacked| &unpacked.hints);
+    let image = Image::split(snapshot.bytes()).with_hints(sha256_checkpoints);
     if let Trailer::Present(stored_checksum) = image.trailer()
         && image.digest() != stored_checksum
     {
         return Err(Error::Digest { path: path.to_path_buf() });
     }
 
-    let db_len = image.database().len() as u64;
-    snapshot.overlaid(db_len, &[]).map_err(overlay_error)
+    let len_without_checksum = image.database().len() as u64;
+    let no_writes = &[];
+    snapshot.overlaid(len_without_checksum, no_writes).map_err(overlay_error)
 }
 
 pub(super) fn patch_in_memory(db_file: Source, patch: &Patched) -> Result<Source, Error> {

@@ -80,7 +80,8 @@ pub(super) fn open_chain(
 }
 
 fn target_revision(options: &Options) -> i64 {
-    options.to.map_or(i64::MAX, |revision| revision.try_into().unwrap_or(i64::MAX))
+    const NO_LIMIT: i64 = i64::MAX;
+    options.to.map_or(NO_LIMIT, |revision| revision.try_into().unwrap_or(NO_LIMIT))
 }
 
 fn open_full_snapshot(
@@ -88,13 +89,14 @@ fn open_full_snapshot(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    // Deltas change pages.
-    let unpack = match options.needed_content.sufficient_outline() {
-        Some(wanted) if chain.deltas.is_empty() => NeededContent::Outline(wanted, None),
-        _ => NeededContent::Pages(None),
+    let will_patch_pages = !chain.deltas.is_empty();
+    let no_output_dir = None;
+    let needed_content = match options.needed_content.sufficient_outline() {
+        Some(wanted) if !will_patch_pages => NeededContent::Outline(wanted, no_output_dir),
+        _ => NeededContent::Pages(no_output_dir),
     };
 
-    let snapshot_options = Options { to: None, needed_content: unpack, ..options.clone() };
+    let snapshot_options = Options { to: None, needed_content, ..options.clone() };
     open_file(Located::file(&chain.full_snapshot.path), &snapshot_options, progress)
 }
 
@@ -173,7 +175,8 @@ fn replay_until_target_or_damage(
     progress.begin("unpack", chain.deltas.iter().map(|delta| delta.bytes).sum());
     for delta in &chain.deltas {
         let delta_revision = last_revision_by_name(delta);
-        if delta_revision <= snapshot_revision {
+        let is_included_in_snapshot = delta_revision <= snapshot_revision;
+        if is_included_in_snapshot {
             continue;
         }
         if replay.revision >= target_revision {
@@ -211,9 +214,10 @@ pub(crate) struct RevisionTime {
 /// The last revision of each file, and the end of the second in which the file was named.
 fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = RevisionTime> {
     let names = chain.files().filter_map(|file| ChainFileName::parse(&file.path));
-    names.map(|name| RevisionTime {
+    let end_of_second = |unix_time: i64| Time::from_seconds(unix_time.saturating_add(1));
+    names.map(move |name| RevisionTime {
         revision: name.last_revision,
-        written_by: Time::from_seconds(name.created.saturating_add(1)),
+        written_by: end_of_second(name.created),
     })
 }
 

@@ -132,8 +132,9 @@ impl Error {
     /// If the message is a path and a colon with further words, returns these words. They are empty
     /// if the source has them.
     pub(crate) fn message_after_path(&self) -> Option<&str> {
+        const EXPLAINED_BY_SOURCE_ERROR: &str = "";
         match self {
-            Self::Archive { .. } | Self::Moved { .. } => Some(""),
+            Self::Archive { .. } | Self::Moved { .. } => Some(EXPLAINED_BY_SOURCE_ERROR),
             Self::Digest { .. } => Some(WRONG_CHECKSUM),
             Self::Deltas { .. } => Some(UNUSABLE_DELTAS),
             Self::NoMoment { why, .. } | Self::Unusable { why, .. } => Some(why),

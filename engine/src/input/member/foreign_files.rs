@@ -36,7 +36,8 @@ pub(super) fn find_foreign_files(
         foreign_paths.extend(segments.map(|(_, path)| path.clone()));
     }
 
-    let wal_has_gap = first_foreign.is_none() && (is_wal_damaged || wal.behind.is_some());
+    let has_records_after_gap = wal.behind.is_some();
+    let wal_has_gap = first_foreign.is_none() && (is_wal_damaged || has_records_after_gap);
     foreign_paths.extend(foreign_raft_snapshots(member_files, raft_snapshots, wal, wal_has_gap));
     foreign_paths
 }

@@ -80,18 +80,19 @@ pub(crate) fn open_shared_by<E>(
 ) -> Result<Arc<Opened>, E> {
     let Some(kept_inputs) = &options.kept_inputs else { return open(options).map(Arc::new) };
     let key = InputKey::new(path, options);
-    let needed_outline = options.needed_content.sufficient_outline();
+    let needed_snapshot_parts = options.needed_content.sufficient_outline();
 
     let mut widened_options = None;
     if let Some(kept) = kept_inputs.find(&key, options.depth) {
-        if has_needed_content(&kept, needed_outline) && is_up_to_date(&kept) {
+        if has_needed_content(&kept, needed_snapshot_parts) && is_up_to_date(&kept) {
             return Ok(kept);
         }
         // A new outline must still serve the earlier questions.
-        if let Some(needed) = needed_outline
-            && let Some(kept_outline) = kept.outline()
+        if let Some(needed) = needed_snapshot_parts
+            && let Some(kept_snapshot) = kept.outline()
         {
-            widened_options = Some(options.needing_outline(needed.and(kept_outline.wanted)));
+            let parts_for_both_jobs = needed.and(kept_snapshot.wanted);
+            widened_options = Some(options.needing_outline(parts_for_both_jobs));
         }
     }
 
@@ -99,22 +100,24 @@ pub(crate) fn open_shared_by<E>(
     let opened = Arc::new(open(widened_options.as_ref().unwrap_or(options))?);
 
     // After a shortage, the state may lack a file, and the next job would not know why.
-    if MemoryWatch::current().shortage().is_none() {
+    let may_be_incomplete = MemoryWatch::current().shortage().is_some();
+    if !may_be_incomplete {
         let input = KeptInput { key, checked_depth: options.depth, opened: Arc::clone(&opened) };
         kept_inputs.lock().push(input);
     }
     Ok(opened)
 }
 
-fn has_needed_content(opened: &Opened, needed_outline: Option<Wanted>) -> bool {
-    let Some(outline) = opened.outline() else { return true };
-    needed_outline.is_some_and(|needed| outline.wanted.covers(needed))
+fn has_needed_content(opened: &Opened, needed_snapshot_parts: Option<Wanted>) -> bool {
+    let Some(partly_read_snapshot) = opened.outline() else { return true };
+    needed_snapshot_parts.is_some_and(|needed| partly_read_snapshot.wanted.covers(needed))
 }
 
 fn is_up_to_date(opened: &Opened) -> bool {
     // A directory of deltas or WAL chunks grows without a change to any file.
-    let is_series_directory = !opened.has_member_dir() && opened.located.path != opened.located.db;
-    !is_series_directory
+    let is_directory_that_may_grow =
+        !opened.has_member_dir() && opened.located.path != opened.located.db;
+    !is_directory_that_may_grow
         && opened.check().is_ok()
         && opened.unpacked().is_none_or(|unpacked| unpacked.archive.check().is_ok())
 }

@@ -65,7 +65,8 @@ impl InputKind {
         if let Some(member) = unpacking.member_in(path) {
             return Ok(Self::PackedMember(member));
         }
-        if unpacking.series_in(path).is_some() {
+        let is_series_in_tar_or_zip = unpacking.series_in(path).is_some();
+        if is_series_in_tar_or_zip {
             return Self::detect_packed_series(path, unpacking);
         }
         if let Some(located) = unpacking.tree(path).and_then(|tree| tree.locate(path))

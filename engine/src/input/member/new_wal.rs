@@ -26,10 +26,11 @@ const MAX_WAL_RENAME_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether etcd began `wal` beside `db`, which already had data.
 pub(crate) fn began_beside_db(files: &MemberFiles, wal: &Log<'_>, db: &Db<'_>) -> bool {
+    let is_wal_in_member_dir = || parent(&files.wal_dir) == files.member;
     begins_with_single_member_bootstrap(wal)
         && was_db_in_place_before_wal(files) == Some(true)
         && kin::has_older_record(db, wal)
-        && (parent(&files.wal_dir) == files.member || was_db_in_use_for_first_write(wal, db))
+        && (is_wal_in_member_dir() || was_db_in_use_for_first_write(wal, db))
 }
 
 /// No file time shows that another data dir was put beside a separate WAL dir. But etcd must
@@ -43,7 +44,8 @@ fn was_db_in_use_for_first_write(wal: &Log<'_>, db: &Db<'_>) -> bool {
     let Some(first_write) = writes.next() else { return true };
 
     let term = first_write.entry.term;
-    if wal.entries.last().is_some_and(|last| last.entry.term == term) {
+    let has_run_without_restart = wal.entries.last().is_some_and(|last| last.entry.term == term);
+    if has_run_without_restart {
         return true;
     }
 
@@ -58,10 +60,10 @@ fn begins_with_single_member_bootstrap(wal: &Log<'_>) -> bool {
         logged.is_some_and(|logged| logged.entry.r#type == Some(EntryType::ConfChange as i32))
     };
 
+    let adds_exactly_one_member = is_conf_change_at(0) && !is_conf_change_at(1);
     wal.restored().is_none()
         && wal.entries.first().is_some_and(|first| first.entry.index == 1)
-        && is_conf_change_at(0)
-        && !is_conf_change_at(1)
+        && adds_exactly_one_member
 }
 
 /// Whether the db was in its place before the WAL was created, and was used afterwards. Returns

@@ -92,10 +92,10 @@ impl Opened {
 
     /// Returns what the data was rebuilt from, or `None` if the member's own db file was usable.
     pub fn rebuilt(&self) -> Option<Rebuilt> {
-        let report = self.report()?;
+        let wal_replay = self.report()?;
         let files = self.files()?;
 
-        let source_paths = match report.base {
+        let source_paths = match wal_replay.base {
             Base::Db => return None,
             Base::Empty => vec![files.wal_dir.clone()],
             Base::Received(_) => vec![self.located.db.clone(), files.wal_dir.clone()],
@@ -121,8 +121,9 @@ impl Opened {
 
     /// Raft indexes of the first and the last WAL entry that were applied, if any.
     pub(crate) fn applied_entries(&self) -> Option<(u64, u64)> {
-        let report = self.report().filter(|report| report.applied > 0)?;
-        Some((report.consistent_index.saturating_add(1), report.applied_to()))
+        let wal_replay = self.report().filter(|wal_replay| wal_replay.applied > 0)?;
+        let first_applied_index = wal_replay.consistent_index.saturating_add(1);
+        Some((first_applied_index, wal_replay.applied_to()))
     }
 }
 
@@ -162,7 +163,8 @@ impl Serialize for Rebuilt {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let sources = Vec::from_iter(self.from.iter().map(|path| path.to_string_lossy()));
 
-        let mut json = serializer.serialize_struct("Rebuilt", 5)?;
+        let field_count = 5;
+        let mut json = serializer.serialize_struct("Rebuilt", field_count)?;
         json.serialize_field("db", &self.db.to_string_lossy())?;
         json.serialize_field("dbState", self.db_state.as_str())?;
         json.serialize_field("from", &sources)?;

@@ -31,8 +31,8 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let unpacking = &options.unpacking;
 
     // The kind of a packed series only lasts as long as something holds it.
-    let _series_guard = unpacking.series_in(path);
-    let enclosing_tree = unpacking
+    let _keeps_series_unpacked = unpacking.series_in(path);
+    let enclosing_packed_dir = unpacking
         .tree_around(path, progress)
         .map_err(|error| Error::from_archive_error(path, error))?;
 
@@ -40,8 +40,8 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
         .map_err(unapplied::mention_continuous_archives)?;
     let mut opened = open_by_kind(kind, path, options, progress)?;
 
-    let member_tree = opened.packed_member().map(|member| Arc::clone(&member.tree));
-    opened.packed_tree = member_tree.or(enclosing_tree);
+    let packed_member_dir = opened.packed_member().map(|member| Arc::clone(&member.tree));
+    opened.packed_tree = packed_member_dir.or(enclosing_packed_dir);
     opened.unpacking = unpacking.clone();
     opened.time_warnings.clone_from(&options.time_warnings);
     Ok(opened)
@@ -135,7 +135,8 @@ fn report_files_outside_series(
 
     opened.packed_series = unpacking.series_in(directory);
     if let Some(series) = &opened.packed_series {
-        opened.remarks.splice(0..0, series.remarks.iter().cloned());
+        let at_front = 0..0;
+        opened.remarks.splice(at_front, series.remarks.iter().cloned());
         unapplied_files.extend_from_slice(&series.unapplied);
     }
 

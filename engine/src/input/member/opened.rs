@@ -142,8 +142,9 @@ impl Opened {
         path: &Path,
         access: Access,
     ) -> Result<Source, source::Error> {
-        let packed = self.packed_tree.as_ref().and_then(|tree| tree.source(path, access));
-        packed.unwrap_or_else(|| Source::open(path, access))
+        let file_in_tar_or_zip =
+            self.packed_tree.as_ref().and_then(|tree| tree.source(path, access));
+        file_in_tar_or_zip.unwrap_or_else(|| Source::open(path, access))
     }
 
     /// The size of a file or folder of the member in bytes, or `None` if that is unknown.
@@ -173,7 +174,10 @@ impl Opened {
     /// Whether the path is a snapshot, or an archive that holds one.
     pub fn is_snapshot(&self) -> bool {
         match self.outline() {
-            Some(outline) => outline.has_digest() && !outline.is_continued(self.bytes()),
+            Some(compressed_snapshot) => {
+                let has_applied_wal = compressed_snapshot.is_continued(self.bytes());
+                compressed_snapshot.has_digest() && !has_applied_wal
+            }
             None => !self.has_member_dir() && self.image().is_snapshot(),
         }
     }
@@ -189,12 +193,14 @@ impl Opened {
         if self.has_member_dir() {
             return Image::of_member(bytes);
         }
-        if let Some(outline) = self.outline() {
-            return Image::abridged(bytes, outline.original(bytes));
+        if let Some(compressed_snapshot) = self.outline() {
+            let snapshot_metadata = compressed_snapshot.original(bytes);
+            return Image::abridged(bytes, snapshot_metadata);
         }
 
-        let sha256_hints = self.unpacked().map_or(States::NONE, |unpacked| &unpacked.hints);
-        Image::split(bytes).with_hints(sha256_hints)
+        let no_checkpoints = States::NONE;
+        let sha256_checkpoints = self.unpacked().map_or(no_checkpoints, |unpacked| &unpacked.hints);
+        Image::split(bytes).with_hints(sha256_checkpoints)
     }
 
     /// All bytes of the file, including those after the database. If the log was applied, they

@@ -84,17 +84,19 @@ pub(crate) enum NeededContent {
 }
 
 impl NeededContent {
+    const PAGES_IN_TEMP_DIR: Self = Self::Pages(None);
+
     pub(super) fn sufficient_outline(&self) -> Option<Wanted> {
         match self {
             Self::Pages(_) => None,
             Self::Records => Some(Wanted { values: true, ..Wanted::default() }),
-            Self::Outline(wanted, _) => Some(*wanted),
+            Self::Outline(wanted_parts, _) => Some(*wanted_parts),
         }
     }
 
     pub(super) fn output_directory(&self) -> Option<&Path> {
         match self {
-            Self::Pages(directory) | Self::Outline(_, directory) => directory.as_deref(),
+            Self::Pages(output_dir) | Self::Outline(_, output_dir) => output_dir.as_deref(),
             Self::Records => None,
         }
     }
@@ -125,7 +127,7 @@ impl Options {
             time_warnings: Vec::new(),
             changes: None,
             searches_past: false,
-            needed_content: NeededContent::Pages(None),
+            needed_content: NeededContent::PAGES_IN_TEMP_DIR,
             replaced_values: ReplacedValues::new(),
             chain: None,
             kept_inputs: None,
@@ -149,11 +151,12 @@ impl Options {
     /// The same for a job that writes. It must not turn a file that stays open into its output.
     pub(crate) fn for_writing_job(&self) -> Self {
         let mut options = self.without_salvage();
-        if let NeededContent::Pages(directory) | NeededContent::Outline(_, directory) =
+        let will_input_be_reused = self.kept_inputs.is_some();
+        if let NeededContent::Pages(output_dir) | NeededContent::Outline(_, output_dir) =
             &mut options.needed_content
-            && self.kept_inputs.is_some()
+            && will_input_be_reused
         {
-            *directory = None;
+            *output_dir = None;
         }
         options
     }
@@ -165,19 +168,23 @@ impl Options {
 
     /// The same for a job that needs this of an archive. A log is only applied to pages, and
     /// changes them.
-    pub(crate) fn needing(&self, unpack: NeededContent) -> Self {
-        let unpack = if self.requires_wal() { NeededContent::Pages(None) } else { unpack };
-        Self { needed_content: unpack, ..self.clone() }
+    pub(crate) fn needing(&self, requested: NeededContent) -> Self {
+        let will_patch_pages = self.requires_wal();
+        let needed_content =
+            if will_patch_pages { NeededContent::PAGES_IN_TEMP_DIR } else { requested };
+        Self { needed_content, ..self.clone() }
     }
 
     /// The same for a job that needs only this outline of a compressed snapshot.
-    pub(crate) fn needing_outline(&self, wanted: Wanted) -> Self {
-        self.needing(NeededContent::Outline(wanted, None))
+    pub(crate) fn needing_outline(&self, wanted_parts: Wanted) -> Self {
+        let no_output_dir = None;
+        self.needing(NeededContent::Outline(wanted_parts, no_output_dir))
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.
     pub(crate) fn at_revision(&self, revision: i64) -> Self {
-        let requested = (revision > 0).then_some(Moment::Revision(revision));
+        let is_explicit_revision = revision > 0;
+        let requested = is_explicit_revision.then_some(Moment::Revision(revision));
         Self { moment: self.moment.or(requested), ..self.clone() }
     }
 

@@ -90,7 +90,8 @@ impl Opened {
 
     /// Whether the data is that of a single db, with neither deltas nor WAL entries on top of it.
     pub(crate) fn is_single_db(&self) -> bool {
-        !self.is_backup_series() && self.report().is_none()
+        let is_wal_applied = self.report().is_some();
+        !self.is_backup_series() && !is_wal_applied
     }
 
     /// Whether the data was built without the pages of the db file on the disk.

@@ -49,8 +49,11 @@ pub(super) fn retry_as_restored_backup(
     }
 
     let Ok(db) = backup.database() else { return Ok(backup) };
-    let start_revision = match restored::origin(&[db], wal.raft_files.as_log(), None, progress) {
-        Ok(Ok(origin)) if origin.bump.is_some() && origin.is_usual => origin.start,
+    let unknown_revision_bump = None;
+    let inferred_restore =
+        restored::origin(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
+    let start_revision = match inferred_restore {
+        Ok(Ok(restore)) if restore.bump.is_some() && restore.is_usual => restore.start,
         Err(replay::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
         _ => return Ok(backup),
     };
@@ -150,10 +153,9 @@ impl Opened {
         progress: &dyn Progress,
     ) -> Result<Self, Error> {
         let wal_only = &Options { from_wal: true, to: Some(last_index), ..options.clone() };
+        let is_backup = !self.has_member_dir();
         match self.files() {
-            Some(files) if !self.has_member_dir() => {
-                self.copy_with_wal(&files.wal_dir, wal_only, progress)
-            }
+            Some(files) if is_backup => self.copy_with_wal(&files.wal_dir, wal_only, progress),
             _ => open(&self.located.path, wal_only, progress),
         }
     }

@@ -21,7 +21,11 @@ impl Opened {
     /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
     pub(crate) fn uncompressed_size(&self) -> u64 {
         match self.outline() {
-            Some(outline) => outline.container.plain_bytes() + outline.added_bytes(self.bytes()),
+            Some(compressed_snapshot) => {
+                let snapshot_size = compressed_snapshot.container.plain_bytes();
+                let bytes_added_by_wal = compressed_snapshot.added_bytes(self.bytes());
+                snapshot_size + bytes_added_by_wal
+            }
             None => self.bytes().len() as u64,
         }
     }
@@ -31,34 +35,36 @@ impl Opened {
         &self,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let Some(outline) = self.outline() else { return Ok(None) };
-        let decompressed = self.decompress_snapshot(outline, progress);
+        let Some(compressed_snapshot) = self.outline() else { return Ok(None) };
+        let decompressed = self.decompress_snapshot(compressed_snapshot, progress);
         decompressed.map(Some).map_err(|error| Error::from_archive_error(&self.located.db, error))
     }
 
     fn decompress_snapshot(
         &self,
-        outline: &Outline,
+        compressed_snapshot: &Outline,
         progress: &dyn Progress,
     ) -> Result<Self, archive::Error> {
-        let has_applied_wal = outline.is_continued(self.bytes());
+        let has_applied_wal = compressed_snapshot.is_continued(self.bytes());
         if has_applied_wal {
             let message = "cannot decompress the snapshot after WAL entries have been applied to it, because those changes would be lost";
             return Err(archive::Error::Undecodable(message.into()));
         }
 
-        let (temp_file, verification, _) = archive::decompress(
-            &outline.container,
-            States::NONE,
-            &outline.plaintext,
-            None,
+        let no_sha256_checkpoints = States::NONE;
+        let no_output_dir = None;
+        let (temp_file, verification, _sha256) = archive::decompress(
+            &compressed_snapshot.container,
+            no_sha256_checkpoints,
+            &compressed_snapshot.plaintext,
+            no_output_dir,
             progress,
         )?;
         if let Some(finding) = verification.findings.into_iter().next() {
             return Err(archive::Error::Undecodable(finding.message));
         }
 
-        let source = temp_file.source(&self.located.db, outline.access)?;
+        let source = temp_file.source(&self.located.db, compressed_snapshot.access)?;
         Ok(Self::without_wal(self.located.clone(), source))
     }
 
@@ -67,14 +73,17 @@ impl Opened {
         &mut self,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        let Some(outline) = &self.outline else { return Ok(()) };
+        let Some(compressed_snapshot) = &self.outline else { return Ok(()) };
         let archive_error = |error| Error::from_archive_error(&self.located.db, error);
-        let decompressed = self.decompress_snapshot(outline, progress).map_err(archive_error);
+        let decompressed =
+            self.decompress_snapshot(compressed_snapshot, progress).map_err(archive_error);
 
         if let Some(unpacked) = &mut self.unpacked {
-            let sha256_states =
-                outline.container.states().map_err(|error| archive_error(error.into()))?;
-            unpacked.hints = sha256_states.unwrap_or_default();
+            let sha256_checkpoints = compressed_snapshot
+                .container
+                .states()
+                .map_err(|error| archive_error(error.into()))?;
+            unpacked.hints = sha256_checkpoints.unwrap_or_default();
         }
 
         // What was verified must be what was decompressed.

@@ -27,7 +27,7 @@ pub struct ReceivedDb {
 impl ReceivedDb {
     /// The same as data that no server reads, or `None` if it cannot be read.
     pub(crate) fn as_unused_file(&self) -> Option<Stray> {
-        let (revision, _) = self.contents?;
+        let (revision, _key_count) = self.contents?;
         let kind = StrayKind::Db(revision);
         Some(Stray { path: self.path.clone(), kind, is_needed: self.is_newer })
     }
@@ -65,8 +65,10 @@ fn read_revision_and_key_count(bytes: &[u8], progress: &dyn Progress) -> Option<
     let db = Image::of_member(bytes).db(Limits::default()).ok()?;
     let keyspace = KeySpace::open(&Store::new(db)).ok()?;
 
+    let no_revision_limit = i64::MAX;
     // Do not scan in parallel, because the tree is not known to be sound.
     let index =
-        KeyIndex::build_scanned(keyspace.bucket(), i64::MAX, Scan::InOrder, progress).ok()?;
+        KeyIndex::build_scanned(keyspace.bucket(), no_revision_limit, Scan::InOrder, progress)
+            .ok()?;
     Some((keyspace.current_revision(), index.live_keys()))
 }

@@ -27,15 +27,16 @@ impl Opened {
         if self.has_damaged_wal() {
             // The server may never reach the requests, and the records of its raft snapshots may be
             // lost.
-            return if server >= Server::V3_6 { server.starts_on_db(meta).err() } else { None };
+            let can_judge_by_db_alone = server >= Server::V3_6;
+            return if can_judge_by_db_alone { server.starts_on_db(meta).err() } else { None };
         }
 
         let WalScan { requests, membership_obstacles, .. } = self.cached_wal_scan(wal);
-        let start_index = requests.start(server);
+        let raft_snapshot_index = requests.start(server);
         if let Some((first_segment, _)) = wal.member_files.segments.first()
-            && first_segment.index > start_index
+            && first_segment.index > raft_snapshot_index
         {
-            return Some(Obstacle::NoSegment(start_index));
+            return Some(Obstacle::NoSegment(raft_snapshot_index));
         }
         if let Err(obstacle) = requests.starts(server, meta) {
             return Some(obstacle);
@@ -47,7 +48,10 @@ impl Opened {
 
     /// Index of the raft snapshot from which `server` starts, or 0 for none.
     pub(crate) fn start_index(&self, server: Server) -> u64 {
-        self.wal_state.as_ref().map_or(0, |wal| self.cached_wal_scan(wal).requests.start(server))
+        const NO_RAFT_SNAPSHOT: u64 = 0;
+        self.wal_state
+            .as_ref()
+            .map_or(NO_RAFT_SNAPSHOT, |wal| self.cached_wal_scan(wal).requests.start(server))
     }
 
     /// The release that wrote the data, such as `3.8`, if that is newer than all tested ones.

@@ -120,9 +120,13 @@ impl Opened {
 
         let guessed = &losses.guessed_versions;
         let revision = record.key.revision;
+        let continues_guessed_version =
+            || revision.main > guessed.replayed_after && guessed.keys.contains(record.kv.key);
+        let was_replayed_on_incomplete_db =
+            losses.replayed_after.is_some_and(|last_read| revision.main > last_read);
         guessed.records.contains(&revision)
-            || (revision.main > guessed.replayed_after && guessed.keys.contains(record.kv.key))
-            || losses.replayed_after.is_some_and(|last_read| revision.main > last_read)
+            || continues_guessed_version()
+            || was_replayed_on_incomplete_db
     }
 
     /// See [`Losses::wal_only`].

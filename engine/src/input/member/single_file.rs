@@ -44,7 +44,8 @@ pub(super) fn open_file(
         return Err(Error::NoMember { path: located.path });
     }
     // Without some of its pages, a database may look like that of another program.
-    if !opened.lost_data_in_unpacking() {
+    let can_identify_program = !opened.lost_data_in_unpacking();
+    if can_identify_program {
         require_etcd_db(&located.db, opened.image(), DbWithoutBuckets::Refuse, options)?;
     }
 
@@ -80,16 +81,16 @@ fn unpack_if_packed(
         return Ok(None);
     };
 
-    if let Some(wanted) = options.needed_content.sufficient_outline() {
-        if wanted.values {
+    if let Some(wanted_parts) = options.needed_content.sufficient_outline() {
+        if wanted_parts.values {
             archive = archive.downloaded(unpacking, progress)?;
         }
-        if let Some((source, outline)) =
-            Outline::read(&archive, options.access, wanted, output_dir, progress)?
+        if let Some((source, compressed_snapshot)) =
+            Outline::read(&archive, options.access, wanted_parts, output_dir, progress)?
         {
-            let unpacked = Unpacked::in_place(archive, &outline.container);
+            let unpacked = Unpacked::in_place(archive, &compressed_snapshot.container);
             let opened = Opened::without_wal(located.clone(), source).unpacked_from(unpacked);
-            return Ok(Some(Opened { outline: Some(outline.into()), ..opened }));
+            return Ok(Some(Opened { outline: Some(compressed_snapshot.into()), ..opened }));
         }
     }
 

@@ -113,7 +113,8 @@ pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<U
 
 /// Whether files beside `path` may continue it, so that its manifest alone is no answer.
 pub(crate) fn may_be_continued(path: &Path) -> bool {
-    Base::parse(path).is_some() || ChainFileName::parse(path).is_some()
+    let is_base_of_continuous_archive = Base::parse(path).is_some();
+    is_base_of_continuous_archive || ChainFileName::parse(path).is_some()
 }
 
 /// Otherwise the error for a directory would recommend a base snapshot, or an older backup.

@@ -14,13 +14,17 @@ impl Opened {
     /// [`Error::Moved`]
     pub fn check(&self) -> Result<(), Error> {
         // Jobs add the revisions to their answers after this check, so it must cover them.
-        self.known_revisions();
+        self.cache_revisions();
 
         let wal_unchanged = self.wal_state.as_ref().map_or(Ok(()), check_wal_unchanged);
         let replaced_db_unchanged = self.origin.replaced_db().map_or(Ok(()), Source::check);
 
         self.check_state()?;
         replaced_db_unchanged.and(wal_unchanged).map_err(|source| self.file_changed_error(source))
+    }
+
+    fn cache_revisions(&self) {
+        let _now_cached = self.known_revisions();
     }
 
     /// Like [`Opened::check`], but only for the file that contains the state. This is enough if the
@@ -45,7 +49,8 @@ impl Opened {
 
     /// An outline still reads its values from the compressed snapshot.
     fn check_compressed_snapshot_unchanged(&self) -> Result<(), Error> {
-        if self.outline.is_none() {
+        let still_reads_compressed_file = self.outline.is_some();
+        if !still_reads_compressed_file {
             return Ok(());
         }
         let Some(unpacked) = self.unpacked() else { return Ok(()) };

@@ -57,7 +57,7 @@ impl StrayKind {
                 member_revision.is_none_or(|member_revision| member_revision < revision)
             }
             Self::DataDir(None) => true,
-            Self::Log { lacking, .. } => lacking.is_some(),
+            Self::Log { lacking: entries_member_lacks, .. } => entries_member_lacks.is_some(),
         }
     }
 }
@@ -98,8 +98,8 @@ impl Opened {
 
         let mut skipped_dirs = Vec::new();
         let default_wal_dir = files.member.join("wal");
-        if default_wal_dir != files.wal_dir {
-            // The caller has chosen another WAL than that in the member dir.
+        let has_caller_chosen_other_wal = default_wal_dir != files.wal_dir;
+        if has_caller_chosen_other_wal {
             skipped_dirs.push(default_wal_dir);
         }
 
@@ -153,12 +153,14 @@ pub(crate) fn db_lacks_writes_of_wal(
     db_index: u64,
     unused_wal: &Log<'_>,
 ) -> Result<bool, mvcc::Error> {
-    if unused_wal.last_index() < Some(db_index) {
+    let is_wal_older_than_db = unused_wal.last_index() < Some(db_index);
+    if is_wal_older_than_db {
         return Ok(false);
     }
 
-    let knows_leases = false;
-    let differences = against_rest(&Store::new(db), unused_wal, (db_index, knows_leases))?;
+    let are_leases_exact_at_db_index = false;
+    let differences =
+        against_rest(&Store::new(db), unused_wal, (db_index, are_leases_exact_at_db_index))?;
     Ok(differences.iter().any(|finding| finding.severity == Severity::Damage))
 }
 
@@ -226,13 +228,14 @@ fn compare_segment_with_member(
     let placeholder_name = SegmentName { sequence: 0, index: 0 };
     let segment = Log::read(&[Segment { name: name.unwrap_or(placeholder_name), bytes }]);
 
-    let before_damage = segment.effective();
+    let surviving_entries = segment.effective();
     let after_damage = segment.behind.iter().flat_map(|behind| &behind.entries);
-    let entries = before_damage.iter().chain(after_damage).map(EntryId::of);
+    let entries = surviving_entries.iter().chain(after_damage).map(EntryId::of);
 
     let mut needed_indexes =
         min_and_max_index(entries.clone().filter(|entry| member_entries.lacks(*entry)));
-    if needed_indexes.is_none() && !member_entries.has_wal {
+    let needs_segment_to_start = !member_entries.has_wal;
+    if needed_indexes.is_none() && needs_segment_to_start {
         // A member cannot start without a WAL, even if its db has every entry.
         needed_indexes = min_and_max_index(entries);
     }

@@ -30,7 +30,8 @@ impl Opened {
     }
 
     pub(super) fn may_have_v2_store(&self) -> bool {
-        self.report().is_none_or(|report| report.line < Line::V3_6)
+        let first_release_without_v2 = Line::V3_6;
+        self.report().is_none_or(|wal_replay| wal_replay.line < first_release_without_v2)
     }
 
     pub(super) fn read_v2_store(
@@ -40,7 +41,7 @@ impl Opened {
     ) -> Result<V2Store, Error> {
         let log = wal.raft_files.as_log();
         let release_line = match (self.report(), &wal.db_check.meta) {
-            (Some(report), _) => report.line,
+            (Some(wal_replay), _) => wal_replay.line,
             (None, Some(meta)) => Line::detect(meta, log),
             (None, None) => Line::detect(&MetaRecords::default(), log),
         };

@@ -9,14 +9,17 @@ impl Opened {
     pub(crate) fn skipped_indexes(&self) -> Vec<RangeInclusive<u64>> {
         let entries = self.raft_files().map_or(&[][..], |files| &files.as_log().entries);
         let gaps = entries.windows(2).map(|pair| {
-            pair[0].entry.index.saturating_add(1)..=pair[1].entry.index.saturating_sub(1)
+            let first_missing = pair[0].entry.index.saturating_add(1);
+            let last_missing = pair[1].entry.index.saturating_sub(1);
+            first_missing..=last_missing
         });
         gaps.filter(|range| !range.is_empty()).collect()
     }
 
     /// The index with which the WAL begins according to the name of its first segment.
     pub(crate) fn first_index_by_name(&self) -> Option<u64> {
-        self.files()?.segments.first().map(|(name, _)| name.index.max(1))
+        const FIRST_RAFT_INDEX: u64 = 1;
+        self.files()?.segments.first().map(|(name, _path)| name.index.max(FIRST_RAFT_INDEX))
     }
 
     /// The highest index that the db file or a hard state shows to be committed.

@@ -29,8 +29,8 @@ impl Opened {
         let v2_summary = self.may_have_v2_store().then(summarize_v2);
 
         let membership_obstacles = match (&wal.db_check.members, self.report()) {
-            (Some(members), Some(report)) if report.base == Base::Db => {
-                members.obstacles(log, &raft_snapshots, report.consistent_index)
+            (Some(members), Some(wal_replay)) if wal_replay.base == Base::Db => {
+                members.obstacles(log, &raft_snapshots, wal_replay.consistent_index)
             }
             _ => Vec::new(),
         };

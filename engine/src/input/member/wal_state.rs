@@ -111,16 +111,17 @@ impl Opened {
     /// Whether the log could replace the db that is shown, if one of its records turns out to be
     /// damaged. Damage can also be why the log does not seem to continue from the db.
     pub fn is_replaceable(&self) -> bool {
-        let is_wal_complete = self.wal().is_some_and(WalFacts::is_complete);
+        let can_wal_rebuild_db = self.wal().is_some_and(WalFacts::is_complete);
         let uses_db = self.report().is_none_or(|report| report.base == Base::Db);
-        is_wal_complete && uses_db && self.db_state() == Some(DbState::Sound)
+        can_wal_rebuild_db && uses_db && self.db_state() == Some(DbState::Sound)
     }
 
     /// Describes the damage if the log is damaged before its end, unless an earlier end was
     /// requested.
     pub fn lacking(&self) -> Option<Lacking> {
-        let report = self.report().filter(|report| report.target.to.is_none())?;
-        report.broken.clone().map(Lacking)
+        let replay_to_end_of_wal = self.report().filter(|replay| replay.target.to.is_none())?;
+        let wal_damage = replay_to_end_of_wal.broken.clone();
+        wal_damage.map(Lacking)
     }
 
     pub(crate) fn has_damaged_wal(&self) -> bool {

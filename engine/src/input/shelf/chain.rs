@@ -153,7 +153,8 @@ fn split_into_timelines(files: &[Stored]) -> Vec<Vec<ChainFile<'_>>> {
 
         boundary_revisions.insert(file.name.last_revision);
         if !file.name.is_full {
-            boundary_revisions.insert(file.name.first_revision - 1);
+            let revision_before_delta = file.name.first_revision - 1;
+            boundary_revisions.insert(revision_before_delta);
         }
         current_timeline.push(file);
     }
@@ -170,15 +171,21 @@ fn starts_new_timeline(
     deltas_oldest_first: &[ChainFileName],
 ) -> bool {
     let Some(&highest_revision) = boundary_revisions.last() else { return false };
-    if full_snapshot.last_revision >= highest_revision {
+    let has_revision_gone_back = full_snapshot.last_revision < highest_revision;
+    if !has_revision_gone_back {
         return false;
     }
 
     let older_delta_count = deltas_oldest_first.partition_point(|delta| *delta < full_snapshot);
+    let repeats_revisions = |delta: &ChainFileName| delta.first_revision <= highest_revision;
     match deltas_oldest_first.get(older_delta_count) {
-        Some(next_delta) => next_delta.first_revision <= highest_revision,
+        Some(next_delta) => repeats_revisions(next_delta),
         // The compactor's snapshot ends where a delta does.
-        None => !boundary_revisions.contains(&full_snapshot.last_revision),
+        None => {
+            let may_be_compacted_from_deltas =
+                boundary_revisions.contains(&full_snapshot.last_revision);
+            !may_be_compacted_from_deltas
+        }
     }
 }
 

@@ -17,8 +17,11 @@ impl DateOrder {
 
     /// The beginning of the day that the first of these `numbers` name, in this order.
     fn parse_leading_date(self, numbers: &[&str]) -> Option<Time> {
+        const TIMESTAMP_LENS: [usize; 3] =
+            ["YYYYMMDD".len(), "YYYYMMDDhhmm".len(), "YYYYMMDDhhmmss".len()];
+
         let (year, month, day) = match (self, numbers) {
-            (Self::YearMonthDay, [timestamp, ..]) if [8, 12, 14].contains(&timestamp.len()) => {
+            (Self::YearMonthDay, [timestamp, ..]) if TIMESTAMP_LENS.contains(&timestamp.len()) => {
                 (timestamp.get(..4)?, timestamp.get(4..6)?, timestamp.get(6..8)?)
             }
             (Self::YearMonthDay, [year, month, day, ..])
@@ -27,7 +30,9 @@ impl DateOrder {
             _ => return None,
         };
 
-        if [year.len(), month.len(), day.len()] != [4, 2, 2] || !year.starts_with("20") {
+        let has_expected_widths = [year.len(), month.len(), day.len()] == [4, 2, 2];
+        let is_in_this_century = year.starts_with("20");
+        if !has_expected_widths || !is_in_this_century {
             return None;
         }
         Time::parse(&format!("{year}-{month}-{day}T00:00:00Z"))

@@ -69,7 +69,9 @@ fn name_pattern(name: &str) -> String {
     }
 
     // The first word belongs to the date, even if it begins with a letter.
-    let date_len = 1 + from_date.iter().skip(1).take_while(|word| !is_label(word)).count();
+    let date_words_after_first =
+        from_date.iter().skip(1).take_while(|word| !is_word_outside_date(word)).count();
+    let date_len = 1 + date_words_after_first;
     let (date, after_date) = from_date.split_at(date_len);
     match after_date.iter().rposition(|word| is_short_number(word)) {
         Some(last_short_number) => {
@@ -114,11 +116,12 @@ fn words_start_with_date(words: &[&str]) -> bool {
     numbers_start_with_date(&numbers_in(&possible_date))
 }
 
-fn is_label(word: &str) -> bool {
+fn is_word_outside_date(word: &str) -> bool {
+    const TIME_AND_REVISION_PREFIXES: [&str; 2] = ["at", "rev"];
     let word = without_separator(word);
     word.starts_with(char::is_alphabetic)
         && !is_month_or_weekday(word)
-        && !["at", "rev"].contains(&word)
+        && !TIME_AND_REVISION_PREFIXES.contains(&word)
 }
 
 fn is_short_number(word: &str) -> bool {
@@ -128,13 +131,16 @@ fn is_short_number(word: &str) -> bool {
 
 fn mask_varying_words(words: &[&str]) -> String {
     // The number of a week is no part of a word.
-    mask_varying_parts(words.concat().replace("-W", "W").as_ref())
+    let with_iso_week_joined_to_year = words.concat().replace("-W", "W");
+    mask_varying_parts(with_iso_week_joined_to_year.as_ref())
 }
 
 /// As in `daily.0` and `night.db.1`, but not in an address.
 fn has_rotation_suffix(name: &str) -> bool {
     let Some((stem, suffix)) = name.rsplit_once('.') else { return false };
-    stem.ends_with(char::is_alphabetic) && suffix.len() <= 2 && suffix.parse::<u8>().is_ok()
+    let follows_word = stem.ends_with(char::is_alphabetic);
+    let is_small_counter = suffix.len() <= 2 && suffix.parse::<u8>().is_ok();
+    follows_word && is_small_counter
 }
 
 fn numbers_in(text: &str) -> Vec<&str> {
@@ -162,12 +168,15 @@ fn is_two_digits_up_to(digits: &str, max: u8) -> bool {
 
 /// In seconds or milliseconds.
 fn is_unix_time(digits: &str) -> bool {
-    matches!(digits.len(), 10 | 13) && digits.starts_with('1')
+    let is_seconds_or_millis = matches!(digits.len(), 10 | 13);
+    let is_between_2001_and_2033 = digits.starts_with('1');
+    is_seconds_or_millis && is_between_2001_and_2033
 }
 
 /// As in `20261228`, perhaps followed by the hour, the minute and the second.
 fn is_compact_date(digits: &str) -> bool {
-    matches!(digits.len(), 8 | 10 | 12 | 14)
+    let fits_date_with_optional_time = matches!(digits.len(), 8 | 10 | 12 | 14);
+    fits_date_with_optional_time
         && digits.starts_with("20")
         && digits.get(4..6).is_some_and(|month| is_two_digits_up_to(month, 12))
         && digits.get(6..8).is_some_and(|day| is_two_digits_up_to(day, 31))

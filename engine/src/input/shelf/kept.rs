@@ -18,8 +18,8 @@ pub(crate) fn kept_path(backup: &Path, revision: i64, attempt: u32) -> PathBuf {
 /// The earlier path of a kept backup, or `None` for any other file.
 pub(crate) fn path_before_keeping(kept: &Path) -> Option<PathBuf> {
     let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(KEPT_INFIX)?;
-    let (numbers, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
+    let (revision_and_counter, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
 
-    let is_kept = numbers.split('-').all(|number| number.parse::<u64>().is_ok());
+    let is_kept = revision_and_counter.split('-').all(|number| number.parse::<u64>().is_ok());
     is_kept.then(|| kept.with_file_name(format!("{stem}{extension}")))
 }

@@ -77,9 +77,11 @@ impl NameHint {
             && has_date(path)
             && (extension.is_empty() || BACKUP_EXTENSIONS.contains(&extension));
 
-        if promises_backup(&name) {
+        let has_db_extension = promises_backup(&name);
+        let is_hidden = name.starts_with('.');
+        if has_db_extension {
             Self::Backup
-        } else if has_other_content || name.starts_with('.') {
+        } else if has_other_content || is_hidden {
             Self::Other
         } else if (has_packed_extension(path) || is_dated_backup)
             && !is_named_like_credentials(path)
@@ -143,8 +145,8 @@ pub(crate) fn is_named_like_credentials(path: &Path) -> bool {
 
 /// Whether `path` has the temporary name under which etcdctl or etcdsnap writes a backup.
 pub(crate) fn is_unfinished(path: &Path) -> bool {
-    path.file_name().and_then(final_name).is_some()
-        || path.extension().is_some_and(|extension| extension == "part")
+    let has_staging_suffix = path.file_name().and_then(final_name).is_some();
+    has_staging_suffix || path.extension().is_some_and(|extension| extension == "part")
 }
 
 /// Whether the name ends like that of a log file, a checksum, settings or a certificate.

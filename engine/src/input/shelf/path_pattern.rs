@@ -36,7 +36,8 @@ pub(crate) fn mask_varying_parts(path: &Path) -> String {
         pattern.push_str(if varies_between_backups { "#" } else { token });
         position += 1;
 
-        if varies_between_backups && token.len() == CRON_JOB_NUMBER_LEN {
+        let may_be_cron_job_number = varies_between_backups && token.len() == CRON_JOB_NUMBER_LEN;
+        if may_be_cron_job_number {
             position += count_pod_suffix_tokens(&tokens[position..]);
         }
     }
@@ -66,8 +67,9 @@ fn is_number_part_of_word(number: &str, previous_token: &str, pattern_so_far: &s
 /// A date has six or more digits, as in `20261128` or a Unix time, or a year, a month and a day
 /// with separators.
 fn starts_with_date(tokens: &[&str]) -> bool {
+    const MIN_TIMESTAMP_LEN: usize = "YYMMDD".len();
     match tokens {
-        [timestamp, ..] if is_number(timestamp) && timestamp.len() >= 6 => true,
+        [timestamp, ..] if is_number(timestamp) && timestamp.len() >= MIN_TIMESTAMP_LEN => true,
         [year, _, month, _, day, ..] => {
             year.len() == 4 && year.starts_with("20") && is_number(month) && is_number(day)
         }
@@ -88,7 +90,8 @@ fn count_pod_suffix_tokens(tokens: &[&str]) -> usize {
     let suffix = suffix_tokens.concat();
     let is_pod_suffix = suffix.len() == POD_SUFFIX_LEN
         && suffix.bytes().all(|byte| POD_SUFFIX_ALPHABET.contains(&byte));
-    if is_pod_suffix { 1 + suffix_tokens.len() } else { 0 }
+    let dash_token_count = 1;
+    if is_pod_suffix { dash_token_count + suffix_tokens.len() } else { 0 }
 }
 
 #[cfg(test)]

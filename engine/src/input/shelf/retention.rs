@@ -59,14 +59,15 @@ struct RevisionDrop<'b> {
 
 impl RevisionDrop<'_> {
     fn precedes(&self, listed: &ListedBackup) -> bool {
-        if !self.after.is_newer_than(listed) {
+        let is_at_or_after_drop = !self.after.is_newer_than(listed);
+        if is_at_or_after_drop {
             return true;
         }
 
         // A backup between the two sides belongs to the later one, unless the revision dropped from
         // it too.
-        listed.is_newer_than(self.before)
-            && !has_revision_dropped(&listed.backup, &self.after.backup)
+        let lies_within_drop = listed.is_newer_than(self.before);
+        lies_within_drop && !has_revision_dropped(&listed.backup, &self.after.backup)
     }
 }
 
@@ -191,7 +192,8 @@ impl RetentionPlan {
                     .collect();
 
                 // An unknown revision is not a low one.
-                let best = if chosen_by_time.backup.revision.is_some() {
+                let can_rank_by_revision = chosen_by_time.backup.revision.is_some();
+                let best = if can_rank_by_revision {
                     history.best_backup(same_period.iter().copied()).unwrap_or(chosen_by_time)
                 } else {
                     chosen_by_time
@@ -266,6 +268,6 @@ pub(crate) fn has_revision_dropped(peak: &RetentionCandidate, next: &RetentionCa
     let tolerated_lag =
         if is_same_member { Duration::from_secs(1) } else { CONCURRENT_BACKUP_WINDOW };
     let is_clearly_later = next.time > peak.time.plus(tolerated_lag);
-    let is_revision_halved = next.revision < peak.revision.map(|revision| revision / 2);
-    is_clearly_later || (is_revision_halved && next.time >= peak.time)
+    let is_drop_too_large_for_lag = next.revision < peak.revision.map(|revision| revision / 2);
+    is_clearly_later || (is_drop_too_large_for_lag && next.time >= peak.time)
 }

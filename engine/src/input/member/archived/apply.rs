@@ -42,8 +42,8 @@ pub(crate) struct ReplayStart {
 }
 
 impl ReplayStart {
-    pub fn new(run: &Run, base: Base, folders: Arc<[u64]>) -> Self {
-        Self { run: run.clone(), base, chunk_dirs: folders, clocks: Arc::default() }
+    pub fn new(run: &Run, base: Base, chunk_dirs: Arc<[u64]>) -> Self {
+        Self { run: run.clone(), base, chunk_dirs, clocks: Arc::default() }
     }
 
     /// The time of the base, which need not be that in its name.
@@ -72,7 +72,8 @@ impl ReplayStart {
         let (mut db_file, identity) = self.open_base(options, progress)?;
         let db = Image::without_trailer(db_file.bytes()).db(Limits::default())?;
         progress.begin("keys", db.bytes_in_file());
-        let mut state = State::load(&Store::new(db), Line::V3_4, progress)
+        let release_until_first_block = Line::V3_4;
+        let mut state = State::load(&Store::new(db), release_until_first_block, progress)
             .map_err(|error| self.replay_error(error))?;
 
         let replayer = EntryReplayer {
@@ -254,14 +255,16 @@ impl EntryReplayer<'_> {
         block: &Block,
     ) -> Result<ControlFlow<()>, Error> {
         let ReplayStart { run, clocks, .. } = self.start;
-        state.restart_as(block.line);
+        let etcd_release = block.line;
+        state.restart_as(etcd_release);
 
         let index_before_block = self.position.index;
         for entry in block.entries().filter(|entry| entry.index > index_before_block) {
             let (earliest, latest) = entry.written;
             if self.has_clock_run_backwards(latest) {
                 self.warn_of_backwards_clock(entry.index, latest);
-                if matches!(self.goal.moment, Some(Moment::Before(_))) {
+                let needs_reliable_times = matches!(self.goal.moment, Some(Moment::Before(_)));
+                if needs_reliable_times {
                     return Ok(ControlFlow::Break(()));
                 }
             }
@@ -280,15 +283,17 @@ impl EntryReplayer<'_> {
             self.apply_entry(state, &entry, corrected_time)?;
         }
 
-        self.last_clock_reading = self.last_clock_reading.max(block.current);
-        self.position.complete_until = clocks.earliest(run, self.position.index, block.current);
+        let block_complete_until = block.current;
+        self.last_clock_reading = self.last_clock_reading.max(block_complete_until);
+        self.position.complete_until =
+            clocks.earliest(run, self.position.index, block_complete_until);
         Ok(ControlFlow::Continue(()))
     }
 
     /// A known step of the clock does not count.
     fn has_clock_run_backwards(&self, reading: Time) -> bool {
-        self.last_clock_reading.since(reading) > STEP
-            && !self.start.clocks.went_back(&self.start.run, self.position.index)
+        let backward_jump = self.last_clock_reading.since(reading);
+        backward_jump > STEP && !self.start.clocks.went_back(&self.start.run, self.position.index)
     }
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {

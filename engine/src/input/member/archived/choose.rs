@@ -34,25 +34,26 @@ impl BaseChooser<'_> {
         &self,
         remarks: &mut Vec<Finding>,
     ) -> Result<ReplayedBase, Error> {
-        let mut first_after_goal: Option<ReplayStart> = None;
+        let mut first_base_after_goal: Option<ReplayStart> = None;
 
         for run in self.runs.iter().rev().filter(|run| self.may_contain_goal(run)) {
             let mut damage = None;
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
                 start.clocks = Arc::clone(&self.clocks);
                 if !self.goal.can_start_from(&Base { time: start.corrected_time(), ..start.base }) {
-                    first_after_goal = Some(start);
+                    first_base_after_goal = Some(start);
                     continue;
                 }
 
                 // The entries from an earlier base lead here too, unless they gave other keys than
                 // the member has.
-                let can_use_earlier_base = start.base.made != Made::Mismatch;
+                let did_earlier_entries_diverge = start.base.made == Made::Mismatch;
+                let can_use_earlier_base = !did_earlier_entries_diverge;
                 match self.replay_from(start) {
                     Ok(replayed) => {
                         return self.accept_or_fall_back(
                             replayed,
-                            first_after_goal.as_ref(),
+                            first_base_after_goal.as_ref(),
                             remarks,
                         );
                     }
@@ -66,20 +67,24 @@ impl BaseChooser<'_> {
             }
 
             if let Some(damage) = damage {
-                return self.find_revision_in_later_base(first_after_goal.as_ref())?.ok_or(damage);
+                return self
+                    .find_revision_in_later_base(first_base_after_goal.as_ref())?
+                    .ok_or(damage);
             }
         }
 
-        let oldest = first_after_goal.as_ref();
+        let oldest = first_base_after_goal.as_ref();
         self.find_revision_in_later_base(oldest)?.ok_or_else(|| self.goal_too_early_error(oldest))
     }
 
     fn may_contain_goal(&self, run: &Run) -> bool {
-        !self.goal.is_revision_or_index() || self.is_in_newest_timeline(run)
+        let is_goal_valid_in_any_timeline = !self.goal.is_revision_or_index();
+        is_goal_valid_in_any_timeline || self.is_in_newest_timeline(run)
     }
 
     fn is_in_newest_timeline(&self, run: &Run) -> bool {
-        self.runs.last().is_some_and(|newest| newest.history == run.history)
+        let newest_timeline = self.runs.last().map(|newest_run| newest_run.history);
+        newest_timeline == Some(run.history)
     }
 
     fn replay_from(&self, start: ReplayStart) -> Result<ReplayedBase, Error> {
@@ -90,18 +95,19 @@ impl BaseChooser<'_> {
     fn accept_or_fall_back(
         &self,
         replayed: ReplayedBase,
-        first_after_goal: Option<&ReplayStart>,
+        first_base_after_goal: Option<&ReplayStart>,
         remarks: &mut Vec<Finding>,
     ) -> Result<ReplayedBase, Error> {
         let position = &replayed.position;
         let has_missed_goal = self.goal.is_revision_or_index() && !self.goal.is_reached(position);
         let may_continue_with_wal = self.options.wal_dir.is_some();
         if has_missed_goal && !may_continue_with_wal {
-            let fallback = self.find_revision_in_later_base(first_after_goal)?;
-            return fallback.ok_or_else(|| self.goal_not_reached_error(position, first_after_goal));
+            let fallback = self.find_revision_in_later_base(first_base_after_goal)?;
+            return fallback
+                .ok_or_else(|| self.goal_not_reached_error(position, first_base_after_goal));
         }
 
-        if let Some(next) = first_after_goal
+        if let Some(next) = first_base_after_goal
             && next.base.made == Made::Mismatch
             && position.applied_entries > 0
         {
@@ -113,9 +119,9 @@ impl BaseChooser<'_> {
     /// A later base still has the wanted revision, unless that was compacted.
     fn find_revision_in_later_base(
         &self,
-        first_after_goal: Option<&ReplayStart>,
+        first_base_after_goal: Option<&ReplayStart>,
     ) -> Result<Option<ReplayedBase>, Error> {
-        let Some(start) = first_after_goal else { return Ok(None) };
+        let Some(start) = first_base_after_goal else { return Ok(None) };
         let ReplayGoal { moment: Some(Moment::Revision(wanted_revision)), index: None } = self.goal
         else {
             return Ok(None);
@@ -147,7 +153,7 @@ impl BaseChooser<'_> {
     fn goal_not_reached_error(
         &self,
         position: &ArchivePosition,
-        first_after_goal: Option<&ReplayStart>,
+        first_base_after_goal: Option<&ReplayStart>,
     ) -> Error {
         let reached = format!("revision {} and entry {}", position.revision, position.index);
         if let Some(damage) = &position.damage {
@@ -155,7 +161,7 @@ impl BaseChooser<'_> {
             return Error::Unusable { path: self.path.to_owned(), why };
         }
 
-        self.unavailable_error(match first_after_goal {
+        self.unavailable_error(match first_base_after_goal {
             Some(ReplayStart { base, .. }) => format!(
                 "the continuous archive has a gap from {reached} to revision {} and entry {}",
                 base.revision, base.index

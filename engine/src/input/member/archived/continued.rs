@@ -33,7 +33,8 @@ impl<'o> WalDecision<'o> {
         if goal.is_reached(position) {
             return Ok(Self::NotNeeded);
         }
-        if goal.time().is_none() {
+        let needs_entry_times = goal.time().is_some();
+        if !needs_entry_times {
             return Ok(Self::Apply(wal_dir));
         }
 

@@ -38,7 +38,8 @@ pub(super) fn describe_earlier_timelines(
     let mut findings = Vec::new();
     for timeline_runs in runs.chunk_by(|run, next| run.history == next.history).rev() {
         let Some(last_run) = timeline_runs.last() else { continue };
-        if last_run.history >= selected_timeline {
+        let timeline = last_run.history;
+        if timeline >= selected_timeline {
             continue;
         }
 
@@ -65,7 +66,7 @@ pub(super) fn describe_earlier_timelines(
         let run_to_read = last_base.as_ref().map_or(last_run, |start| &start.run);
         let message = format!(
             "this data is from timeline {selected_timeline}. Timeline {} {}. To read that timeline, {}",
-            last_run.history,
+            timeline,
             comparison.description,
             how_to_select_run(run_to_read, options)
         );
@@ -128,13 +129,15 @@ fn count_missing_keys(
 ) -> Result<KeyCounts, mvcc::Error> {
     let live_keys = |opened| {
         let keyspace = KeySpace::open(&Store::new(Opened::database(opened)?))?;
-        View::at(&keyspace, None, progress)
+        let at_latest_revision = None;
+        View::at(&keyspace, at_latest_revision, progress)
     };
     let earlier_keys = live_keys(earlier)?;
     let selected_keys = live_keys(selected)?;
 
     let mut counts = KeyCounts { total: 0, missing: 0 };
-    for item in earlier_keys.prefix(b"") {
+    let all_keys_prefix = b"";
+    for item in earlier_keys.prefix(all_keys_prefix) {
         let (_, old) = item?;
         let is_kept_or_updated = selected_keys.get(old.kv.key)?.is_some_and(|new| {
             let is_unchanged = new.kv.version == old.kv.version && new.kv.value == old.kv.value;

@@ -48,7 +48,7 @@ impl ReplayGoal {
 
         match self.moment {
             // A base at this revision may have later leases, users and compactions.
-            Some(Moment::Revision(revision)) => base.revision < revision,
+            Some(Moment::Revision(wanted_revision)) => base.revision < wanted_revision,
             Some(Moment::At(time) | Moment::Before(time)) => base.time <= time,
             None => true,
         }

@@ -85,7 +85,8 @@ pub(super) fn join_history(
         }
     }
 
-    let (temp_file, _) = writer.finish()?.seal(TxId(1))?;
+    let first_txid = TxId(1);
+    let (temp_file, _summary) = writer.finish()?.seal(first_txid)?;
     newest_state.check()?;
     let joined_db = temp_file.source(run_dir, options.access).map_err(archive_error)?;
 
@@ -128,7 +129,8 @@ fn find_needed_bases(
     // After a step back of the clock, a later base may seem early enough too.
     let bases_before_changes =
         starts.iter().take_while(|start| changes.begin_after_base(start)).count();
-    starts.drain(..bases_before_changes.saturating_sub(1));
+    let nearest_base_before_changes = bases_before_changes.saturating_sub(1);
+    starts.drain(..nearest_base_before_changes);
     Ok(NeededBases { starts, begins_before_changes: bases_before_changes > 0 })
 }
 
@@ -221,12 +223,15 @@ impl<'j> RecordJoiner<'j> {
             .compacted_to(compact_revision);
 
         let mut deleted_in_gap = BTreeSet::new();
-        if self.first_compact_revision.is_none() {
+        let is_first_state = self.first_compact_revision.is_none();
+        let has_compaction_left_gap = compact_revision > self.last_joined_revision;
+        if is_first_state {
             self.first_compact_revision = Some(compact_revision);
-        } else if compact_revision > self.last_joined_revision {
+        } else if has_compaction_left_gap {
             let after_gap =
                 View::at(&keyspace, Some(compact_revision), self.progress).map_err(replay_error)?;
-            let surviving_keys = after_gap.keys(b"");
+            let all_keys_prefix = b"";
+            let surviving_keys = after_gap.keys(all_keys_prefix);
             let is_deleted =
                 |key: &&Vec<u8>| surviving_keys.binary_search(&key.as_slice()).is_err();
             deleted_in_gap.extend(self.live_keys.iter().filter(is_deleted).cloned());
@@ -245,9 +250,10 @@ impl<'j> RecordJoiner<'j> {
 
             let is_wanted_key = self.key_filter.is_none_or(|is_wanted| is_wanted(kv.key));
             let is_after_compaction = revision.main > compact_revision;
-            let is_time_evidence = is_after_compaction && revision.main <= self.keep_all_keys_until;
-            // The last record gives the db its revision.
-            if !is_wanted_key && !is_time_evidence && revision.main != keyspace.last_record() {
+            let may_help_date_revisions =
+                is_after_compaction && revision.main <= self.keep_all_keys_until;
+            let sets_db_revision = revision.main == keyspace.last_record();
+            if !is_wanted_key && !may_help_date_revisions && !sets_db_revision {
                 continue;
             }
 

@@ -42,8 +42,8 @@ pub(in crate::input::member) fn open_point_in_time(
     let wal_decision = WalDecision::decide(&mut replayed, goal, &runs, options)?;
 
     if let Some(mut changes) = options.changes.clone() {
-        if matches!(wal_decision, WalDecision::Apply(_)) {
-            // The conditions in the WAL's transactions may read any key.
+        let may_wal_txns_read_any_key = matches!(wal_decision, WalDecision::Apply(_));
+        if may_wal_txns_read_any_key {
             changes.key_filter = None;
         }
         replayed = join_history(replayed, &runs, &changes, &mut remarks, options, progress)?;
@@ -57,7 +57,8 @@ pub(in crate::input::member) fn open_point_in_time(
     position.highest_revision = highest_revision;
     position.runs = runs.into();
     if position.damage.is_some() {
-        opened.last_lost_revision = Some(highest_revision.max(position.revision.saturating_add(1)));
+        let first_lost_revision = position.revision.saturating_add(1);
+        opened.last_lost_revision = Some(highest_revision.max(first_lost_revision));
     }
     path.clone_into(&mut opened.located.path);
 
@@ -73,7 +74,8 @@ fn read_clock_corrections(
     remarks: &mut Vec<Finding>,
 ) -> Result<Clocks, archive::Error> {
     let clock_warning = |message| warning(Code::ArchiveClock, message);
-    remarks.extend(disorder(runs).map(clock_warning));
+    let misordered_runs_message = disorder(runs);
+    remarks.extend(misordered_runs_message.map(clock_warning));
 
     let changes_since = options.changes.as_ref().and_then(|changes| changes.since);
     let Some(requested_time) = changes_since.or(goal.time()) else {
@@ -101,7 +103,8 @@ fn highest_revision_of_all_timelines(
     let mut highest_revision = replayed.position.highest_revision;
     for timeline_runs in runs.chunk_by(|run, next| run.history == next.history) {
         let Some(last_run) = timeline_runs.last() else { continue };
-        if is_replayed_to_end && *last_run == replayed.start.run {
+        let is_known_from_replay = is_replayed_to_end && *last_run == replayed.start.run;
+        if is_known_from_replay {
             continue;
         }
         highest_revision = highest_revision.max(last_run.highest_revision(&options.unpacking)?);

@@ -40,9 +40,9 @@ impl ArchivedWal {
             last_base_index.max(dir_start_indexes.last().copied()).unwrap_or_default();
 
         let mut blocks = Vec::new();
-        let skipped_dirs =
+        let dirs_before_first_index =
             dir_start_indexes.partition_point(|index| *index < first_index).saturating_sub(1);
-        for dir_start_index in dir_start_indexes.iter().skip(skipped_dirs) {
+        for dir_start_index in dir_start_indexes.iter().skip(dirs_before_first_index) {
             for chunk in pieces(&run.folder(*dir_start_index), unpacking).map_err(archive_error)? {
                 last_index_by_name = last_index_by_name.max(chunk.end.index);
 
@@ -76,8 +76,10 @@ impl ArchivedWal {
             return Ok((Some(final_state), entries_since_base));
         }
 
-        let all_entries = Self::read_from(run, 0, options)?;
-        Ok((None, all_entries))
+        let lowest_raft_index = 0;
+        let all_entries = Self::read_from(run, lowest_raft_index, options)?;
+        let no_final_state = None;
+        Ok((no_final_state, all_entries))
     }
 
     fn sorted_unique_entries(&self) -> Vec<ArchivedEntry<'_>> {
@@ -112,7 +114,8 @@ impl ArchivedWal {
         let mut contiguous = Vec::new();
         let mut previous_index = raft_index;
         for archived in later_entries {
-            if archived.entry.index - 1 != previous_index {
+            let follows_gap = archived.entry.index - 1 != previous_index;
+            if follows_gap {
                 break;
             }
             previous_index = archived.entry.index;

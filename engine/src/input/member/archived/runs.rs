@@ -27,10 +27,12 @@ impl Opened {
     /// that timeline or a later one.
     pub(crate) fn is_restored_after(&self, earlier_run: &Run, options: &Options) -> bool {
         let Some(opened_run) = self.opened_run() else { return false };
+        let opened_timeline = opened_run.history;
+        let earlier_timeline = earlier_run.history;
         let runs_up_to_opened =
-            self.archiver_runs().iter().filter(|run| run.history <= opened_run.history);
+            self.archiver_runs().iter().filter(|run| run.history <= opened_timeline);
         let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
-            runs_up_to_opened.partition(|run| run.history <= earlier_run.history);
+            runs_up_to_opened.partition(|run| run.history <= earlier_timeline);
 
         let first_base_of = |run| describe_first_base(run, options);
         let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
@@ -44,8 +46,9 @@ impl Opened {
         earlier_run: &Run,
         options: &Options,
     ) -> Option<i64> {
+        let earlier_timeline = earlier_run.history;
         let mut later_runs =
-            self.archiver_runs().iter().filter(|run| run.history > earlier_run.history);
+            self.archiver_runs().iter().filter(|run| run.history > earlier_timeline);
         later_runs.find_map(|run| describe_first_base(run, options)?.revision)
     }
 }

@@ -17,7 +17,7 @@ use crate::{
     input::container::{self, Container},
     input::in_place::Wanted,
     input::inventory::Entry,
-    input::member::{Error, Options, open},
+    input::member::{Error, Opened, Options, open},
     input::shelf::{GeneratedName, day_in_file_name, mask_varying_parts},
     keyspace::mvcc::{self, KeySpace, Record},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, members::members},
@@ -144,7 +144,7 @@ impl BackupFacts {
     /// Opens the backup, which may mean unpacking it, and adds what its db says. If that fails, the
     /// facts only record the attempt.
     pub fn read_db(&mut self, options: &Options, progress: &dyn Progress) {
-        let opened = open(&self.path, &options.needing_outline(Wanted::default()), progress);
+        let opened = self.open_for_metadata(options, progress);
         self.is_db_read = true;
         self.is_of_other_program = matches!(opened, Err(Error::NotEtcd { .. }));
 
@@ -154,6 +154,15 @@ impl BackupFacts {
         if updated_facts.add_db(db).is_ok() && opened.check().is_ok() {
             *self = updated_facts;
         }
+    }
+
+    fn open_for_metadata(
+        &self,
+        options: &Options,
+        progress: &dyn Progress,
+    ) -> Result<Opened, Error> {
+        let no_optional_parts = Wanted::default();
+        open(&self.path, &options.needing_outline(no_optional_parts), progress)
     }
 
     /// Opens the backup as a compressed snapshot. Returns `None` if it is none, or cannot be read.
@@ -180,8 +189,7 @@ impl BackupFacts {
             return self.open_compressed_snapshot(options)?.has_live(writes);
         }
 
-        let opened =
-            open(&self.path, &options.needing_outline(Wanted::default()), progress).ok()?;
+        let opened = self.open_for_metadata(options, progress).ok()?;
         let keyspace = KeySpace::open(&Store::new(opened.database().ok()?)).ok()?;
 
         let mut are_all_current = true;
@@ -194,8 +202,8 @@ impl BackupFacts {
         }
 
         for item in &keyspace.bucket()?.last_items(MAX_SEARCHED_RECORDS).ok()? {
-            // The empty record of a revision bump is no write.
-            if item.value.is_empty() {
+            let is_revision_bump_marker = item.value.is_empty();
+            if is_revision_bump_marker {
                 continue;
             }
             let Record { key, kv } = Record::decode(item).ok()?;

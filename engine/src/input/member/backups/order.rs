@@ -63,7 +63,8 @@ impl BackupFacts {
     /// The key that sorts backups from the oldest to the newest. If a copy has given all files one
     /// time, their paths have the dates.
     pub fn sort_key(&self) -> (Option<Time>, &Path) {
-        (self.time.map(Time::whole), &self.path)
+        let time_in_whole_seconds = self.time.map(Time::whole);
+        (time_in_whole_seconds, &self.path)
     }
 
     /// Whether both backups have one cluster id, or else a member in common. Returns `None` if
@@ -82,7 +83,9 @@ impl BackupFacts {
     /// makes at most one revision. Within one log, this number never rises. More than 1 shows a
     /// restore.
     pub fn lowest_start_revision(&self) -> Option<i64> {
-        Some(self.revision?.saturating_sub_unsigned(self.index?))
+        let current_revision = self.revision?;
+        let max_revisions_added_by_raft_log = self.index?;
+        Some(current_revision.saturating_sub_unsigned(max_revisions_added_by_raft_log))
     }
 
     /// Whether this is the first backup after a restore, which begins a new raft log.
@@ -94,7 +97,8 @@ impl BackupFacts {
     /// clearly above that of every earlier backup of this cluster.
     pub fn follows_restore(&self, earlier_backups: &[&Self]) -> bool {
         let Some(start_revision) = self.lowest_start_revision() else { return false };
-        let may_have_started_empty = start_revision <= 1;
+        let revision_of_empty_cluster = 1;
+        let may_have_started_empty = start_revision <= revision_of_empty_cluster;
         if may_have_started_empty {
             return false;
         }

@@ -124,7 +124,8 @@ impl BackupFacts {
 
 /// Whether both sets may be the members of one cluster. An empty set stands for unknown members.
 pub(crate) fn may_share_members(members: &BTreeSet<MemberId>, other: &BTreeSet<MemberId>) -> bool {
-    members.is_empty() || other.is_empty() || !members.is_disjoint(other)
+    let is_either_unknown = members.is_empty() || other.is_empty();
+    is_either_unknown || !members.is_disjoint(other)
 }
 
 /// If a copy has given all backups of a job the same time, replaces their times by the dates in
