@@ -11,9 +11,15 @@ use super::{
         final_checks::{CheckedDecision, check_decision},
     },
     comparison::{
-        cross_check::mark_dbs_with_lost_writes, divergence::DataDivergence, examined::Examined,
-        facts::Facts, given::RecoverySettings, inputs::RecoveryInputs, pair::Again,
-        repaired_members::RepairedMembers, survey::Survey,
+        cross_check::mark_dbs_with_lost_writes,
+        divergence::DataDivergence,
+        examined::Examined,
+        facts::Facts,
+        given::RecoverySettings,
+        inputs::{RecoveryInputs, fail_if_files_changed},
+        pair::Again,
+        repaired_members::RepairedMembers,
+        survey::Survey,
     },
 };
 use crate::{
@@ -66,17 +72,17 @@ pub fn answer<E: From<AgainstError>>(
 /// it lacks.
 pub(crate) fn diagnose_and_choose_state(
     examined: &[Examined],
-    given: &RecoverySettings,
+    settings: &RecoverySettings,
     render_command: &dyn Fn(&Task) -> String,
     progress: &dyn Progress,
 ) -> Result<RecoveryOutcome, AgainstError> {
-    let mut inputs = RecoveryInputs::new(examined, given, progress);
+    let mut inputs = RecoveryInputs::new(examined, settings, progress);
     let decision = compare_and_choose(&mut inputs)?;
     let checked = check_decision(&inputs, &decision)?;
 
     let chosen_candidate = decision.chosen.as_ref().map(|proposal| &proposal.candidate);
     if let Some(built) = chosen_candidate.and_then(|candidate| candidate.built.as_ref()) {
-        built.opened.check()?;
+        fail_if_files_changed(&built.opened)?;
     }
 
     let annotated = annotate_unused_files(&inputs, &decision, &checked)?;
@@ -90,8 +96,8 @@ pub(crate) fn diagnose_and_choose_state(
         command: render_command,
     };
     let members_in_wals: Vec<Member> = examined.iter().flat_map(Examined::members_in_wal).collect();
-    let mut answer = build_answer(&gathered, &checked, given, &members_in_wals);
-    add_member_details(&mut answer, examined, given);
+    let mut answer = build_answer(&gathered, &checked, settings, &members_in_wals);
+    add_member_details(&mut answer, examined, settings);
 
     let new_roster = MemberRoster::decide_new_cluster_members(&gathered, &checked).roster;
     let chosen_facts = gathered.chosen();
@@ -99,7 +105,7 @@ pub(crate) fn diagnose_and_choose_state(
 
     Ok(RecoveryOutcome {
         answer,
-        unselected_backups: given.unselected_backups.concat(),
+        unselected_backups: settings.unselected_backups.concat(),
         cluster: chosen_facts.and_then(|facts| facts.cluster).or(first_known_cluster),
         // The evidence on which of the old members voted and ran.
         voter_evidence: MemberRoster::new(&gathered).collect_voter_evidence(&gathered, &checked),
@@ -163,13 +169,14 @@ fn annotate_unused_files(
     Ok(annotated)
 }
 
-fn add_member_details(answer: &mut Answer, inputs: &[Examined], given: &RecoverySettings) {
+fn add_member_details(answer: &mut Answer, inputs: &[Examined], settings: &RecoverySettings) {
     for (member, input) in answer.members.iter_mut().zip(inputs) {
         member.version = input.etcd_version();
         member.rebuilt = input.opened.as_ref().and_then(Opened::rebuilt);
-        member.kubernetes = input.clock.has_objects();
+        let has_kubernetes_objects = input.clock.has_objects();
+        member.kubernetes = has_kubernetes_objects;
 
-        if given.checks_adjacent_releases {
+        if settings.checks_adjacent_releases {
             member.refused_by = input.refusals_by_adjacent_releases();
         }
     }

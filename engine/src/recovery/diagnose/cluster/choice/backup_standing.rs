@@ -1,6 +1,6 @@
 //! Describes how each backup differs from a state. The ledger has decided what that means.
 
-use super::proposal::RecoveryProposal;
+use super::proposal::{RecoveryProposal, reports_loss_or_damage};
 use crate::{
     keyspace::mvcc::{Error, KeySpace},
     recovery::diagnose::cluster::comparison::{
@@ -9,7 +9,7 @@ use crate::{
     },
     recovery::diagnose::compare,
     recovery::input_index::InputIndex,
-    recovery::ledger::{LedgerReason, LedgerStatus, PartKind, PartOrigin},
+    recovery::ledger::{LedgerStatus, PartKind, PartOrigin},
 };
 
 /// The relation between a snapshot file and the chosen state.
@@ -44,8 +44,14 @@ impl FileStanding {
     /// it continues the members' history.
     pub fn contradicts(&self, agreeing_members: usize) -> bool {
         match &self.differing {
-            Some(differing) => agreeing_members < 2 || !differing.difference.may_be_damage(),
-            None => self.unrelated && self.ahead.is_some(),
+            Some(differing) => {
+                let members_outvote_backup = agreeing_members >= 2;
+                !members_outvote_backup || !differing.difference.may_be_damage()
+            }
+            None => {
+                let backup_has_later_writes = self.ahead.is_some();
+                self.unrelated && backup_has_later_writes
+            }
         }
     }
 }
@@ -115,7 +121,7 @@ fn compare_backup(
         .ledger_lines_of(backup)
         .find(|line| line.origin == PartOrigin::Input && line.kind != PartKind::Wal);
     if let Some(line) = db_line
-        && (line.is_open() || line.cause == LedgerReason::DiffersOnlyByDamage)
+        && reports_loss_or_damage(line)
     {
         let difference = compare(proposed_keys, backup_keys, inputs.progress)?;
         standing.differing = difference.map(|difference| Differing {

@@ -107,10 +107,15 @@ impl Recovery {
     /// Whether the recovered state is proven to have every write of every input, and has no missing
     /// or possibly damaged data.
     pub fn is_whole(&self) -> bool {
-        self.left_out.is_empty()
-            && self.unsettled.is_empty()
-            && self.holes.is_empty()
-            && !self.ledger.iter().any(LedgerLine::is_open)
+        let has_lost_writes = !self.left_out.is_empty();
+        let has_suspected_damage = !self.unsettled.is_empty();
+        let has_missing_data = !self.holes.is_empty();
+        let may_lose_writes = LedgerLine::is_open;
+
+        !has_lost_writes
+            && !has_suspected_damage
+            && !has_missing_data
+            && !self.ledger.iter().any(may_lose_writes)
     }
 
     /// Whether the recovered state is pieced together from the intact pages and WAL entries of
@@ -185,7 +190,8 @@ impl LeftOut {
     /// Describes the writes of one input file that the recovered state is proven to lack. `line` is
     /// the result of comparing that file with the state. Returns `None` if it proves no loss.
     pub(crate) fn from_ledger_line(line: &LedgerLine) -> Option<Self> {
-        (line.status == LedgerStatus::LeftOut).then(|| Self {
+        let is_loss_proven = line.status == LedgerStatus::LeftOut;
+        is_loss_proven.then(|| Self {
             held_by: line.path.clone(),
             entries: line.entries,
             revisions: line.revisions,

@@ -12,12 +12,15 @@ use crate::{
         self, Base,
         restored::{self, Origin, Unsure},
     },
-    keyspace::mvcc::{self, View},
+    keyspace::mvcc,
     keyspace::schema::Store,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         facts::{Facts, StateFacts},
-        inputs::{OpenedInput, RecoveryInputs, open_key_space},
+        inputs::{
+            OpenedInput, RecoveryInputs, fail_if_files_changed, open_key_space,
+            view_newest_revision,
+        },
         pair::Pair,
         read_facts::read_state_facts,
         repaired_members::RepairedMembers,
@@ -242,7 +245,8 @@ impl RecoveryCandidate {
             Ok(Err(_)) | Err(_) => return Ok(None),
         };
 
-        let Some(backup) = backups.get(origin.backup) else { return Ok(None) };
+        let restored_backup_position = origin.backup;
+        let Some(backup) = backups.get(restored_backup_position) else { return Ok(None) };
         let options = inputs.reopen_options(backup.index);
         let Some(replayed) = backup.opened.copy_with_wal_after_restore(
             wal_dir,
@@ -358,7 +362,7 @@ impl RecoveryCandidate {
         wal_input: InputIndex,
         replayed: Opened,
     ) -> Result<Option<Self>, AgainstError> {
-        replayed.check()?;
+        fail_if_files_changed(&replayed)?;
         let Some(replay) = replayed.report() else { return Ok(None) };
         let Some(wal_facts) = inputs.facts.for_input(wal_input) else { return Ok(None) };
         let Some(db_facts) = inputs.facts.for_input(self.db_input) else { return Ok(None) };
@@ -366,7 +370,8 @@ impl RecoveryCandidate {
 
         // A member stops at the entry that removes it.
         let last_wal_index = wal_facts.log.as_ref().map_or(u64::MAX, |log| log.last().index);
-        let stopped_early = replay.applied_to() < last_wal_index && replay.removed_self.is_none();
+        let was_member_removed = replay.removed_self.is_some();
+        let stopped_early = replay.applied_to() < last_wal_index && !was_member_removed;
         let continued_db = replay.base == Base::Db && replay.applied > 0;
         if !continued_db || stopped_early {
             return Ok(None);
@@ -415,7 +420,8 @@ fn summarize_built_db(
 ) -> Result<StateFacts, mvcc::Error> {
     let live_key_count = match open_key_space(opened)? {
         Some(key_space) => {
-            Some(View::at(&key_space, None, inputs.progress)?.keys(b"").len() as u64)
+            let empty_prefix = b"";
+            Some(view_newest_revision(&key_space, inputs.progress)?.keys(empty_prefix).len() as u64)
         }
         None => None,
     };

@@ -85,8 +85,10 @@ pub(crate) fn choose_best_state(
     let shortlist = shortlist_newest_first(inputs, &proposals);
     let winner =
         shortlist.iter().find(|entry| decision.can_choose(inputs, entry.proposal, &shortlist));
-    if (winner.is_some() || !decision.survey.is_contradictory())
-        && let Some(reference) = reference_for_backups(inputs, &proposals, &shortlist, winner)
+    let can_compare_backups = winner.is_some() || !decision.survey.is_contradictory();
+    if can_compare_backups
+        && let Some(reference) =
+            state_to_compare_backups_with(inputs, &proposals, &shortlist, winner)
     {
         decision.backup_standings = compare_backups_with(inputs, reference)?;
     }
@@ -112,13 +114,13 @@ fn compare_members_after_repair(
     contents_before_repair: &Contents,
     divergence: Option<DataDivergence>,
 ) -> Result<MemberComparison, AgainstError> {
-    let wal_survey = Survey::new(&inputs.facts);
+    let survey_of_wals_only = Survey::new(&inputs.facts);
     let contents = if repaired_members.is_empty() {
         contents_before_repair
     } else {
-        &repaired_members.group_dirs_by_data(inputs, &wal_survey)?
+        &repaired_members.group_dirs_by_data(inputs, &survey_of_wals_only)?
     };
-    let mut survey = wal_survey.corrected(&inputs.facts, contents);
+    let mut survey = survey_of_wals_only.corrected(&inputs.facts, contents);
     survey.apply_contents(&inputs.facts, contents);
 
     let divergence = if survey.has_single_history() { divergence } else { None };
@@ -132,7 +134,9 @@ fn compare_members_after_repair(
     }
 
     let is_allowed = |input| !excluded_inputs.contains(&input);
-    if !excluded_inputs.is_empty() && !survey.chosen_input().is_some_and(is_allowed) {
+    let must_choose_again =
+        !excluded_inputs.is_empty() && !survey.chosen_input().is_some_and(is_allowed);
+    if must_choose_again {
         survey.choose_among(&inputs.facts, is_allowed);
     }
 
@@ -184,7 +188,7 @@ fn shortlist_newest_first<'p>(
 
 /// The report compares each backup with one state. That is the members' state if no state wins, or
 /// if a backup that continues it does, so that the report shows what the backup adds.
-fn reference_for_backups<'p>(
+fn state_to_compare_backups_with<'p>(
     inputs: &RecoveryInputs<'_>,
     proposals: &'p [RecoveryProposal],
     shortlist: &[ShortlistEntry<'p>],
@@ -213,9 +217,9 @@ fn is_safe_despite_divergence(proposal: &RecoveryProposal, divergence: &DataDive
         proposal.candidate.join_report.is_some() || !proposal.candidate.repaired_damage.is_empty();
     let do_some_members_agree = divergence.contents.groups.iter().any(|group| group.len() > 1);
 
-    are_wrong_members_known
-        || (is_repaired && proposal.is_complete_and_intact())
-        || (divergence.may_be_damage() && !do_some_members_agree)
+    let is_fully_repaired = || is_repaired && proposal.is_complete_and_intact();
+    let looks_like_random_damage = || divergence.may_be_damage() && !do_some_members_agree;
+    are_wrong_members_known || is_fully_repaired() || looks_like_random_damage()
 }
 
 impl RecoveryDecision {

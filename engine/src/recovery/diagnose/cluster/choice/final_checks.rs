@@ -19,7 +19,7 @@ use crate::{
         contents::Held,
         divergence::DataDivergence,
         facts::{Facts, StateFacts},
-        inputs::{RecoveryInputs, open_key_space},
+        inputs::{RecoveryInputs, open_key_space, view_newest_revision},
         survey::{Alone, Discount},
     },
     recovery::diagnose::{AgainstError, ServerStart, StartOutcome},
@@ -31,7 +31,7 @@ use crate::{
 /// Bumps are multiples of this, so that nodes with nearly the same inputs choose the same.
 pub(crate) const REVISION_BUMP_UNIT: u64 = 1_000_000_000;
 /// What an earlier bump may have been, if nothing shows it.
-const UNKNOWN_BUMP: u64 = 1000 * REVISION_BUMP_UNIT;
+const ALLOWANCE_FOR_UNKNOWN_BUMP: u64 = 1000 * REVISION_BUMP_UNIT;
 /// Fewer unexplained revisions in transaction conditions do not suggest a wrong backup.
 const MIN_SUSPICIOUS_MISMATCHES: usize = 3;
 
@@ -77,7 +77,8 @@ impl CheckedDecision {
     /// unknown for that reason alone.
     pub fn is_unsafe_to_start(&self, input: InputIndex, facts: &Facts) -> bool {
         let prediction = self.start_predictions.for_input(input).and_then(Option::as_ref);
-        prediction.is_some_and(|start| !start.is_safe()) && !facts.has(Code::UntestedRelease)
+        let is_prediction_reliable = || !facts.has(Code::UntestedRelease);
+        prediction.is_some_and(|start| !start.is_safe()) && is_prediction_reliable()
     }
 
     /// Whether the planned recovery has every write of every input, and no suspected damage. Also
@@ -197,7 +198,7 @@ fn add_chosen_recovery(
     }
 
     if checked.obstacle.is_none() {
-        let was_never_written_to = state.revision <= 1 && recovery.is_whole();
+        let was_never_written_to = !state.has_stored_keys() && recovery.is_whole();
         if candidate.facts(inputs).is_some_and(Facts::has_ambiguous_state) {
             checked.obstacle = Some(RecoveryObstacle::DbAndWalDisagree);
         } else if was_never_written_to {
@@ -224,7 +225,8 @@ fn wal_entries_missing_from(proposal: &RecoveryProposal) -> Vec<(Alone, Held)> {
 
     let mut missing_ranges = Vec::new();
     for line in &proposal.ledger.lines {
-        if line.origin != ledger::PartOrigin::Input || line.status == LedgerStatus::Unknown {
+        let is_about_input_itself = line.origin == ledger::PartOrigin::Input;
+        if !is_about_input_itself || line.status == LedgerStatus::Unknown {
             continue;
         }
         let Some((first_index, last_index)) = line.entries else { continue };
@@ -275,7 +277,8 @@ fn entries_only_in_one_wal(
     decision: &RecoveryDecision,
 ) -> Result<Vec<(Alone, Held)>, mvcc::Error> {
     let mut unshared_ranges = Vec::new();
-    for range in decision.survey.alone(&inputs.facts) {
+    let ranges_in_one_wal = decision.survey.alone(&inputs.facts);
+    for range in ranges_in_one_wal {
         let holding_input = InputIndex::new(range.place);
         let lacking_input = InputIndex::new(range.lacking);
         let Some(raft_files) = inputs.opened(holding_input).and_then(Opened::raft_files) else {
@@ -304,7 +307,7 @@ fn view_live_keys<'i>(
 
     let Some(opened) = inputs.opened(input) else { return Ok(None) };
     let Some(key_space) = open_key_space(opened)? else { return Ok(None) };
-    View::at(&key_space, None, inputs.progress).map(Some)
+    view_newest_revision(&key_space, inputs.progress).map(Some)
 }
 
 /// Describes `proposal` for the user: what it is made of, what it lacks, and how to restore it.
@@ -360,7 +363,7 @@ fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) ->
     let is_earlier_bump_unknown =
         proposal.candidate.restore_origin.is_some_and(|origin| origin.bump.is_none());
     if proposal.ledger.is_highest_revision_unknown || is_earlier_bump_unknown {
-        gap_to_highest_revision += UNKNOWN_BUMP;
+        gap_to_highest_revision += ALLOWANCE_FOR_UNKNOWN_BUMP;
     }
 
     let safety_margin = REVISION_BUMP_UNIT / 2;
@@ -404,8 +407,10 @@ fn measure_db_without_history(
 
     let all_keys = mvcc::Part::whole();
     let live_records = Cut::live(&Store::new(db), &key_space, &all_keys, inputs.progress)?;
-    let measurement = Rewrite::with_cut(db, live_records)
-        .and_then(|rewrite| rewrite.for_server().measure(inputs.progress));
+    let measurement = Rewrite::with_cut(db, live_records).and_then(|rewrite| {
+        let db_for_running_etcd = rewrite.for_server();
+        db_for_running_etcd.measure(inputs.progress)
+    });
     inputs.progress.go_on()?;
 
     Ok(measurement.ok().map(|rewritten| rewritten.size_bytes))

@@ -98,7 +98,9 @@ pub(super) fn join_damaged_inputs(
     inputs: &RecoveryInputs<'_>,
     suspected: SuspectedInputs,
 ) -> Result<Vec<RecoveryProposal>, AgainstError> {
-    if !can_join(inputs) || !inputs.facts.iter().any(|input| suspected.includes(input)) {
+    if !can_piece_inputs_together(inputs)
+        || !inputs.facts.iter().any(|input| suspected.includes(input))
+    {
         return Ok(Vec::new());
     }
 
@@ -137,7 +139,7 @@ pub(super) fn join_damaged_inputs(
     Ok(proposals)
 }
 
-fn can_join(inputs: &RecoveryInputs<'_>) -> bool {
+fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
     // A single db has nothing to join, so it is only read this way on request.
     if let [only_input] = inputs.facts.as_slice() {
         let has_no_wal = only_input.is_file || only_input.has(Code::WalMissing);
@@ -188,11 +190,11 @@ fn check_for_stale_root_page(
         db_facts.findings().iter().filter(|finding| finding.severity == Severity::Damage);
     let has_stale_page = db_facts.has(Code::RevisionGap)
         && damage.all(|finding| matches!(finding.code, Code::RevisionGap | Code::Generation));
-    let is_confirmed_by_intact_input = inputs
-        .facts
-        .iter()
-        .filter_map(Facts::usable)
-        .any(|intact| intact.contained == state.contained && intact.revision == state.revision);
+    let is_confirmed_by_intact_input =
+        inputs.facts.iter().filter_map(Facts::usable).any(|intact| {
+            intact.consistent_index() == state.consistent_index()
+                && intact.revision == state.revision
+        });
     if !has_stale_page || is_confirmed_by_intact_input {
         return None;
     }
@@ -232,7 +234,8 @@ fn check_for_lost_writes(
     let expected_indexes = forced_start_index..=applied_index;
     let lowest_revision = 0;
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes.rev()) {
-        if entry.index != expected_index {
+        let is_gap_in_wal = entry.index != expected_index;
+        if is_gap_in_wal {
             break;
         }
         write_checker.visit(entry, lowest_revision)?;
@@ -265,11 +268,11 @@ fn open_joinable_inputs<'i>(
         let has_empty_leaf_page =
             opened.database().is_ok_and(|db| has_emptied_leaf(&Store::new(db)).unwrap_or(false));
         let pages_look_intact = facts.usable().is_some() || facts.differs_from_log();
-        let must_ignore_db = has_empty_leaf_page && pages_look_intact;
+        let would_db_hide_lost_records = has_empty_leaf_page && pages_look_intact;
 
         let files = InputFiles {
             path: &facts.path,
-            db: if must_ignore_db { Source::from_bytes(Vec::new()) } else { db_file },
+            db: if would_db_hide_lost_records { Source::from_bytes(Vec::new()) } else { db_file },
             checksum: checksum_status(facts, opened),
             wal: opened.raft_files(),
             archived_wal,
@@ -282,8 +285,9 @@ fn open_joinable_inputs<'i>(
 
 fn has_db_and_wal_of_different_histories(input: &Facts) -> bool {
     // A restored WAL that has lost its first records looks like one from before the restore.
+    let may_wal_damage_explain_it = || input.has(Code::WalDamaged);
     let has_two_states = (input.has_ambiguous_state() || input.has(Code::RestoredDb))
-        && !input.has(Code::WalDamaged);
+        && !may_wal_damage_explain_it();
     has_two_states || input.has(Code::ForeignWal) || input.has(Code::MixedHistories)
 }
 
@@ -308,11 +312,12 @@ fn candidate_from_joined_db(
     let JoinedDb { db, verification, replay_start_index: start_index, join_report, .. } = joined;
     let input_facts = newest_input.facts;
     let opened = Opened::without_wal(Located::file(&input_facts.path), db);
+    let no_revision_times = Clock::default();
     let state = read_state_facts(
         &Store::new(opened.database()?),
         &opened,
         verification.live_keys,
-        &Clock::default(),
+        &no_revision_times,
     )?;
     let applied_index = state.contained;
 

@@ -18,7 +18,8 @@ pub(super) fn dirs_of_other_histories(
 ) -> Vec<InputIndex> {
     let histories = survey.kinship.inputs_by_history();
 
-    if histories.is_empty() {
+    let has_single_history = histories.is_empty();
+    if has_single_history {
         dirs_separated_by_restore(inputs, proposal)
     } else {
         dirs_outside_proposed_history(inputs, &histories, proposal)
@@ -34,8 +35,9 @@ fn dirs_separated_by_restore(
     let comes_from_backup = proposed.is_file || proposal.candidate.restore_origin.is_some();
 
     select_dirs_with_log(inputs, |input, dir| {
+        let last_applied = Facts::reach;
         let same_member_was_further_ahead =
-            proposed.member == dir.member && dir.reach() > proposed.reach();
+            proposed.member == dir.member && last_applied(dir) > last_applied(proposed);
         let may_restore_lie_between = comes_from_backup || same_member_was_further_ahead;
 
         may_restore_lie_between
@@ -78,7 +80,8 @@ fn select_dirs_with_log(
 ) -> Vec<InputIndex> {
     let mut selected = Vec::new();
     for (input, facts) in inputs.facts.with_input_indexes() {
-        if facts.log.is_some() && !facts.is_file && is_selected(input, facts) {
+        let is_data_dir = !facts.is_file;
+        if facts.log.is_some() && is_data_dir && is_selected(input, facts) {
             selected.push(input);
         }
     }
@@ -114,7 +117,7 @@ pub(super) fn find_diverged_histories(
                 splits.push(Parting::between(
                     first.input_with_last_entry,
                     second.input_with_last_entry,
-                    None,
+                    Parting::UNKNOWN_RAFT_INDEX,
                 ));
             }
         }

@@ -5,7 +5,7 @@ use crate::{
     formats::pb::wire::EntryRef,
     input::member::Opened,
     recovery::diagnose::AgainstError,
-    recovery::diagnose::cluster::comparison::inputs::RecoveryInputs,
+    recovery::diagnose::cluster::comparison::inputs::{RecoveryInputs, fail_if_files_changed},
     recovery::input_index::InputIndex,
     recovery::ledger::{
         self, Ledger, LedgerLine, LedgerReason, LedgerStatus, PartKind, PartOrigin,
@@ -45,7 +45,8 @@ impl RecoveryProposal {
         inputs: &RecoveryInputs<'_>,
         candidate: RecoveryCandidate,
     ) -> Result<Option<Self>, AgainstError> {
-        Self::evaluate_with_joined_entries(inputs, candidate, None)
+        let joined_entries = None;
+        Self::evaluate_with_joined_entries(inputs, candidate, joined_entries)
     }
 
     /// If the state was joined from damaged inputs, `joined_entries` are the WAL entries that it
@@ -66,8 +67,9 @@ impl RecoveryProposal {
         }
 
         for disagreement in &inputs.disagreements {
+            let is_joined_from_copies = joined_entries.is_some();
             let affects_candidate =
-                disagreement.newer_input == candidate.db_input || joined_entries.is_some();
+                disagreement.newer_input == candidate.db_input || is_joined_from_copies;
             // If the older db is not contained, the ledger reports it already, or it has another
             // history.
             if affects_candidate
@@ -170,12 +172,16 @@ fn build_ledger(
         is_restore_confirmed,
         joined_entries,
     };
-    let read_options = inputs.settings.read_options.for_file();
-    let ledger_result =
-        Ledger::check_inputs(&state, &inputs.to_ledger_inputs(), &read_options, inputs.progress);
+    let file_access_options = inputs.settings.read_options.for_file();
+    let ledger_result = Ledger::check_inputs(
+        &state,
+        &inputs.to_ledger_inputs(),
+        &file_access_options,
+        inputs.progress,
+    );
 
     // If the files changed, an error may only be a consequence of that.
-    opened.check()?;
+    fail_if_files_changed(opened)?;
     let mut ledger = ledger_result.map_err(|error| match error {
         ledger::LedgerError::Open(error) => AgainstError::Open(error),
         ledger::LedgerError::KeySpace(error) => AgainstError::KeySpace(error),
@@ -195,9 +201,10 @@ fn is_db_contained_in_same_raft_log(ledger: &Ledger, input: InputIndex) -> bool 
     let mut db_lines =
         ledger.lines.iter().filter(|line| line.input_index == input && line.kind != PartKind::Wal);
 
-    db_lines.any(|line| {
-        let reports_loss_or_damage =
-            line.is_open() || line.cause == LedgerReason::DiffersOnlyByDamage;
-        line.shares_log_entries() && !reports_loss_or_damage
-    })
+    db_lines.any(|line| line.shares_log_entries() && !reports_loss_or_damage(line))
+}
+
+pub(super) fn reports_loss_or_damage(line: &LedgerLine) -> bool {
+    let may_lose_writes = line.is_open();
+    may_lose_writes || line.cause == LedgerReason::DiffersOnlyByDamage
 }

@@ -12,7 +12,7 @@ use crate::{
     input::replay::restored::Unsure,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
-        facts::{Facts, LogFacts},
+        facts::{EMPTY_STORE_REVISION, Facts, LogFacts},
         inputs::RecoveryInputs,
         repaired_members::RepairedMembers,
         survey::Survey,
@@ -23,7 +23,7 @@ use crate::{
 type ProposalRule = fn(&mut ProposalSearch<'_>) -> Result<(), AgainstError>;
 
 /// The likeliest come first. Every WAL that continues a proposed state gives one more.
-const RULES: [ProposalRule; 4] = [
+const RULES_LIKELIEST_FIRST: [ProposalRule; 4] = [
     propose_newest_wal_of_each_history,
     propose_each_input_alone,
     propose_backups_with_restored_wals,
@@ -70,7 +70,7 @@ impl<'p> ProposalSearch<'p> {
             ambiguous_restore: None,
         };
 
-        let rules = RULES.as_slice();
+        let rules = RULES_LIKELIEST_FIRST.as_slice();
         #[cfg(test)]
         let rules = if sabotage::IS_ON.get() {
             &[sabotage::propose_oldest_input as ProposalRule]
@@ -95,7 +95,7 @@ impl<'p> ProposalSearch<'p> {
     /// Adds `candidate` to the proposals. Then it applies further WALs as long as one continues the
     /// result, and adds each of those states too. Returns `false`, and adds nothing, if its db is
     /// known to be wrong, or if no cluster ever had that state.
-    fn try_propose(&mut self, mut candidate: RecoveryCandidate) -> Result<bool, AgainstError> {
+    fn propose_if_valid(&mut self, mut candidate: RecoveryCandidate) -> Result<bool, AgainstError> {
         if self.excluded_inputs.contains(&candidate.db_input) {
             return Ok(false);
         }
@@ -122,7 +122,9 @@ impl<'p> ProposalSearch<'p> {
     ) -> Result<Option<RecoveryProposal>, AgainstError> {
         let mut wals_with_missing_entries =
             Vec::from_iter(proposal.possible_losses().filter(|line| {
-                line.entries.is_some() && !line.has_diverged() && line.origin == PartOrigin::Input
+                let has_missing_entries = line.entries.is_some();
+                let is_about_input_itself = line.origin == PartOrigin::Input;
+                has_missing_entries && !line.has_diverged() && is_about_input_itself
             }));
         wals_with_missing_entries.shared_sort_by_key(|&wal| {
             let last_index = wal.entries.map(|(_, last_index)| last_index);
@@ -153,7 +155,7 @@ impl<'p> ProposalSearch<'p> {
 
         let candidate =
             RecoveryCandidate::from_single_input(self.inputs, &mut self.repaired_members, input)?;
-        self.try_propose(candidate)?;
+        self.propose_if_valid(candidate)?;
         Ok(())
     }
 
@@ -169,7 +171,7 @@ impl<'p> ProposalSearch<'p> {
             let candidate =
                 RecoveryCandidate::from_db_and_other_wal(self.inputs, db_and_wal, self.contents)?;
             if let Some(candidate) = candidate
-                && self.try_propose(candidate)?
+                && self.propose_if_valid(candidate)?
             {
                 break;
             }
@@ -242,7 +244,7 @@ fn propose_backups_with_restored_wals(search: &mut ProposalSearch<'_>) -> Result
 
         match RecoveryCandidate::from_backup_and_restored_wal(search.inputs, wal_input)? {
             Some(Ok(candidate)) => {
-                search.try_propose(candidate)?;
+                search.propose_if_valid(candidate)?;
             }
             Some(Err(cause)) => {
                 search.ambiguous_restore.get_or_insert(AmbiguousRestore { wal_input, cause });
@@ -278,7 +280,8 @@ fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstE
     // The right members have an intact state, and a join could add records of the wrong ones to it.
     let has_intact_proposal =
         search.proposals.iter().any(|proposal| !proposal.has_suspected_damage);
-    if has_intact_proposal && !search.excluded_inputs.is_empty() {
+    let could_join_add_wrong_records = !search.excluded_inputs.is_empty();
+    if has_intact_proposal && could_join_add_wrong_records {
         return Ok(());
     }
 
@@ -294,7 +297,8 @@ fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstE
         let mut earlier_proposals = search.proposals.iter().chain(&search.salvage);
         let ranks_highest = earlier_proposals
             .all(|earlier| rank_proposal(inputs, earlier) < rank_proposal(inputs, &joined));
-        let has_keys = joined.recency(inputs).is_some_and(|recency| recency.revision > 1);
+        let has_keys =
+            joined.recency(inputs).is_some_and(|recency| recency.revision > EMPTY_STORE_REVISION);
         let is_improvement = has_keys && (ranks_highest || joined.is_complete_and_intact());
         if search.has_found_complete_state() || !is_improvement {
             continue;

@@ -108,7 +108,8 @@ impl<'a> Content<'a> {
         let newer_revision = newer.space.current_revision();
         let extra_revisions = newer_revision.abs_diff(self.space.current_revision());
         let extra_entries = newer_raft_index.saturating_sub(older_raft_index);
-        if extra_revisions > extra_entries {
+        let can_lag_explain_revisions = extra_revisions <= extra_entries;
+        if !can_lag_explain_revisions {
             return self.describe_missing_revisions(newer).map(DataComparison::Different);
         }
         if older_raft_index != newer_raft_index {
@@ -196,7 +197,7 @@ impl Contents {
             }
         }
 
-        let mut groups = Vec::from_iter(groups.iter().map(EqualDataGroup::input_positions));
+        let mut groups = Vec::from_iter(groups.iter().map(EqualDataGroup::input_indexes));
         groups.shared_sort_by_key(|group| (Reverse(group.len()), group.first().copied()));
         Ok(Self { groups, differences, changed: Vec::new() })
     }
@@ -299,11 +300,11 @@ impl<'a> EqualDataGroup<'_, 'a> {
     /// An input that agrees with another group too does not show which group is right.
     fn remove_inputs_equal_to(
         &mut self,
-        outsider: &Content<'a>,
+        input_of_other_group: &Content<'a>,
         compare_data: &impl Fn(&Content<'a>, &Content<'a>) -> Result<DataComparison, Error>,
     ) -> Result<(), Error> {
         for input in std::mem::take(&mut self.other_inputs) {
-            if !matches!(compare_data(input, outsider)?, DataComparison::Equal) {
+            if !matches!(compare_data(input, input_of_other_group)?, DataComparison::Equal) {
                 self.other_inputs.push(input);
             }
         }
@@ -311,7 +312,7 @@ impl<'a> EqualDataGroup<'_, 'a> {
         Ok(())
     }
 
-    fn input_positions(&self) -> Vec<usize> {
+    fn input_indexes(&self) -> Vec<usize> {
         std::iter::once(&self.representative)
             .chain(&self.other_inputs)
             .map(|content| content.place)
@@ -375,8 +376,8 @@ impl Held {
         let (first_index, last_index) = index_range;
         let mut final_values = BTreeMap::new();
         let mut entry_indexes = BTreeSet::new();
-        let log_entries = log.effective();
-        for logged in log_entries
+        let entries_not_overwritten = log.effective();
+        for logged in entries_not_overwritten
             .iter()
             .filter(|logged| (first_index..=last_index).contains(&logged.entry.index))
         {

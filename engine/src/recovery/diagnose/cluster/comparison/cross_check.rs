@@ -143,12 +143,15 @@ impl LostWriteSearch<'_> {
             match compare_by_wal_replay(self.inputs, base, input)? {
                 ReplayOutcome::Inconclusive => {}
                 ReplayOutcome::Matches => {
-                    disagreements = self
+                    let disagreements_of_base = self
                         .disagreements
                         .iter()
                         .filter(|earlier| earlier.newer_input == base)
-                        .map(|inherited| DbDisagreement { newer_input: input, ..inherited.clone() })
-                        .collect();
+                        .map(|inherited| DbDisagreement {
+                            newer_input: input,
+                            ..inherited.clone()
+                        });
+                    disagreements = disagreements_of_base.collect();
                     break;
                 }
                 ReplayOutcome::Differs(conflict) => {
@@ -210,7 +213,7 @@ fn mark_db_as_damaged(
 
     let Some(facts) = inputs.facts.for_input_mut(input) else { return };
     facts.state = None;
-    facts.starts = None;
+    facts.mark_unable_to_start();
 
     let Ok(diagnosis) = &mut facts.judged else { return };
     diagnosis.verdict = Verdict::SalvageOnly;

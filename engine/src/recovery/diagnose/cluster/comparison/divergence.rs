@@ -11,7 +11,7 @@ use std::{
 
 use super::{
     contents::{Content, Contents, DataComparison},
-    facts::{Facts, StateFacts},
+    facts::{EMPTY_STORE_REVISION, Facts, StateFacts},
     history::share_entries,
     inputs::RecoveryInputs,
     repaired_members::RepairedMembers,
@@ -125,7 +125,8 @@ impl DataDivergence {
         }
 
         snapshots.shared_sort_by_key(|snapshot| {
-            (Reverse(snapshot.state.contained), snapshot.content.input())
+            let applied_index = snapshot.state.contained;
+            (Reverse(applied_index), snapshot.content.input())
         });
         if (self.voters.is_empty() || !has_dirs)
             && let Some(newest_snapshot) = snapshots.first()
@@ -164,9 +165,15 @@ impl DataDivergence {
 
         let mut snapshots = Vec::new();
         for backup in inputs.usable_backups() {
-            let Some(content) = Content::open(backup.index, backup.opened, None)? else { continue };
+            let comparable_applied_index = None;
+            let Some(content) =
+                Content::open(backup.index, backup.opened, comparable_applied_index)?
+            else {
+                continue;
+            };
             let Some(state) = backup.facts.usable() else { continue };
-            if !backup.opened.is_single_db() {
+            let is_state_as_saved = backup.opened.is_single_db();
+            if !is_state_as_saved {
                 continue;
             }
 
@@ -272,9 +279,10 @@ impl DataDivergence {
         let mut voter_ids = BTreeSet::new();
         let mut unattributed_snapshots = 0;
         for &input in group {
-            if let Some(snapshot) = self.snapshot_points.get(&input)
-                && newest_snapshot.is_some_and(|newest| !snapshot.is_near(newest))
-            {
+            let is_outdated_snapshot = self.snapshot_points.get(&input).is_some_and(|snapshot| {
+                newest_snapshot.is_some_and(|newest| !snapshot.is_near(newest))
+            });
+            if is_outdated_snapshot {
                 continue;
             }
 
@@ -283,7 +291,8 @@ impl DataDivergence {
                     voter_ids.insert(id);
                 }
                 None if self.is_snapshot(input) => unattributed_snapshots += 1,
-                _ => {}
+                Some(_non_voter) => {}
+                None => {}
             }
         }
 
@@ -291,7 +300,7 @@ impl DataDivergence {
     }
 
     /// The groups of inputs with equal data that may be correct.
-    fn plausible_groups(&self) -> impl Iterator<Item = Vec<InputIndex>> {
+    fn groups_not_contradicted_by_wal(&self) -> impl Iterator<Item = Vec<InputIndex>> {
         self.contents
             .input_groups()
             .filter(|group| group.iter().any(|&input| !self.contents.is_contradicted_by_wal(input)))
@@ -311,7 +320,8 @@ impl DataDivergence {
             return None;
         }
 
-        self.plausible_groups().find(|group| self.voter_count(group) >= self.quorum_size())
+        self.groups_not_contradicted_by_wal()
+            .find(|group| self.voter_count(group) >= self.quorum_size())
     }
 
     /// Says what shows which of the diverged members hold the correct data: a quorum that agrees,
@@ -319,7 +329,7 @@ impl DataDivergence {
     pub fn evidence(&self) -> DivergenceEvidence {
         match self.quorum_group() {
             Some(group) => DivergenceEvidence::Quorum(self.voter_count(&group)),
-            None if self.plausible_groups().count() <= 1 => DivergenceEvidence::Wal,
+            None if self.groups_not_contradicted_by_wal().count() <= 1 => DivergenceEvidence::Wal,
             None => DivergenceEvidence::Missing,
         }
     }
@@ -331,7 +341,7 @@ impl DataDivergence {
             return group;
         }
 
-        match Vec::from_iter(self.plausible_groups()).as_slice() {
+        match Vec::from_iter(self.groups_not_contradicted_by_wal()).as_slice() {
             [only_group] => only_group.clone(),
             _ => Vec::new(),
         }
@@ -366,7 +376,7 @@ impl DataDivergence {
             wrong_inputs.retain(|&wrong| {
                 correct_inputs
                     .iter()
-                    .any(|&correct| has_unexplained_revisions(facts, wrong, correct))
+                    .any(|&correct| has_more_revisions_than_entries_allow(facts, wrong, correct))
             });
         }
 
@@ -403,7 +413,9 @@ impl DataDivergence {
         }
 
         match self.evidence() {
-            DivergenceEvidence::Missing => has_unexplained_revisions(facts, base, checked_input),
+            DivergenceEvidence::Missing => {
+                has_more_revisions_than_entries_allow(facts, base, checked_input)
+            }
             DivergenceEvidence::Quorum(_) | DivergenceEvidence::Wal => {
                 self.wrong_inputs().contains(&base)
             }
@@ -438,12 +450,18 @@ fn can_uncommitted_entries_explain(
 /// Whether `suspect` is further ahead of `reference` in revisions than in applied raft entries. An
 /// entry creates at most one revision, so this suggests that it applied entries twice. False if
 /// either db is unreadable.
-fn has_unexplained_revisions(facts: &[Facts], suspect: InputIndex, reference: InputIndex) -> bool {
+fn has_more_revisions_than_entries_allow(
+    facts: &[Facts],
+    suspect: InputIndex,
+    reference: InputIndex,
+) -> bool {
     let state_of = |input| facts.for_input(input)?.state.as_ref();
     let Some(suspect_state) = state_of(suspect) else { return false };
     let Some(reference_state) = state_of(reference) else { return false };
 
-    let extra_entries = suspect_state.contained.saturating_sub(reference_state.contained);
+    let suspect_raft_index = suspect_state.contained;
+    let reference_raft_index = reference_state.contained;
+    let extra_entries = suspect_raft_index.saturating_sub(reference_raft_index);
     let highest_possible_revision = reference_state.revision.saturating_add_unsigned(extra_entries);
     suspect_state.revision > highest_possible_revision
 }
@@ -459,7 +477,7 @@ fn infer_raft_point(
     state: &StateFacts,
     content: &Content<'_>,
 ) -> RaftPoint {
-    let applied_index = content.applied.unwrap_or(state.contained);
+    let applied_index = content.applied.unwrap_or(state.consistent_index());
 
     // Every log begins with entries that write no key: one adds each member, and one publishes each
     // member that has started.
@@ -482,7 +500,7 @@ fn infer_raft_point(
             .space
             .current_revision()
             .saturating_sub_unsigned(max_writes)
-            .max(1),
+            .max(EMPTY_STORE_REVISION),
         is_rewritten: has_no_free_page,
     }
 }

@@ -7,6 +7,7 @@ use std::{
 
 use super::{
     facts::Facts,
+    inputs::fail_if_files_changed,
     read_facts::{RaftFacts, read_raft_facts, read_state_facts},
 };
 use crate::{
@@ -82,7 +83,7 @@ impl Examined {
         let result = examiner.examine();
 
         // If the files changed, an error may only be a consequence of that.
-        opened.check()?;
+        fail_if_files_changed(&opened)?;
 
         let ExaminationResult { facts, verification, clock } = result?;
         Ok(Self { opened: Some(opened), verification, clock, facts })
@@ -94,8 +95,9 @@ impl Examined {
         let opened = self.opened.as_ref()?;
 
         // The first cluster version is 3.0, until the leader has asked all members.
+        let is_bootstrap_placeholder = |version: &Version| version.minor == 0;
         if let Some(version) = stored_cluster_version(opened)
-            && version.minor > 0
+            && !is_bootstrap_placeholder(&version)
         {
             return Some(format!("{}.{}", version.major, version.minor));
         }
@@ -105,7 +107,8 @@ impl Examined {
             return None;
         }
 
-        let release_by_wal = Line::detect(&MetaRecords::default(), &log);
+        let no_db_metadata = MetaRecords::default();
+        let release_by_wal = Line::detect(&no_db_metadata, &log);
         Some(release_by_wal.to_string())
     }
 
@@ -130,7 +133,8 @@ impl Examined {
 
         let mut members = members_at(log_facts.last().index);
         if let Some(last_change) = &log_facts.change {
-            members.extend(members_at(last_change.index.saturating_sub(1)));
+            let index_before_conf_change = last_change.index.saturating_sub(1);
+            members.extend(members_at(index_before_conf_change));
         }
 
         members
@@ -186,7 +190,7 @@ struct InitialDiagnosis {
     unused_files: Vec<Stray>,
     is_running: bool,
     /// Dropped, even if it is an error, if the db proves unusable after all.
-    prefetched_clock: Option<Result<Clock, Error>>,
+    prefetched_revision_times: Option<Result<Clock, Error>>,
 }
 
 impl InputExaminer<'_> {
@@ -197,7 +201,7 @@ impl InputExaminer<'_> {
         let store = opened.database().ok().map(Store::new);
         let verification = if store.is_some() { Some(self.verify_db()?) } else { None };
 
-        let InitialDiagnosis { mut diagnosis, unused_files, is_running, prefetched_clock } =
+        let InitialDiagnosis { mut diagnosis, unused_files, is_running, prefetched_revision_times } =
             match member_files {
                 Some(files) => {
                     self.diagnose_data_dir(files, store.as_ref(), verification.as_ref())?
@@ -206,15 +210,15 @@ impl InputExaminer<'_> {
                     diagnosis: self.diagnose_file(store.as_ref(), verification.as_ref())?,
                     unused_files: Vec::new(),
                     is_running: false,
-                    prefetched_clock: None,
+                    prefetched_revision_times: None,
                 },
             };
         add_findings_from_opening(opened, &mut diagnosis);
 
-        let usable_store =
-            if diagnosis.verdict < Verdict::SalvageOnly { store.as_ref() } else { None };
+        let is_db_usable = diagnosis.verdict < Verdict::SalvageOnly;
+        let usable_store = if is_db_usable { store.as_ref() } else { None };
         let clock = if usable_store.is_some() && self.with_revision_times {
-            prefetched_clock.unwrap_or_else(|| Clock::read(opened, progress))?
+            prefetched_revision_times.unwrap_or_else(|| Clock::read(opened, progress))?
         } else {
             Clock::default()
         };
@@ -267,15 +271,15 @@ impl InputExaminer<'_> {
         let Self { opened, options, progress, .. } = *self;
         let running = datadir::is_running(files)
             .map(|is_locked| is_locked && datadir::foreign_lock(files).is_none());
-        let received_dbs = opened.received(options.access, progress)?;
+        let dbs_received_from_leader = opened.received(options.access, progress)?;
         let mut unused_files = opened.strays(options.access)?;
 
         // Each of the two has steps that use only one core.
-        let needs_clock =
+        let needs_revision_times =
             self.with_revision_times && verification.is_some_and(Verification::is_usable);
-        let (wal_comparison, prefetched_clock) = parallel::join(
+        let (wal_comparison, prefetched_revision_times) = parallel::join(
             || against_log(opened, options, progress),
-            || needs_clock.then(|| Clock::read(opened, &Beside(progress))),
+            || needs_revision_times.then(|| Clock::read(opened, &Beside(progress))),
         );
         let wal_comparison = wal_comparison?;
 
@@ -285,14 +289,15 @@ impl InputExaminer<'_> {
             store,
             running,
             against: wal_comparison.as_ref(),
-            received: &received_dbs,
+            received: &dbs_received_from_leader,
             strays: &unused_files,
         };
         let diagnosis = diagnose_without_unused_files(&evidence).map_err(Error::from)?;
 
         // For an empty member, the diagnosis uses the received db.
-        if diagnosis.verdict != Verdict::Empty {
-            let newer_dbs = received_dbs.iter().filter(|db| db.is_newer);
+        let does_diagnosis_cover_received_dbs = diagnosis.verdict == Verdict::Empty;
+        if !does_diagnosis_cover_received_dbs {
+            let newer_dbs = dbs_received_from_leader.iter().filter(|db| db.is_newer);
             unused_files.extend(newer_dbs.filter_map(ReceivedDb::as_unused_file));
         }
 
@@ -300,7 +305,7 @@ impl InputExaminer<'_> {
             diagnosis,
             unused_files,
             is_running: running == Some(true),
-            prefetched_clock,
+            prefetched_revision_times,
         })
     }
 
@@ -327,7 +332,8 @@ impl InputExaminer<'_> {
             diagnosis.ways.push(recovery_method);
 
             let (meta, _) = MetaRecords::read(store)?;
-            diagnosis.findings.extend(downgrade(&meta));
+            let downgrade_finding = downgrade(&meta);
+            diagnosis.findings.extend(downgrade_finding);
         }
 
         if let Some(data_dir) = data_dir_of_db(self.path)
@@ -360,12 +366,13 @@ fn diagnose_unopenable_db(opened: &Opened) -> Diagnosis {
 }
 
 fn add_findings_from_opening(opened: &Opened, diagnosis: &mut Diagnosis) {
-    if let Some(unpacked) = opened.unpacked() {
-        if unpacked.checked.has_loss {
+    if let Some(decompressed) = opened.unpacked() {
+        let has_lost_pages = decompressed.checked.has_loss;
+        if has_lost_pages {
             // What the lost pages do to the database is only a consequence.
             *diagnosis = salvage_only_diagnosis(Vec::new());
         }
-        diagnosis.findings.extend_from_slice(&unpacked.checked.findings);
+        diagnosis.findings.extend_from_slice(&decompressed.checked.findings);
     }
 
     diagnosis.findings.extend_from_slice(opened.remarks());
@@ -385,8 +392,9 @@ fn files_to_move_before_start(opened: &Opened, facts: &Facts) -> Option<Vec<Path
 
     let recovery_methods = facts.recovery_methods();
     let is_rebuilt_from_wal = recovery_methods.first() == Some(&Way::FromWal);
+    let is_state_unambiguous = recovery_methods.len() == 1;
     let would_serve_wrong_values =
-        facts.differs_from_log() && !is_rebuilt_from_wal && recovery_methods.len() == 1;
+        facts.differs_from_log() && !is_rebuilt_from_wal && is_state_unambiguous;
     if would_serve_wrong_values {
         return None;
     }

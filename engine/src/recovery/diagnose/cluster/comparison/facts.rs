@@ -12,6 +12,12 @@ use crate::{
     recovery::diagnose::{Diagnosis, Verdict, Way},
 };
 
+/// The revision of a store to which no key was ever written.
+pub(crate) const EMPTY_STORE_REVISION: i64 = 1;
+
+/// A new log begins in this term, which has no leader.
+pub(super) const BOOTSTRAP_TERM: u64 = 1;
+
 /// Facts about the database of a member, with its log applied, or of a snapshot.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateFacts {
@@ -43,6 +49,16 @@ pub struct StateFacts {
     pub nospace: bool,
     /// Whether the server requires users to authenticate.
     pub auth: bool,
+}
+
+impl StateFacts {
+    pub(crate) fn consistent_index(&self) -> u64 {
+        self.contained
+    }
+
+    pub(crate) fn has_stored_keys(&self) -> bool {
+        self.revision > EMPTY_STORE_REVISION
+    }
 }
 
 /// All facts about one path.
@@ -113,12 +129,21 @@ impl Facts {
         self.log.as_ref().is_some_and(|log| log.whole)
     }
 
+    pub(super) fn can_server_start(&self) -> bool {
+        let files_to_move_before_start = &self.starts;
+        files_to_move_before_start.is_some()
+    }
+
+    pub(super) fn mark_unable_to_start(&mut self) {
+        self.starts = None;
+    }
+
     pub(super) fn is_voter_in(&self, conf: &Conf) -> bool {
         self.member.is_some_and(|member| conf.has_voter(member))
     }
 
     pub(crate) fn is_member_with_data(&self) -> bool {
-        !self.is_file && self.usable().is_some_and(|state| state.revision > 1)
+        !self.is_file && self.usable().is_some_and(StateFacts::has_stored_keys)
     }
 
     /// Whether the db and the WAL give different states, and the files do not show which is right.
@@ -153,11 +178,12 @@ impl Facts {
     /// Whether this is the dir of a new member that never had a leader or a key.
     pub fn is_new(&self) -> bool {
         let never_had_leader = |log: &LogFacts| {
-            log.from_start
+            let covers_whole_life_of_member = log.from_start;
+            covers_whole_life_of_member
                 && log.proposers.is_empty()
-                && log.recorded_votes().all(|vote| vote.term <= 1)
+                && log.recorded_votes().all(|vote| vote.term <= BOOTSTRAP_TERM)
         };
-        let has_stored_keys = self.state.as_ref().is_some_and(|state| state.revision > 1);
+        let has_stored_keys = self.state.as_ref().is_some_and(StateFacts::has_stored_keys);
 
         !has_stored_keys && self.log.as_ref().is_some_and(never_had_leader)
     }
@@ -174,7 +200,9 @@ impl Facts {
     /// a WAL that began with a restore counts as lost too: etcd creates such a db when the restored
     /// one is missing.
     pub(crate) fn has_lost_db(&self) -> bool {
-        self.usable().is_none_or(|state| state.revision <= 1 && self.has(Code::RestoredLog))
+        let is_empty_despite_restore =
+            |state: &StateFacts| !state.has_stored_keys() && self.has(Code::RestoredLog);
+        self.usable().is_none_or(is_empty_despite_restore)
     }
 
     /// Returns the term and index of the last raft entry in the data that this input can recover,

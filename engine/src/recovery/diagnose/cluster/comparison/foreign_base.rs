@@ -33,9 +33,10 @@ impl Survey {
 
     /// The best WAL comes first.
     fn inputs_with_wal_ahead_of_chosen(&self, facts: &[Facts]) -> Vec<InputIndex> {
+        let proven_commit = self.floor;
         let chosen_rank = self.chosen_input().and_then(|input| {
             let last_applied = facts.for_input(input)?.reach()?;
-            Some(self.floor.rank_log(facts, input, last_applied))
+            Some(proven_commit.rank_log(facts, input, last_applied))
         });
 
         let mut ranked_inputs = Vec::new();
@@ -43,7 +44,7 @@ impl Survey {
             if dir.wal_dir.is_some()
                 && let Some(wal) = dir.wal_facts()
             {
-                let rank = self.floor.rank_log(facts, input, wal.last());
+                let rank = proven_commit.rank_log(facts, input, wal.last());
                 if Some(rank) > chosen_rank {
                     ranked_inputs.push((rank, input));
                 }
@@ -72,9 +73,10 @@ fn find_replay_start(wal_input: &Facts, db_input: &Facts) -> Option<ReplayStart>
     let wal = wal_input.log.as_ref()?;
     let db_state = db_input.usable()?;
     let wal_continues_from = |applied_index: u64| {
-        applied_index > 0
-            && wal.first <= applied_index.saturating_add(1)
-            && applied_index < wal.last().index
+        let is_index_known = applied_index > 0;
+        let leaves_no_gap = wal.first <= applied_index.saturating_add(1);
+        let has_later_entries = applied_index < wal.last().index;
+        is_index_known && leaves_no_gap && has_later_entries
     };
 
     if db_input.is_file {

@@ -96,7 +96,8 @@ fn relate_overlapping_logs(a: &LogFacts, b: &LogFacts, common_commit_index: u64)
     }
 
     // A db of 3.4 does not contain the term, and there is nothing else to compare.
-    Relation::Same { to: *overlap.end(), differ_from: None }
+    let assumed_last_agreeing_index = *overlap.end();
+    Relation::Same { to: assumed_last_agreeing_index, differ_from: None }
 }
 
 /// Whether both logs have an entry with the same index and term. By raft's log matching, they then
@@ -106,7 +107,9 @@ pub fn share_entries(a: &LogFacts, b: &LogFacts) -> bool {
 }
 
 fn overlapping_indexes(a: &LogFacts, b: &LogFacts) -> RangeInclusive<u64> {
-    a.lowest().max(b.lowest())..=a.tip().index.min(b.tip().index)
+    let first_common_index = a.lowest().max(b.lowest());
+    let last_common_index = a.tip().index.min(b.tip().index);
+    first_common_index..=last_common_index
 }
 
 fn terms_agree(a: &LogFacts, b: &LogFacts, index: u64) -> bool {
@@ -122,7 +125,9 @@ fn recorded_indexes(a: &LogFacts, b: &LogFacts) -> Vec<u64> {
         let entry_count = log.marks.len() as u64;
         let first_index = log.first.max(*overlap.start());
         let end_index = log.first.saturating_add(entry_count).min(overlap.end().saturating_add(1));
-        (first_index..end_index).chain([log.start.index, log.db.index])
+        let raft_snapshot_index = log.start.index;
+        let db_applied_index = log.db.index;
+        (first_index..end_index).chain([raft_snapshot_index, db_applied_index])
     };
     let mut indexes: Vec<u64> =
         indexes_of(a).chain(indexes_of(b)).filter(|index| overlap.contains(index)).collect();
@@ -158,14 +163,15 @@ fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64
             }
         } else if terms_agree(a, b, index) {
             // Logs that agree at one index agree at all earlier ones.
-            if first_difference.is_some() {
+            let violates_log_matching = first_difference.is_some();
+            if violates_log_matching {
                 return first_difference;
             }
 
             // A leader never appends two entries at the same index.
-            if let Some(entry_a) = a.mark(index)
-                && let Some(entry_b) = b.mark(index)
-                && entry_a != entry_b
+            if let Some(entry_hash_a) = a.mark(index)
+                && let Some(entry_hash_b) = b.mark(index)
+                && entry_hash_a != entry_hash_b
             {
                 return Some(index);
             }
@@ -178,7 +184,9 @@ fn find_split_index(a: &LogFacts, b: &LogFacts, commit_index: u64) -> Option<u64
 /// Whether both logs can have the same beginning. A restore starts a new log, so they cannot if
 /// both reach back to entry 1 and disagree on whether, or at which index, a restore created them.
 fn may_share_origin(a: &LogFacts, b: &LogFacts) -> bool {
-    !(a.is_complete() && b.is_complete() && a.restored != b.restored)
+    let both_begin_at_first_entry = a.is_complete() && b.is_complete();
+    let have_same_restore_index = a.restored == b.restored;
+    !both_begin_at_first_entry || have_same_restore_index
 }
 
 /// Member ids are unique to a cluster. False if either membership is unknown.

@@ -5,8 +5,8 @@ use crate::{
     base::finding::Finding,
     base::ids::ClusterId,
     base::progress::Progress,
-    input::member::{Opened, Options},
-    keyspace::mvcc::{Error, KeySpace},
+    input::member::{self, Opened, Options},
+    keyspace::mvcc::{Error, KeySpace, View},
     keyspace::schema::Store,
     keyspace::snapshot::Verification,
     recovery::input_index::{InputIndex, PerInput},
@@ -43,7 +43,7 @@ pub(crate) struct DbDisagreement {
 impl<'i> RecoveryInputs<'i> {
     pub fn new(
         examined: &'i [Examined],
-        given: &'i RecoverySettings,
+        settings: &'i RecoverySettings,
         progress: &'i dyn Progress,
     ) -> Self {
         let mut facts: Vec<Facts> = examined.iter().map(|input| input.facts.clone()).collect();
@@ -52,7 +52,7 @@ impl<'i> RecoveryInputs<'i> {
         Self {
             examined,
             facts,
-            settings: given,
+            settings,
             progress,
             lost_write_findings: Vec::new(),
             disagreements: Vec::new(),
@@ -136,7 +136,8 @@ impl<'i> RecoveryInputs<'i> {
     /// directory that the user gave for this input, if any.
     pub fn reopen_options(&self, input: InputIndex) -> Options {
         let wal_dir = self.facts.for_input(input).and_then(|facts| facts.given_wal_dir.clone());
-        Options { wal_dir, ..self.settings.read_options.for_file() }
+        let file_access_options = self.settings.read_options.for_file();
+        Options { wal_dir, ..file_access_options }
     }
 }
 
@@ -144,6 +145,18 @@ impl<'i> RecoveryInputs<'i> {
 pub(crate) fn open_key_space(opened: &Opened) -> Result<Option<KeySpace<'_>>, Error> {
     let Ok(db) = opened.database() else { return Ok(None) };
     KeySpace::open(&Store::new(db)).map(Some)
+}
+
+pub(crate) fn view_newest_revision<'a>(
+    key_space: &KeySpace<'a>,
+    progress: &dyn Progress,
+) -> Result<View<'a>, Error> {
+    let past_revision = None;
+    View::at(key_space, past_revision, progress)
+}
+
+pub(crate) fn fail_if_files_changed(opened: &Opened) -> Result<(), member::Error> {
+    opened.check()
 }
 
 struct KnownCluster {
@@ -159,6 +172,12 @@ impl KnownCluster {
     fn has_any_member_of(&self, ids: &[u64]) -> bool {
         self.member_ids.iter().any(|id| ids.contains(id))
     }
+}
+
+fn exclude_as_db_of_unknown_cluster(dir: &mut Facts) {
+    dir.stranger = true;
+    dir.log = None;
+    dir.state = None;
 }
 
 /// Fills in the cluster id of each data dir that has lost its WAL metadata. Member ids are unique
@@ -181,11 +200,7 @@ fn infer_missing_ids(facts: &mut [Facts]) {
                 dir.cluster = Some(cluster.id);
                 matched_dirs.push(dir);
             }
-            None => {
-                dir.stranger = true;
-                dir.log = None;
-                dir.state = None;
-            }
+            None => exclude_as_db_of_unknown_cluster(dir),
         }
     }
 

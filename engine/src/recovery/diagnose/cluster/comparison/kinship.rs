@@ -37,6 +37,8 @@ impl Kinship {
 }
 
 impl Parting {
+    pub(crate) const UNKNOWN_RAFT_INDEX: Option<u64> = None;
+
     pub(crate) fn between(a: InputIndex, b: InputIndex, split_index: Option<u64>) -> Self {
         Self { one: a.as_usize(), other: b.as_usize(), at: split_index }
     }
@@ -139,5 +141,5 @@ fn find_history_split(
     let difference = contents.difference_between(input_a, input_b)?;
     let data_shows_split =
         !difference.may_be_damage() && !share_entries(facts_a.log.as_ref()?, facts_b.log.as_ref()?);
-    data_shows_split.then(|| Parting::between(input_a, input_b, None))
+    data_shows_split.then(|| Parting::between(input_a, input_b, Parting::UNKNOWN_RAFT_INDEX))
 }

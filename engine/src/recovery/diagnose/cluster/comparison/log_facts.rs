@@ -11,7 +11,7 @@ use crate::{
     base::parallel,
     formats::pb::{
         entry::Decoded,
-        raftpb::{ConfChangeType, EntryType},
+        raftpb::{ConfChange, ConfChangeType, EntryType},
         wire::EntryRef,
     },
     formats::wal::{Log, LogEnd, LoggedEntry},
@@ -79,7 +79,8 @@ impl Conf {
     /// Returns the smallest number of voters that is sure to overlap every majority. The complete
     /// logs of that many voters together contain every committed entry.
     pub fn covering(&self) -> usize {
-        self.voters.len().saturating_sub(self.majority()) + 1
+        let most_voters_outside_a_majority = self.voters.len().saturating_sub(self.majority());
+        most_voters_outside_a_majority + 1
     }
 }
 
@@ -116,13 +117,15 @@ impl Proposer {
     /// entry. A later request (one with a higher id) therefore proves that the member had applied
     /// the publication.
     fn record_proposal(&mut self, raft_index: u64, sender: Sender) {
-        if sender.publishes {
-            self.last_publication =
-                Some(AttributePublication { raft_index, request_id: sender.id });
+        let publishes_member_attributes = sender.publishes;
+        let request_id = sender.id;
+        if publishes_member_attributes {
+            self.last_publication = Some(AttributePublication { raft_index, request_id });
         } else if let Some(publication) = self.last_publication
-            && publication.request_id < sender.id
+            && publication.request_id < request_id
         {
-            self.applied = publication.raft_index;
+            let index_applied_before_serving_clients = publication.raft_index;
+            self.applied = index_applied_before_serving_clients;
         }
     }
 }
@@ -241,7 +244,8 @@ impl LogFacts {
     /// as a learner.
     pub fn conf_by_db(&mut self, db_conf: &Conf) {
         let lists_other_members = db_conf.sorted_member_ids() != self.conf.sorted_member_ids();
-        if lists_other_members && !db_conf.voters.is_empty() {
+        let db_knows_membership = !db_conf.voters.is_empty();
+        if lists_other_members && db_knows_membership {
             self.conf = db_conf.clone();
         }
     }
@@ -270,11 +274,12 @@ impl LogFacts {
         let entry_count = self.marks.len() as u64;
         let last_index = self.first.saturating_add(entry_count).saturating_sub(1);
 
+        let raft_snapshot = self.start;
         match self.marks.last() {
-            Some(last_entry) if last_index >= self.start.index => {
+            Some(last_entry) if last_index >= raft_snapshot.index => {
                 Position { term: last_entry.term, index: last_index }
             }
-            _ => self.start,
+            _ => raft_snapshot,
         }
     }
 
@@ -294,8 +299,10 @@ impl LogFacts {
     /// Returns the term and the hash of the entry at raft `index`, or `None` if the WAL does not
     /// contain that entry.
     pub fn mark(&self, index: u64) -> Option<Mark> {
-        let offset = usize::try_from(index.checked_sub(self.first)?).ok()?;
-        self.marks.get(offset).copied()
+        let first_entry_index = self.first;
+        let entry_terms_and_hashes = &self.marks;
+        let offset = usize::try_from(index.checked_sub(first_entry_index)?).ok()?;
+        entry_terms_and_hashes.get(offset).copied()
     }
 
     /// The term of the entry at `index`, if it is known.
@@ -328,17 +335,18 @@ impl LogFacts {
 
         let records_term =
             |position: &Position| position.index == index && index > 0 && position.term > 0;
-        [self.start, self.db].into_iter().find(records_term).map(|position| position.term)
+        let raft_snapshot = self.start;
+        let last_db_entry = self.db;
+        [raft_snapshot, last_db_entry].into_iter().find(records_term).map(|position| position.term)
     }
 
     /// Returns the lowest raft index whose term the log records: that of its first entry or of its
     /// raft snapshot. Returns 1 if it has neither.
     pub fn lowest(&self) -> u64 {
-        let has_entries = !self.marks.is_empty();
         let first_entry_index = self.first;
         let snapshot_index = self.start.index;
 
-        if !has_entries {
+        if !self.has_entries() {
             snapshot_index.max(1)
         } else if snapshot_index == 0 {
             first_entry_index
@@ -349,12 +357,19 @@ impl LogFacts {
 
     /// Whether entries between the snapshot and the first available entry are missing.
     pub fn lacks_beginning(&self) -> bool {
-        self.first > self.start.index.saturating_add(1) && !self.marks.is_empty()
+        let first_entry_index = self.first;
+        let index_after_raft_snapshot = self.start.index.saturating_add(1);
+        first_entry_index > index_after_raft_snapshot && self.has_entries()
     }
 
     /// Whether the log starts with the first entry of the cluster.
     pub fn is_complete(&self) -> bool {
-        self.first <= 1 && !self.marks.is_empty()
+        let first_entry_index = self.first;
+        first_entry_index <= 1 && self.has_entries()
+    }
+
+    fn has_entries(&self) -> bool {
+        !self.marks.is_empty()
     }
 
     /// Returns the highest raft index that the files of `member` prove to be committed. This is
@@ -422,11 +437,11 @@ fn effective_entries<'l, 'a>(
 
     // A member that received a snapshot dropped its own entries. If some after the snapshot are
     // still in its files, they have terms before that of the leader that sent it.
-    let is_stale = |logged: &&LoggedEntry<'_>| {
+    let is_superseded_by_snapshot = |logged: &&LoggedEntry<'_>| {
         logged.entry.index > raft_snapshot.index && logged.entry.term < raft_snapshot.term
     };
-    if let Some(first_stale) = entries.iter().position(is_stale) {
-        entries.truncate(first_stale);
+    if let Some(first_superseded) = entries.iter().position(is_superseded_by_snapshot) {
+        entries.truncate(first_superseded);
     }
 
     EffectiveEntries { first_index, entries }
@@ -445,7 +460,8 @@ fn replay_membership_changes(
 ) -> MembershipHistory {
     let etcd_release = LazyCell::new(|| Line::detect(&MetaRecords::default(), log));
     let mut membership = Membership::default();
-    membership.begin(None, &raft_snapshot.conf);
+    let own_member_id = None;
+    membership.begin(own_member_id, &raft_snapshot.conf);
     if let Some(v2_store) = raft_snapshot.v2_store {
         membership.begin_v2(v2_store);
     }
@@ -466,7 +482,8 @@ fn replay_membership_changes(
         }
 
         // Only a request has an id. Source: etcd `createConfChangeEnts`.
-        if change.id() == 0 && change.r#type() == ConfChangeType::RemoveNode {
+        let is_without_request_id = change.id() == 0;
+        if is_without_request_id && change.r#type() == ConfChangeType::RemoveNode {
             last_forced_removal_index = Some(entry.index);
         }
         membership.note_applied(*etcd_release, &change);
@@ -514,14 +531,18 @@ fn hash_entry(logged: &LoggedEntry<'_>) -> Mark {
     if entry_type == EntryType::ConfChange as i32
         && let Decoded::ConfChange(change) = Decoded::new(entry_type, data)
     {
-        hasher.write_i32(change.r#type.unwrap_or_default());
-        hasher.write_u64(change.node_id());
-        hasher.write(change.context());
+        hash_fields_that_all_releases_write(&mut hasher, &change);
     } else {
         hasher.write(data);
     }
 
     Mark { term: logged.entry.term, digest: hasher.finish() }
+}
+
+fn hash_fields_that_all_releases_write(hasher: &mut SipHasher13, change: &ConfChange) {
+    hasher.write_i32(change.r#type.unwrap_or_default());
+    hasher.write_u64(change.node_id());
+    hasher.write(change.context());
 }
 
 fn current_conf(membership: &Membership) -> Conf {

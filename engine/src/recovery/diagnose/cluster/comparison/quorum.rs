@@ -63,7 +63,7 @@ struct ReliableDirs<'a> {
 impl<'a> ReliableDirs<'a> {
     fn select(facts: &'a [Facts], standings: &[Standing]) -> Self {
         let reliable =
-            facts.iter().zip(standings).filter(|(_, standing)| standing.discount.is_none());
+            facts.iter().zip(standings).filter(|(_, standing)| standing.is_wal_trusted());
         Self { dirs: reliable.map(|(dir, _)| dir).collect() }
     }
 
@@ -72,7 +72,7 @@ impl<'a> ReliableDirs<'a> {
     }
 
     fn can_start(&self, member: MemberId) -> bool {
-        self.dirs_of(member).any(|dir| dir.starts.is_some())
+        self.dirs_of(member).any(Facts::can_server_start)
     }
 
     fn can_elect_leader(&self, conf: &Conf) -> bool {
@@ -83,7 +83,8 @@ impl<'a> ReliableDirs<'a> {
         // An empty WAL proves nothing: the member may have lost its disk.
         let has_nonempty_wal =
             |voter: &MemberId| self.dirs_of(*voter).any(|dir| !dir.has_nothing());
-        conf.voter_ids().filter(has_nonempty_wal).count() >= conf.covering()
+        let voters_needed_to_overlap = conf.covering();
+        conf.voter_ids().filter(has_nonempty_wal).count() >= voters_needed_to_overlap
     }
 
     /// The last membership change, if servers would start with the membership before it, and lack a
@@ -100,10 +101,11 @@ impl<'a> ReliableDirs<'a> {
             return None;
         }
 
-        let startable_dirs = self.dirs.iter().filter(|dir| dir.starts.is_some());
-        let is_known_at_start = startable_dirs
-            .filter_map(|dir| dir.log.as_ref())
-            .any(|log| log.starts_at >= change.index);
+        let startable_dirs = self.dirs.iter().filter(|dir| dir.can_server_start());
+        let is_known_at_start = startable_dirs.filter_map(|dir| dir.log.as_ref()).any(|log| {
+            let commit_index_at_start = log.starts_at;
+            commit_index_at_start >= change.index
+        });
         let old_membership_lacks_quorum =
             !change.before.voters.is_empty() && !self.can_elect_leader(&change.before);
 

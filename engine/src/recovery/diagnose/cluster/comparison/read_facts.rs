@@ -73,8 +73,8 @@ pub(super) fn read_raft_facts(
         log.starts_at = log.starts_at.max(last_db_entry.index);
     }
 
-    let lacks_entries =
-        log.tip() > log.last() || log.lacks_beginning() || log.conf.voters.is_empty();
+    let is_db_ahead_of_wal = log.tip() > log.last();
+    let lacks_entries = is_db_ahead_of_wal || log.lacks_beginning() || log.conf.voters.is_empty();
     if lacks_entries && let Some(db) = &db_state {
         log.conf_by_db(&db.conf);
     }
@@ -109,7 +109,8 @@ fn read_db_raft_state(
 
     // The shown state can contain more than the db file, and its term belongs to its own last
     // entry.
-    let term = if index == stored_index { meta.term.unwrap_or_default() } else { 0 };
+    let unknown_term = 0;
+    let term = if index == stored_index { meta.term.unwrap_or_default() } else { unknown_term };
     let conf = split_voters_and_learners(&members(store)?.records);
 
     Ok(Some(DbRaftState { last_entry: Position { term, index }, conf }))

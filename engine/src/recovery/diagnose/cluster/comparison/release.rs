@@ -40,7 +40,8 @@ impl Examined {
                  tested with"
             );
             self.add_finding(Finding::note(Code::UntestedRelease, Place::File, message));
-            if requested_release.is_none() {
+            let is_target_untested = requested_release.is_none();
+            if is_target_untested {
                 return;
             }
         }
@@ -51,7 +52,7 @@ impl Examined {
         self.add_finding(incompatibility);
 
         if !self.facts.running {
-            self.facts.starts = None;
+            self.facts.mark_unable_to_start();
         }
     }
 
@@ -96,7 +97,8 @@ impl Examined {
     /// running, or this input is not a data dir that could start anyway.
     fn find_incompatibility(&self, requested_release: Option<Server>) -> Option<Finding> {
         let writing_release = self.release_that_wrote_files()?;
-        if requested_release.is_none() && self.facts.running {
+        let is_target_already_running = requested_release.is_none() && self.facts.running;
+        if is_target_already_running {
             return None;
         }
         let target_release = requested_release.map_or(writing_release, Line::from);
@@ -120,7 +122,8 @@ impl Examined {
             "etcd {target_release} will not start with these files: {obstacle}{alternatives}"
         );
 
-        if matches!(obstacle, Obstacle::NoSegment(_)) && target_release == writing_release {
+        let lacks_wal_segment = matches!(obstacle, Obstacle::NoSegment(_));
+        if lacks_wal_segment && target_release == writing_release {
             Some(Finding::damage(Code::WalPurged, Place::File, message))
         } else {
             Some(Finding::warning(Code::RefusingRelease, Place::File, message))
@@ -153,7 +156,7 @@ impl Examined {
     /// db's storage version and is not older than the WAL suggests. Returns `None` for a snapshot
     /// file, a data dir on which etcd cannot start, or a WAL that was not replayed.
     fn release_that_wrote_files(&self) -> Option<Line> {
-        let is_startable_data_dir = self.facts.starts.is_some() && !self.facts.is_file;
+        let is_startable_data_dir = self.facts.can_server_start() && !self.facts.is_file;
         if !is_startable_data_dir {
             return None;
         }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{
     contents::{Content, Contents, DataComparison, newest_first},
     facts::Facts,
-    inputs::RecoveryInputs,
+    inputs::{RecoveryInputs, fail_if_files_changed},
     survey::Survey,
 };
 use crate::{
@@ -95,7 +95,7 @@ impl RepairedMembers {
 
         // If the files changed, an error may only be a consequence of that.
         for reopened in dirs.iter().filter_map(|dir| dir.reopened.as_ref()) {
-            reopened.check()?;
+            fail_if_files_changed(reopened)?;
         }
 
         let mut contents = grouping_result?;
@@ -163,6 +163,8 @@ fn comparable_applied_index(opened: &Opened) -> Option<u64> {
 
     // Some members apply a transaction that others refuse, and a removed member applies nothing
     // more.
-    let must_members_agree = replay.divergent.is_empty() && replay.removed_self.is_none();
+    let all_members_apply_entries_alike = replay.divergent.is_empty();
+    let was_member_removed = replay.removed_self.is_some();
+    let must_members_agree = all_members_apply_entries_alike && !was_member_removed;
     must_members_agree.then(|| replay.applied_to())
 }

@@ -75,7 +75,8 @@ pub(super) fn compare_by_wal_replay(
     // The last entries of a member's WAL may have been overruled, but not those in its db. So the
     // replay starts from the db file as it is on disk.
     let older_file_index = db_file_index_if_behind_wal(older);
-    if older_file_index.is_some_and(|index| index > newer_db.applied_index) {
+    let is_older_file_ahead = older_file_index.is_some_and(|index| index > newer_db.applied_index);
+    if is_older_file_ahead {
         return Ok(ReplayOutcome::Inconclusive);
     }
     let Some(route) = ReplayRoute::find_leading_to(inputs, newer, &newer_db) else {
@@ -162,7 +163,8 @@ impl ReplayCheck<'_> {
             return Ok(ReplayOutcome::Inconclusive);
         };
 
-        let mismatch = match self.replay_on_older_db(entries, None)? {
+        let revision_after_restore = None;
+        let mismatch = match self.replay_on_older_db(entries, revision_after_restore)? {
             ReplayOutcome::Inconclusive => return Ok(ReplayOutcome::Inconclusive),
             ReplayOutcome::Matches => return Ok(ReplayOutcome::Matches),
             ReplayOutcome::Differs(mismatch) => mismatch,
@@ -190,7 +192,8 @@ impl ReplayCheck<'_> {
         indexed: &IndexedDb<'_>,
         wal: &Log<'_>,
     ) -> Result<bool, mvcc::Error> {
-        Ok(none_if_wal_unusable(require_kin(&indexed.db, wal, self.inputs.progress))?.is_some())
+        let same_history_check = require_kin(&indexed.db, wal, self.inputs.progress);
+        Ok(none_if_wal_unusable(same_history_check)?.is_some())
     }
 
     fn identify_damaged_db(&self, mismatch: &ReplayMismatch) -> Result<DamagedDb, mvcc::Error> {
@@ -211,7 +214,8 @@ impl ReplayCheck<'_> {
 
         // Our own commands make a snapshot of some keys or of an earlier revision, and leave its
         // index.
-        if self.newer.is_snapshot() {
+        let may_be_filtered_copy = self.newer.is_snapshot();
+        if may_be_filtered_copy {
             return Ok(DamagedDb::Unknown);
         }
 
@@ -238,7 +242,7 @@ impl ReplayCheck<'_> {
 
         let older_state = self.inputs.facts.for_input(self.older_input).and_then(Facts::usable);
         let is_older_input_ahead =
-            older_state.is_some_and(|state| state.contained > self.newer_db.applied_index);
+            older_state.is_some_and(|state| state.consistent_index() > self.newer_db.applied_index);
 
         older_may_lack_records && shares_older_revisions && !is_older_input_ahead
     }
@@ -271,17 +275,22 @@ impl ReplayCheck<'_> {
 
         let has_written_since_restore = member_replay.revision_before > start_revision;
         let backup_may_lack_records = mismatch.has_record_missing_from_base;
+        let is_bump_plausible = || (start_revision - backup_revision) % ROUND_REVISION_BUMP == 0;
         let has_member_lost_writes = mismatch.is_explained_by_lost_writes()
             && !backup_may_lack_records
             && has_written_since_restore
-            && (start_revision - backup_revision) % ROUND_REVISION_BUMP == 0;
+            && is_bump_plausible();
 
         Ok(has_member_lost_writes.then_some(mismatch))
     }
 
     fn revision_after_restore(&self, backup_revision: i64) -> Result<i64, mvcc::Error> {
-        let key_index =
-            KeyIndex::build(self.newer_db.key_space.bucket(), i64::MAX, self.inputs.progress)?;
+        let no_revision_limit = i64::MAX;
+        let key_index = KeyIndex::build(
+            self.newer_db.key_space.bucket(),
+            no_revision_limit,
+            self.inputs.progress,
+        )?;
         let bump_record = key_index.get(REVISION_BUMP_KEY)?;
         Ok(bump_record
             .map_or(backup_revision, |record| record.key.revision.main.max(backup_revision)))
@@ -319,17 +328,12 @@ impl ReplayCheck<'_> {
             with_values: false,
         };
 
-        Ok(
-            match none_if_wal_unusable(ReplayMismatch::find(
-                rerun,
-                &expected,
-                self.inputs.progress,
-            ))? {
-                None => ReplayOutcome::Inconclusive,
-                Some(None) => ReplayOutcome::Matches,
-                Some(Some(mismatch)) => ReplayOutcome::Differs(mismatch),
-            },
-        )
+        let mismatch_search = ReplayMismatch::find(rerun, &expected, self.inputs.progress);
+        Ok(match none_if_wal_unusable(mismatch_search)? {
+            None => ReplayOutcome::Inconclusive,
+            Some(None) => ReplayOutcome::Matches,
+            Some(Some(mismatch)) => ReplayOutcome::Differs(mismatch),
+        })
     }
 
     /// Whether both dbs have the leases of exactly their entries. etcd 3.4 stores a lease without

@@ -35,7 +35,7 @@ impl<'a> IndexedDb<'a> {
 
         let is_wal_replayed = input.report().is_some();
         let applied_index = match input.archived() {
-            Some(archived) if !is_wal_replayed => archived.index,
+            Some(state_from_archive) if !is_wal_replayed => state_from_archive.index,
             _ => meta.consistent_index.unwrap_or_default(),
         };
 
@@ -46,7 +46,12 @@ impl<'a> IndexedDb<'a> {
     /// contradict it, by a term below the db's. A higher term is accepted, because etcd 3.5
     /// sometimes stored the index without updating the term.
     fn accepts_term_of(&self, entry: &EntryRef<'_>) -> bool {
-        entry.index != self.applied_index || self.meta.term.is_none_or(|term| term <= entry.term)
+        let is_last_applied_entry = entry.index == self.applied_index;
+        !is_last_applied_entry
+            || self
+                .meta
+                .term
+                .is_none_or(|possibly_stale_db_term| possibly_stale_db_term <= entry.term)
     }
 }
 
@@ -57,7 +62,7 @@ pub(super) struct ReplayRoute<'a> {
     pub last_wal: &'a Log<'a>,
     /// Whether it begins after entries that `--force-new-cluster` overwrote. Nothing is added
     /// before these.
-    follows_forced_start: bool,
+    follows_force_new_cluster: bool,
 }
 
 impl<'a> ReplayRoute<'a> {
@@ -82,7 +87,7 @@ impl<'a> ReplayRoute<'a> {
                 .filter_map(|input| Self::within_one_wal(input.opened, target_db.applied_index))
                 .find(|route| route.entries.iter().all(|entry| target_db.accepts_term_of(entry)))?
         };
-        if route.follows_forced_start {
+        if route.follows_force_new_cluster {
             return Some(route);
         }
 
@@ -98,8 +103,9 @@ impl<'a> ReplayRoute<'a> {
 
     fn within_one_wal(input: &'a Opened, last_index: u64) -> Option<Self> {
         let wal = input.raft_files()?.as_log();
+        let consecutive_entries = wal.unbroken_to(last_index);
         let mut entries =
-            Vec::from_iter(wal.unbroken_to(last_index).into_iter().map(|logged| logged.entry));
+            Vec::from_iter(consecutive_entries.into_iter().map(|logged| logged.entry));
 
         let is_only_voter = input.report().is_some_and(|replay| replay.target.alone);
         let last_overridden_index = wal.last_overridden(is_only_voter);
@@ -112,7 +118,7 @@ impl<'a> ReplayRoute<'a> {
             entries,
             first_wal: wal,
             last_wal: wal,
-            follows_forced_start: last_overridden_index.is_some(),
+            follows_force_new_cluster: last_overridden_index.is_some(),
         })
     }
 
@@ -154,7 +160,8 @@ impl<'a> ReplayRoute<'a> {
     /// `applied_index` is 0, which says nothing about the db's place in the log.
     pub fn entries_to_replay_after(&self, applied_index: u64) -> Option<&[EntryRef<'a>]> {
         let reachable_indexes = self.first_index()?.saturating_sub(1)..=self.entries.last()?.index;
-        let continues_db = applied_index > 0 && reachable_indexes.contains(&applied_index);
+        let is_index_known = applied_index > 0;
+        let continues_db = is_index_known && reachable_indexes.contains(&applied_index);
         continues_db.then(|| self.entries_after(applied_index))
     }
 

@@ -6,16 +6,25 @@
 
 use std::collections::BTreeSet;
 
-use super::contents::{Content, DataComparison, difference_in_keys};
+use super::{
+    contents::{Content, DataComparison, difference_in_keys},
+    facts::EMPTY_STORE_REVISION,
+    inputs::view_newest_revision,
+};
 use crate::{
     base::{ids::MemberId, progress::Progress},
-    keyspace::mvcc::{Error, KeySpace, Record, View},
+    keyspace::mvcc::{Error, KeySpace, Record},
     keyspace::schema::bucket,
     recovery::diagnose::{Difference, compare, records},
 };
 
 /// Maximum number of records at the end of a db that are searched for a write.
 const MAX_SEARCHED_RECORDS: usize = 4096;
+
+const PREFIX_OF_ALL_KEYS: &[u8] = b"";
+
+/// A heuristic for the error in the estimated revision at which a log began.
+const START_REVISION_MARGIN: i64 = 4;
 
 /// Where in its raft log an input was taken.
 #[derive(Clone, Debug)]
@@ -37,7 +46,9 @@ impl RaftPoint {
     /// Whether two dbs can have been captured at about the same time. As a heuristic, their
     /// consistent indexes may differ by 64 entries plus a tenth of the lower index.
     pub fn is_near(&self, other: &Self) -> bool {
-        self.index.abs_diff(other.index) <= 64 + self.index.min(other.index) / 10
+        let min_tolerated_entries = 64;
+        let tenth_of_shorter_log = self.index.min(other.index) / 10;
+        self.index.abs_diff(other.index) <= min_tolerated_entries + tenth_of_shorter_log
     }
 
     /// Whether this db and `later`, whose index is not lower, can come from two members of one raft
@@ -46,7 +57,8 @@ impl RaftPoint {
     /// Both must list the same members, and at least two, since a single member cannot diverge.
     /// Without a term, as in etcd 3.4, the index is unreliable too, so the members alone decide.
     fn may_share_log(&self, later: &Self) -> bool {
-        if self.members != later.members || self.members.len() < 2 {
+        let has_too_few_members_to_diverge = self.members.len() < 2;
+        if self.members != later.members || has_too_few_members_to_diverge {
             return false;
         }
         let Some(earlier_term) = self.term else { return true };
@@ -129,7 +141,8 @@ fn find_unexplained_difference(
 
     let entries_between = later.raft.index.saturating_sub(earlier.raft.index);
     let revisions_between = old_keys.current_revision().abs_diff(new_keys.current_revision());
-    if revisions_between > entries_between {
+    let can_lag_explain_revisions = revisions_between <= entries_between;
+    if !can_lag_explain_revisions {
         return earlier.content.describe_missing_revisions(later.content).map(Some);
     }
 
@@ -140,7 +153,8 @@ fn find_unexplained_difference(
         differing_keys =
             records::differing_non_key_records(&earlier.content.store, &later.content.store)?;
         // A recovery writes its snapshot without the alarms.
-        differing_keys.retain(|key| !key.starts_with(bucket::ALARM.as_bytes()));
+        let is_dropped_by_recovery = |key: &[u8]| key.starts_with(bucket::ALARM.as_bytes());
+        differing_keys.retain(|key| !is_dropped_by_recovery(key));
     } else if are_shared_revisions_compacted {
         differing_keys = keys_created_differently(old_keys, new_keys, progress)?;
     }
@@ -156,11 +170,11 @@ fn keys_created_differently(
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<Vec<Vec<u8>>, Error> {
-    let old_view = View::at(old, None, progress)?;
-    let new_view = View::at(new, None, progress)?;
+    let old_view = view_newest_revision(old, progress)?;
+    let new_view = view_newest_revision(new, progress)?;
 
     let mut keys = Vec::new();
-    for item in new_view.prefix(b"") {
+    for item in new_view.prefix(PREFIX_OF_ALL_KEYS) {
         let (key, record) = item?;
         let create_revision = record.kv.create_revision;
         let should_exist_in_old = create_revision <= old.current_revision();
@@ -200,19 +214,21 @@ fn shared_raft_log_before_difference(
     };
 
     let min_start_revision = earlier.raft.min_start_revision.max(later.raft.min_start_revision);
-    let looks_restored = min_start_revision > 1;
+    let looks_restored = min_start_revision > EMPTY_STORE_REVISION;
     if !looks_restored {
-        return Ok(
-            shared_revision > 1 || (compact_revision > 0 && has_same_last_write(earlier, later)?)
-        );
+        let share_a_write = shared_revision > EMPTY_STORE_REVISION;
+        let may_compaction_hide_shared_writes = compact_revision > 0;
+        return Ok(share_a_write
+            || (may_compaction_hide_shared_writes && has_same_last_write(earlier, later)?));
     }
 
     // Each entry without a write makes `min_start_revision` too low by one. If only one input looks
     // restored, it may instead have applied a few entries twice.
-    let only_one_looks_restored =
-        earlier.raft.min_start_revision == 1 || later.raft.min_start_revision == 1;
+    let only_one_looks_restored = earlier.raft.min_start_revision == EMPTY_STORE_REVISION
+        || later.raft.min_start_revision == EMPTY_STORE_REVISION;
     let estimated_max_start_revision = if only_one_looks_restored {
-        min_start_revision.saturating_mul(3).saturating_add(4)
+        let safety_factor = 3;
+        min_start_revision.saturating_mul(safety_factor).saturating_add(START_REVISION_MARGIN)
     } else {
         let estimated_entries_without_write = 8 + later.raft.index / 8;
         min_start_revision.saturating_add_unsigned(estimated_entries_without_write)
@@ -221,7 +237,8 @@ fn shared_raft_log_before_difference(
         return Ok(true);
     }
 
-    let may_share_writes_since_restore = shared_revision > min_start_revision.saturating_add(4);
+    let may_share_writes_since_restore =
+        shared_revision > min_start_revision.saturating_add(START_REVISION_MARGIN);
     Ok(may_share_writes_since_restore && has_same_last_write(earlier, later)?)
 }
 
@@ -233,14 +250,15 @@ fn last_shared_revision(
     new: &KeySpace<'_>,
     progress: &dyn Progress,
 ) -> Result<i64, Error> {
-    let old_view = View::at(old, None, progress)?;
-    let new_view = View::at(new, None, progress)?;
+    let old_view = view_newest_revision(old, progress)?;
+    let new_view = view_newest_revision(new, progress)?;
 
-    let mut shared_revision = 1;
-    for item in old_view.prefix(b"") {
+    let mut shared_revision = EMPTY_STORE_REVISION;
+    for item in old_view.prefix(PREFIX_OF_ALL_KEYS) {
         let (key, Record { kv: old_kv, .. }) = item?;
         let Some(Record { kv: new_kv, .. }) = new_view.get(key)? else { continue };
-        if old.form().comparable(old_kv) == new.form().comparable(new_kv) {
+        let is_same_record = old.form().comparable(old_kv) == new.form().comparable(new_kv);
+        if is_same_record {
             shared_revision = shared_revision.max(old_kv.mod_revision);
         } else if old_kv.create_revision == new_kv.create_revision
             && old_kv.mod_revision != new_kv.mod_revision

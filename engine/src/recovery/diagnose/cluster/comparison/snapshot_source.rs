@@ -15,8 +15,9 @@ pub(crate) fn guess_source_member(
     opened: &Opened,
     members: &[Member],
 ) -> Option<MemberId> {
-    let metadata = opened.unpacked().and_then(|unpacked| unpacked.manifest.as_ref());
-    if let Some(id) = metadata.and_then(|metadata| metadata.facts.member_id) {
+    let compressed_snapshot_metadata =
+        opened.unpacked().and_then(|unpacked| unpacked.manifest.as_ref());
+    if let Some(id) = compressed_snapshot_metadata.and_then(|metadata| metadata.facts.member_id) {
         return Some(id);
     }
 

@@ -100,7 +100,12 @@ impl Standing {
     /// Whether this data dir counts towards a raft majority: its member is a voter, and there is no
     /// reason (`discount`) to distrust its WAL, such as damage or being an outdated copy.
     pub fn counts(&self) -> bool {
-        self.role == Role::Voter && self.discount.is_none()
+        self.role == Role::Voter && self.is_wal_trusted()
+    }
+
+    pub(super) fn is_wal_trusted(&self) -> bool {
+        let reason_to_distrust = self.discount;
+        reason_to_distrust.is_none()
     }
 }
 
@@ -254,7 +259,8 @@ impl Survey {
     /// determines the quorum and chooses the input to recover from. Their keys and values are not
     /// compared.
     pub fn new(facts: &[Facts]) -> Self {
-        Self::from_logs_and_data(facts, &Contents::default())
+        let no_known_data_differences = Contents::default();
+        Self::from_logs_and_data(facts, &no_known_data_differences)
     }
 
     /// Repeats the comparison of the raft logs with `contents`, the differences in the inputs' keys
@@ -262,7 +268,8 @@ impl Survey {
     /// new survey if it groups the inputs differently, or else `self`.
     pub fn corrected(self, facts: &[Facts], contents: &Contents) -> Self {
         let with_data = Self::from_logs_and_data(facts, contents);
-        if with_data.kinship == self.kinship { self } else { with_data }
+        let finds_same_histories = with_data.kinship == self.kinship;
+        if finds_same_histories { self } else { with_data }
     }
 
     /// Groups the inputs by cluster and history, using their raft logs and `contents`, the known
@@ -326,7 +333,8 @@ impl Survey {
             self.quorum = Some(assess_quorum(facts, &self.standings, newest_input, newest_log));
         }
 
-        self.choose_among(facts, |_| true);
+        let every_input = |_: InputIndex| true;
+        self.choose_among(facts, every_input);
     }
 
     fn find_input_with_newest_log(&self, facts: &[Facts]) -> Option<InputIndex> {
@@ -337,9 +345,10 @@ impl Survey {
             return None;
         }
 
+        let proven_commit = self.floor;
         first_input_with_highest_rank(facts, |input| {
             let last_entry = facts.for_input(input)?.log.as_ref()?.tip();
-            Some(self.floor.rank_log(facts, input, last_entry))
+            Some(proven_commit.rank_log(facts, input, last_entry))
         })
     }
 
@@ -377,15 +386,18 @@ impl Survey {
             Some(Discount::RolledBack | Discount::Older(_) | Discount::Forgetful)
         );
 
+        let proven_commit = self.floor;
+        let verdict_at_best_recoverable = dir.verdict().max(Some(Verdict::Recoverable));
+
         Some(RecoveryRank {
-            has_all_committed: self.floor.is_contained_in_log(facts, input, last_applied.index),
+            has_all_committed: proven_commit.is_contained_in_log(facts, input, last_applied.index),
             is_preferred_as_intact: self.has_all_acknowledged_entries() && dir.is_wal_intact(),
             last_applied,
             is_current_copy: !is_outdated_copy,
             is_wal_intact: dir.is_wal_intact(),
             replays_normally: dir.recovery_methods().first() == Some(&Way::Plain)
                 && !dir.differs_from_log(),
-            verdict: Reverse(dir.verdict().max(Some(Verdict::Recoverable))),
+            verdict: Reverse(verdict_at_best_recoverable),
         })
     }
 
@@ -510,7 +522,8 @@ impl Survey {
     /// Whether no input can safely be chosen for recovery: they come from different clusters or
     /// raft histories, or they hold different data and nothing shows which is right.
     pub fn is_contradictory(&self) -> bool {
-        !self.has_single_history() || self.undecided
+        let is_correct_data_unknown = self.undecided;
+        !self.has_single_history() || is_correct_data_unknown
     }
 
     /// Whether recovery may fall back on a snapshot file (a backup): no data dir was chosen, and
@@ -523,11 +536,12 @@ impl Survey {
     /// member of a data dir that it does not list has been removed, unless `conf` has no voters,
     /// which means that the membership is unknown.
     fn assign_roles(&mut self, facts: &[Facts], conf: &Conf) {
+        let is_membership_known = !conf.voters.is_empty();
         for (input, standing) in facts.iter().zip(&mut self.standings) {
             standing.role = match input.member {
                 Some(id) if conf.has_voter(id) => Role::Voter,
                 Some(id) if conf.has_learner(id) => Role::Learner,
-                Some(_) if !input.is_file && !conf.voters.is_empty() => Role::Former,
+                Some(_unlisted_id) if !input.is_file && is_membership_known => Role::Former,
                 _ => Role::Unknown,
             };
         }
@@ -538,9 +552,10 @@ impl Standing {
     /// The initial result for an input whose raft log has not been compared yet: its role is
     /// unknown, and it does not count towards a majority, as if its log were unreadable.
     fn unknown() -> Self {
+        let distrusted_as_unreadable = Some(Discount::Log);
         Self {
             role: Role::Unknown,
-            discount: Some(Discount::Log),
+            discount: distrusted_as_unreadable,
             agrees_to: None,
             diverged: None,
             overruled: None,

@@ -2,7 +2,7 @@
 //! that the member had.
 
 use super::{
-    facts::{Conf, Facts, LogFacts, Position},
+    facts::{BOOTSTRAP_TERM, Conf, Facts, LogFacts, Position},
     log_facts::RaftVote,
     survey::{Discount, Floor, Standing},
 };
@@ -11,9 +11,6 @@ use crate::{
     recovery::input_index::{InputIndex, PerInput},
 };
 
-/// A new log begins in this term, which has no leader.
-const BOOTSTRAP_TERM: u64 = 1;
-
 pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) {
     for ((input, dir), standing) in facts.with_input_indexes().zip(standings) {
         standing.discount = find_reason_to_distrust(facts, input, dir);
@@ -21,7 +18,8 @@ pub(super) fn mark_unreliable_dirs(facts: &[Facts], standings: &mut [Standing]) 
 }
 
 fn find_reason_to_distrust(facts: &[Facts], input: InputIndex, dir: &Facts) -> Option<Discount> {
-    let mut reason = if dir.is_wal_intact() { None } else { Some(Discount::Log) };
+    let damaged_wal = Discount::Log;
+    let mut reason = if dir.is_wal_intact() { None } else { Some(damaged_wal) };
 
     for (other_input, other_dir) in facts.with_input_indexes() {
         let is_same_member = dir.member.is_some() && other_dir.member == dir.member;
@@ -85,7 +83,8 @@ fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -
         all_votes.filter(|vote| vote.candidate == member && vote.term > BOOTSTRAP_TERM);
 
     votes_for_member.any(|vote| {
-        let should_be_in_wal = member_wal.from_start || vote.term > member_wal.term;
+        let has_all_records_since_first_start = member_wal.from_start;
+        let should_be_in_wal = has_all_records_since_first_start || vote.term > member_wal.term;
         should_be_in_wal && !member_wal.has_vote(vote)
     })
 }
@@ -94,17 +93,18 @@ fn has_lost_own_vote(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -
 /// accepts clients after it has applied the entry that publishes its attributes.
 fn has_lost_own_proposals(facts: &[Facts], member: MemberId, member_wal: &LogFacts) -> bool {
     // A request id names its proposer only by the low 16 bits of the member id.
-    let short_id = member.0 as u16;
+    let id_in_requests = member.0 as u16;
     let member_ids = member_wal.conf.sorted_member_ids();
-    let is_short_id_unique = member_ids.iter().filter(|&&id| id as u16 == short_id).count() == 1;
-    if !is_short_id_unique {
+    let identifies_one_member =
+        member_ids.iter().filter(|&&id| id as u16 == id_in_requests).count() == 1;
+    if !identifies_one_member {
         return false;
     }
 
     let first_election_term =
         member_wal.recorded_votes().map(|vote| vote.term).find(|&term| term > BOOTSTRAP_TERM);
 
-    all_logs(facts).filter_map(|log| log.proposers.get(&short_id)).any(|proposer| {
+    all_logs(facts).filter_map(|log| log.proposers.get(&id_in_requests)).any(|proposer| {
         let proposed_before_first_election = member_wal.from_start
             && proposer.term > BOOTSTRAP_TERM
             && first_election_term.is_none_or(|term| proposer.term < term);
@@ -145,7 +145,7 @@ pub(super) fn mark_rolled_back_leaders(facts: &[Facts], standings: &mut [Standin
                 && other_log.term_at(commit_index).is_some_and(was_leader_in)
         };
 
-        if standing.discount.is_none() && all_logs(facts).any(proves_lost_entry) {
+        if standing.is_wal_trusted() && all_logs(facts).any(proves_lost_entry) {
             standing.discount = Some(Discount::RolledBack);
         }
     }
@@ -170,8 +170,9 @@ pub(super) fn mark_rolled_back_voters(
     let mut lagging_dirs = Vec::new();
     for ((input, facts_of_dir), standing) in facts.with_input_indexes().zip(standings) {
         let Some(log) = &facts_of_dir.log else { continue };
-        let is_trusted = standing.discount.is_none();
-        if is_trusted && !proven_commit.is_contained_in_log(facts, input, log.last().index) {
+        if standing.is_wal_trusted()
+            && !proven_commit.is_contained_in_log(facts, input, log.last().index)
+        {
             lagging_dirs.push(LaggingDir { facts: facts_of_dir, standing });
         }
     }
@@ -185,7 +186,8 @@ pub(super) fn mark_rolled_back_voters(
     // committed entries after it.
     let previous_conf = newest_log.change.as_ref().map(|change| &change.before);
     let conf = &newest_log.conf;
-    if conf.voters.is_empty()
+    let is_membership_unknown = conf.voters.is_empty();
+    if is_membership_unknown
         || could_others_commit(conf)
         || previous_conf.is_some_and(could_others_commit)
     {

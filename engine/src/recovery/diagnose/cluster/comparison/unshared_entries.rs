@@ -77,8 +77,8 @@ fn first_index_after_any_restore(facts: &[Facts], input: InputIndex) -> Option<u
 fn entries_since_restore(facts: &[Facts], chosen_backup: InputIndex) -> Vec<Alone> {
     let mut ranges = Vec::new();
     for (input, dir) in facts.with_input_indexes() {
-        if dir.usable().is_none()
-            && let Some(restore_index) = dir.log.as_ref().and_then(|log| log.restored)
+        let is_db_unusable = dir.usable().is_none();
+        if is_db_unusable && let Some(restore_index) = dir.log.as_ref().and_then(|log| log.restored)
         {
             let first_index = restore_index.saturating_add(1);
             ranges.extend(unshared_log_tail(facts, input, chosen_backup, first_index));
