@@ -91,8 +91,10 @@ impl<'p> Reader<'p> {
         reading: &Options,
         progress: &'p dyn Progress,
     ) -> Result<Self, Error> {
-        let reading = Options { indexes_at_once: true, ..reading.keeping_open() };
-        ask(path.as_ref(), &reading.needing(NeededContent::Records), progress, |_| Ok(()))?;
+        let reading = Options { builds_key_index_eagerly: true, ..reading.keeping_open() };
+        ask(path.as_ref(), &reading.with_needed_content(NeededContent::Records), progress, |_| {
+            Ok(())
+        })?;
         Ok(Self { path: path.as_ref().to_owned(), reading, progress })
     }
 

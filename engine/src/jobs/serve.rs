@@ -83,7 +83,7 @@ pub fn serve(
     // Saving needs the pages. If there is no space for them, that must show before clients write anything.
     let unpack =
         if options.save.is_some() { NeededContent::Pages(None) } else { NeededContent::Records };
-    let reading = options.reading.at_revision(options.revision).needing(unpack);
+    let reading = options.reading.at_revision(options.revision).with_needed_content(unpack);
     let (input, indexed) = require_enough_memory(|| {
         member::with(path, &reading, progress, index)
             .map_err(|error| explain_open_error(path, error))

@@ -12,10 +12,9 @@ use crate::{
     base::ids::MemberId,
     formats::pb::{mvccpb::KeyValue, wire::KeyValueRef},
     input::replay::{
-        Content, Error as ReplayError, Records,
+        DbContentChanges, Error as ReplayError, Records, compaction_meta_record,
         kv::{Interval, Written},
         lease::Leases,
-        mark,
     },
     keyspace::mvcc::{Record, Versions},
     keyspace::schema::{MetaRecords, RecordKey, Revision, Store, bucket, meta},
@@ -140,21 +139,25 @@ impl Changes {
     }
 
     /// The content that a server would have written to its db, or `None` if it is still that of the file.
-    pub fn content(&self) -> Option<Content> {
+    pub fn content(&self) -> Option<DbContentChanges> {
         let (index, compact_revision) = self.before;
         if self.index == index {
             return None;
         }
         let mut meta = vec![(meta::CONSISTENT_INDEX, self.index.to_be_bytes().to_vec())];
         if self.compact_revision != compact_revision {
-            meta.push(mark(self.compact_revision));
+            meta.push(compaction_meta_record(self.compact_revision));
         }
         let leases = self.leases.records();
         let leases = leases.map(|all| all.map(|(id, lease)| (id.to_vec(), lease)).collect());
         let buckets = leases.map(|leases: Records| (bucket::LEASE, leases)).into_iter().collect();
         let written =
             |(key, kv): &(RecordKey, KeyValue)| Written { key: *key, value: kv.encode_to_vec() };
-        Some(Content { meta, buckets, written: self.records.iter().map(written).collect() })
+        Some(DbContentChanges {
+            meta,
+            buckets,
+            new_key_records: self.records.iter().map(written).collect(),
+        })
     }
 }
 

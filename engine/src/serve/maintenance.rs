@@ -37,7 +37,7 @@ impl Served {
     /// # Errors
     /// If the file is damaged or has changed.
     pub fn status(&self) -> Result<StatusResponse, Error> {
-        let Some(outline) = self.opened.outline() else {
+        let Some(outline) = self.opened.still_compressed_db() else {
             return self.read_whole(|whole| {
                 let sizes = [whole.store.db().size_bytes(), self.used_bytes(&whole)?];
                 self.status_of(&whole.store, sizes)

@@ -16,7 +16,7 @@ use crate::{
         rpcpb::{EncodedKeyValue, RangeResponse},
         wire::KeyValueRef,
     },
-    input::{in_place::Values, replay::kv::Interval},
+    input::{in_place::ValueReader, replay::kv::Interval},
     keyspace::mvcc,
 };
 
@@ -130,7 +130,7 @@ pub(super) fn answer(state: State<'_>, request: &RangeRequest) -> Result<RangeRe
 /// Reads the keys that a request asks for, in its order. Also returns whether the limit left out keys.
 fn read_keys<'s>(
     keys: &Found<'s>,
-    values: Values<'_>,
+    values: ValueReader<'_>,
     request: &RangeRequest,
 ) -> Result<(Vec<KeyValueRef<'s>>, bool), mvcc::Error> {
     let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
@@ -171,12 +171,12 @@ fn read_keys<'s>(
 
 fn encoded(
     found: &[KeyValueRef<'_>],
-    values: Values<'_>,
+    values: ValueReader<'_>,
     request: &RangeRequest,
 ) -> Result<Vec<EncodedKeyValue>, mvcc::Error> {
     match request.keys_only {
         true => Ok(found.iter().map(|kv| KeyValueRef { value: &[], ..*kv }.encode()).collect()),
-        false => values.records(found, &Silent, |kv| kv.encode()),
+        false => values.map_records_with_values(found, &Silent, |kv| kv.encode()),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::{
     base::{ids::MemberId, limits::Limits, progress::Silent},
     formats::bolt::{self, Bucket},
     formats::pb::rpcpb::ResponseHeader,
-    input::in_place::Values,
+    input::in_place::ValueReader,
     input::member::Opened,
     input::replay::{auth::Auth, patch_with},
     keyspace::mvcc::Versions,
@@ -163,15 +163,18 @@ impl Served {
         self.store()?.bucket(bucket::KEY)
     }
 
-    pub(super) fn values(&self) -> Values<'_> {
+    pub(super) fn values(&self) -> ValueReader<'_> {
         self.opened.values()
     }
 
     fn unpacked(&self) -> Result<Option<Arc<Opened>>, Error> {
         let mut known = self.unpacked.lock().unwrap_or_else(PoisonError::into_inner);
         if known.is_none() {
-            *known =
-                self.opened.decompress_if_outline(&Silent).map_err(Error::Unpack)?.map(Arc::new);
+            *known = self
+                .opened
+                .decompress_if_still_compressed(&Silent)
+                .map_err(Error::Unpack)?
+                .map(Arc::new);
         }
         Ok(known.clone())
     }

@@ -139,7 +139,9 @@ impl<'s> State<'s> {
             .events
             .iter_mut()
             .flat_map(|event| std::iter::once(&mut event.kv).chain(&mut event.prev_kv));
-        for (field, encoded) in fields.zip(values.records(&records, &Silent, |kv| kv.encode())?) {
+        for (field, encoded) in
+            fields.zip(values.map_records_with_values(&records, &Silent, |kv| kv.encode())?)
+        {
             *field = encoded;
         }
         Ok(batch)

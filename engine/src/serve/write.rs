@@ -85,7 +85,8 @@ impl Transaction<'_> {
                 previous.push(kv);
             }
         }
-        let prev_kvs = self.served.values().records(&previous, &Silent, |kv| kv.encode())?;
+        let prev_kvs =
+            self.served.values().map_records_with_values(&previous, &Silent, |kv| kv.encode())?;
         let deleted = i64::try_from(keys.len()).unwrap_or(i64::MAX);
         self.delete_each(keys)?;
         Ok(DeleteRangeResponse {

@@ -8,14 +8,17 @@ pub fn counted(count: u64, one: &str, several: &str) -> String {
 }
 
 /// Joins `names`, which are the first of `count`, with spaces, and says how many more there are.
-pub(crate) fn first_of(count: u64, names: &[String]) -> String {
+pub(crate) fn join_first_of_total(count: u64, names: &[String]) -> String {
     let more = count.saturating_sub(names.len() as u64);
     let names = names.join(" ");
     if more == 0 { names } else { format!("{names} and {more} more") }
 }
 
 /// Joins the first `most` of `names` with commas, and says how many more there are.
-pub(crate) fn listed(names: impl IntoIterator<Item = impl Display>, most: usize) -> String {
+pub(crate) fn comma_list_up_to(
+    names: impl IntoIterator<Item = impl Display>,
+    most: usize,
+) -> String {
     let mut names = names.into_iter();
     let first: Vec<String> = names.by_ref().take(most).map(|name| name.to_string()).collect();
     match names.count() {

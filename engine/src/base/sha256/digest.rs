@@ -4,7 +4,7 @@ use std::{fmt, io};
 
 use serde::{Serialize, Serializer};
 
-use super::Hashed;
+use super::Sha256Hasher;
 
 /// A SHA-256 digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,7 +13,7 @@ pub struct Digest(pub [u8; 32]);
 impl Digest {
     /// SHA-256 of `bytes`.
     pub fn of(bytes: &[u8]) -> Digest {
-        let mut hashed = Hashed::default();
+        let mut hashed = Sha256Hasher::default();
         hashed.add(bytes);
         hashed.digest()
     }
@@ -23,7 +23,7 @@ impl Digest {
     /// # Errors
     /// Those of the reader.
     pub fn of_reader(reader: impl io::Read) -> io::Result<Digest> {
-        let mut hashed = Hashed::default();
+        let mut hashed = Sha256Hasher::default();
         io::copy(&mut io::BufReader::with_capacity(256 << 10, reader), &mut hashed)?;
         Ok(hashed.digest())
     }

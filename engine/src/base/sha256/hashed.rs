@@ -5,8 +5,8 @@ use std::io;
 use rayon::prelude::*;
 
 use super::{
-    BLOCK_BYTES, Chain, Digest, SPAN_BYTES, State, States, constants::INITIAL, states::to_bytes,
-    way::Ways,
+    BLOCK_BYTES, Digest, PrehashedSpans, SPAN_BYTES, Sha256Checkpoints, State, constants::INITIAL,
+    states::to_bytes, way::Ways,
 };
 
 /// The vector code takes this many bytes at once, and is slow on fewer.
@@ -16,22 +16,27 @@ const TASK_BYTES: usize = 16 * SPAN_BYTES;
 
 /// The SHA-256 of the beginning of a file, which can be continued.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Hashed {
+pub(crate) struct Sha256Hasher {
     /// The state before `pending`.
     state: State,
     /// The bytes after the last whole group.
     pending: Vec<u8>,
     len_bytes: u64,
-    states: States,
+    states: Sha256Checkpoints,
 }
 
-impl Default for Hashed {
+impl Default for Sha256Hasher {
     fn default() -> Self {
-        Self { state: INITIAL, pending: Vec::new(), len_bytes: 0, states: States::default() }
+        Self {
+            state: INITIAL,
+            pending: Vec::new(),
+            len_bytes: 0,
+            states: Sha256Checkpoints::default(),
+        }
     }
 }
 
-impl Hashed {
+impl Sha256Hasher {
     pub fn add(&mut self, mut bytes: &[u8]) {
         let stream = Ways::fastest().stream.run;
         while !bytes.is_empty() {
@@ -63,7 +68,7 @@ impl Hashed {
     /// Takes over the work of a `chain` that begins at this place with this very state. Returns the number of its bytes, or 0 for
     /// any other chain. This comparison is why no hint can change a digest.
     #[must_use]
-    pub fn follow(&mut self, chain: &Chain) -> usize {
+    pub fn follow(&mut self, chain: &PrehashedSpans) -> usize {
         let begins_here = (chain.offset, chain.start) == (self.len_bytes, self.state);
         let Some(end) = chain.ends.last().filter(|_| begins_here) else { return 0 };
         let len_bytes = chain.ends.len() * SPAN_BYTES;
@@ -74,18 +79,18 @@ impl Hashed {
     }
 
     /// Adds `bytes`, and hashes only those that their `chain` does not cover.
-    pub fn add_chained(&mut self, bytes: &[u8], chain: &Chain) {
+    pub fn add_chained(&mut self, bytes: &[u8], chain: &PrehashedSpans) {
         let covered = self.follow(chain);
         self.add(&bytes[covered..]);
     }
 
     /// Adds `bytes`, on all threads as far as the `hints` are right.
-    pub fn add_hinted(&mut self, bytes: &[u8], hints: &States) {
+    pub fn add_using_checkpoints(&mut self, bytes: &[u8], hints: &Sha256Checkpoints) {
         if hints.is_empty() {
             return self.add(bytes);
         }
         let tasks = bytes.par_chunks(TASK_BYTES).enumerate();
-        let chains: Vec<Chain> = tasks
+        let chains: Vec<PrehashedSpans> = tasks
             .map(|(number, task)| hints.chain(self.len_bytes + (number * TASK_BYTES) as u64, task))
             .collect();
         for (task, chain) in bytes.chunks(TASK_BYTES).zip(&chains) {
@@ -98,7 +103,7 @@ impl Hashed {
     }
 
     /// The true state after each whole span.
-    pub fn states(&self) -> &States {
+    pub fn states(&self) -> &Sha256Checkpoints {
         &self.states
     }
 
@@ -113,14 +118,14 @@ impl Hashed {
     }
 
     /// Adds its own digest, with which a snapshot ends. Returns that digest, and the one of the whole file.
-    pub fn seal(&mut self) -> (Digest, Digest) {
+    pub fn append_own_digest(&mut self) -> (Digest, Digest) {
         let trailer = self.digest();
         self.add(&trailer.0);
         (trailer, self.digest())
     }
 }
 
-impl io::Write for Hashed {
+impl io::Write for Sha256Hasher {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.add(bytes);
         Ok(bytes.len())

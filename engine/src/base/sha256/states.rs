@@ -6,17 +6,17 @@ use super::{SPAN_BYTES, Span, State, constants::INITIAL, way::Ways};
 
 /// The state after each whole span of a file. Those from a file are only hints.
 #[derive(Clone, Default, PartialEq, Eq)]
-pub(crate) struct States(pub(super) Vec<State>);
+pub(crate) struct Sha256Checkpoints(pub(super) Vec<State>);
 
 /// Adjacent spans that were hashed: if the state at `offset` is `start`, they end in `ends`.
 #[derive(Debug, Default)]
-pub(crate) struct Chain {
+pub(crate) struct PrehashedSpans {
     pub(super) offset: u64,
     pub(super) start: State,
     pub(super) ends: Vec<State>,
 }
 
-impl States {
+impl Sha256Checkpoints {
     /// No hints, so one thread hashes everything.
     pub const NONE: &Self = &Self(Vec::new());
 
@@ -37,11 +37,11 @@ impl States {
 
     /// Hashes the whole spans of `bytes`, which lie at `offset` in the file. The chain breaks off after the first span that does not
     /// end where the next one begins. It is empty without hints, and if no span begins at `offset`.
-    pub fn chain(&self, offset: u64, bytes: &[u8]) -> Chain {
+    pub fn chain(&self, offset: u64, bytes: &[u8]) -> PrehashedSpans {
         let first = usize::try_from(offset / SPAN_BYTES as u64).unwrap_or(usize::MAX);
         let spans: &[Span] = bytes.as_chunks().0.as_chunks().0;
         if first >= self.0.len() || spans.is_empty() || !offset.is_multiple_of(SPAN_BYTES as u64) {
-            return Chain::default();
+            return PrehashedSpans::default();
         }
         let starts: Vec<State> =
             [&INITIAL].into_iter().chain(&self.0).skip(first).take(spans.len()).copied().collect();
@@ -49,11 +49,11 @@ impl States {
         (Ways::fastest().spans.run)(&mut ends, &spans[..starts.len()]);
         let links = ends.iter().zip(&starts[1..]).take_while(|(end, next)| end == next).count();
         ends.truncate(links + 1);
-        Chain { offset, start: starts[0], ends }
+        PrehashedSpans { offset, start: starts[0], ends }
     }
 }
 
-impl fmt::Debug for States {
+impl fmt::Debug for Sha256Checkpoints {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} states", self.0.len())
     }

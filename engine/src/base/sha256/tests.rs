@@ -15,9 +15,9 @@ fn noise(rng: &mut Rng, len: usize) -> Vec<u8> {
     bytes
 }
 
-fn hashed(bytes: &[u8], hints: &States) -> Hashed {
-    let mut hashed = Hashed::default();
-    hashed.add_hinted(bytes, hints);
+fn hashed(bytes: &[u8], hints: &Sha256Checkpoints) -> Sha256Hasher {
+    let mut hashed = Sha256Hasher::default();
+    hashed.add_using_checkpoints(bytes, hints);
     assert_eq!(hashed.digest().0[..], Sha256::digest(bytes)[..]);
     hashed
 }
@@ -58,12 +58,15 @@ fn the_digest_and_the_states_do_not_depend_on_the_cuts() {
     let bytes = noise(&mut rng, 4 * SPAN_BYTES);
     let random = Vec::from_iter((0..60).map(|_| rng.usize(..bytes.len())));
     for len in (0..1100).chain(SPAN_BYTES - 2..SPAN_BYTES + 2).chain(random) {
-        let whole = hashed(&bytes[..len], States::NONE);
-        let (mut cut, mut rest) = (Hashed::default(), &bytes[..len]);
+        let whole = hashed(&bytes[..len], Sha256Checkpoints::NONE);
+        let (mut cut, mut rest) = (Sha256Hasher::default(), &bytes[..len]);
         while !rest.is_empty() {
             let most = rest.len().min(1 << rng.u8(..19));
             let piece = rest.split_off(..rng.usize(..=most)).unwrap();
-            cut.add_hinted(piece, if rng.bool() { whole.states() } else { States::NONE });
+            cut.add_using_checkpoints(
+                piece,
+                if rng.bool() { whole.states() } else { Sha256Checkpoints::NONE },
+            );
         }
         assert_eq!(cut, whole, "{len} bytes");
         assert_eq!(whole.states().0.len(), len / SPAN_BYTES);
@@ -73,10 +76,11 @@ fn the_digest_and_the_states_do_not_depend_on_the_cuts() {
 #[test]
 fn right_hints_leave_only_the_last_bytes_to_the_stream() {
     let bytes = noise(&mut Rng::with_seed(3), 21 * SPAN_BYTES + 99);
-    let hints = States::from_bytes(&hashed(&bytes, States::NONE).states().to_bytes());
+    let hints =
+        Sha256Checkpoints::from_bytes(&hashed(&bytes, Sha256Checkpoints::NONE).states().to_bytes());
     let (first, second) = bytes.split_at(3 * SPAN_BYTES);
     let (first, second) = (hints.chain(0, first), hints.chain(first.len() as u64, second));
-    let mut stream = Hashed::default();
+    let mut stream = Sha256Hasher::default();
     assert_eq!(
         [&second, &first, &first, &second].map(|it| stream.follow(it) / SPAN_BYTES),
         [0, 3, 0, 18]
@@ -88,7 +92,7 @@ fn right_hints_leave_only_the_last_bytes_to_the_stream() {
 fn no_hint_changes_a_digest() {
     let mut rng = Rng::with_seed(4);
     let bytes = noise(&mut rng, 19 * SPAN_BYTES + 4096);
-    let right = hashed(&bytes, States::NONE);
+    let right = hashed(&bytes, Sha256Checkpoints::NONE);
     for span in sampled(9, 0..19) {
         let mut wrong = right.states().clone();
         wrong.0[span][rng.usize(..8)] ^= 1;

@@ -18,7 +18,7 @@ use crate::{
     base::limits::Limits,
     base::parallel,
     base::progress::{Interrupted, Progress, Step},
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::source::{self, Access, Source},
     base::staging::{self, Filesystem, IoError, Space, SpaceError, Stage, Staged, TargetError},
     formats::bolt::{self, ReadError},
@@ -259,7 +259,7 @@ fn write(
     progress: &dyn Progress,
 ) -> Result<Option<Digest>, Stopped> {
     progress.begin("redact", image.database().len() as u64);
-    let mut hasher = Hashed::default();
+    let mut hasher = Sha256Hasher::default();
     let mut batch: Vec<Segment> = Vec::new();
     let mut bytes = 0;
     let mut segments = survey.segments().peekable();

@@ -19,43 +19,43 @@ use crate::{
 
 /// How far some pages were compacted; 0 if they were not.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Marks {
+pub(crate) struct CompactionBounds {
     /// A compaction to this revision had finished.
-    pub finished: i64,
+    pub finished_revision: i64,
     /// One to this revision had begun.
-    pub least: i64,
+    pub min_scheduled_revision: i64,
     /// None had gone further; `None` if that is unknown.
-    pub scheduled: Option<i64>,
+    pub max_scheduled_revision: Option<i64>,
 }
 
-impl Marks {
+impl CompactionBounds {
     pub(super) fn at_most(scheduled: Option<i64>) -> Self {
-        Self { finished: 0, least: 0, scheduled }
+        Self { finished_revision: 0, min_scheduled_revision: 0, max_scheduled_revision: scheduled }
     }
 }
 
 /// A bucket other than `key`, as far as it can be read.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Table {
+pub(crate) struct SalvagedBucket {
     pub records: Records,
     /// The ranges of keys that it may lack, each with its exclusive end if it has one.
-    pub gaps: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+    pub lost_key_ranges: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Commit {
+pub(crate) struct SalvagedCommit {
     pub index: u64,
     /// From etcd 3.5 on.
     pub term: Option<u64>,
     /// `None` if the end of its tree is lost.
     pub revision: Option<i64>,
-    pub marks: Marks,
-    pub tables: BTreeMap<Vec<u8>, Table>,
+    pub compaction: CompactionBounds,
+    pub small_buckets: BTreeMap<Vec<u8>, SalvagedBucket>,
     /// Whether its root is a free page, which may be from before a restore.
-    pub is_free: bool,
+    pub has_freed_root: bool,
 }
 
-impl Commit {
+impl SalvagedCommit {
     /// Returns `None` if the bucket `meta` is damaged.
     pub(super) fn of(root: &Root<'_>, small: &BTreeMap<Vec<u8>, SmallBucket<'_>>) -> Option<Self> {
         let settings =
@@ -78,16 +78,23 @@ impl Commit {
                 true => gaps.collect(),
                 false => vec![(Vec::new(), None)],
             };
-            Some((name.clone(), Table { records: read.records.clone(), gaps }))
+            Some((
+                name.clone(),
+                SalvagedBucket { records: read.records.clone(), lost_key_ranges: gaps },
+            ))
         };
         Some(Self {
             index: number(meta::CONSISTENT_INDEX)
                 .filter(|index| (1..HIGHEST.unsigned_abs()).contains(index) && least < HIGHEST)?,
             term: number(meta::TERM).filter(|term| *term > 0),
             revision: None,
-            marks: Marks { finished, least, scheduled: Some(least) },
-            tables: small.iter().filter_map(table).collect_map(),
-            is_free: false,
+            compaction: CompactionBounds {
+                finished_revision: finished,
+                min_scheduled_revision: least,
+                max_scheduled_revision: Some(least),
+            },
+            small_buckets: small.iter().filter_map(table).collect_map(),
+            has_freed_root: false,
         })
     }
 
@@ -103,10 +110,10 @@ impl Commit {
                 small.insert(name, read);
             }
         }
-        Ok(Self::of(root, &small).map(|commit| Self { is_free: true, ..commit }))
+        Ok(Self::of(root, &small).map(|commit| Self { has_freed_root: true, ..commit }))
     }
 
-    pub fn table(&self, name: &str) -> Option<&Table> {
-        self.tables.get(name.as_bytes())
+    pub fn small_bucket(&self, name: &str) -> Option<&SalvagedBucket> {
+        self.small_buckets.get(name.as_bytes())
     }
 }

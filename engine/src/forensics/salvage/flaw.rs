@@ -9,7 +9,7 @@ use crate::{
 
 /// A higher flaw is worse.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Flaw {
+pub(crate) enum SectorDamageSign {
     None,
     /// It has a sector of zeros that begin before that sector. A client may have written them.
     Zeros,
@@ -19,7 +19,7 @@ pub(crate) enum Flaw {
     Torn,
 }
 
-impl Flaw {
+impl SectorDamageSign {
     /// On a page, zeros follow a message: the next revision begins with them, and so does unused space.
     pub(super) fn of(file: &[u8], message: &[u8], is_on_page: bool) -> Self {
         let end = offset_of(file, message) as usize + message.len();
@@ -43,7 +43,7 @@ impl Flaw {
 }
 
 /// The live keys of the sound db in `file` whose values look overwritten.
-pub(crate) fn overwritten<'a>(
+pub(crate) fn keys_with_overwritten_values<'a>(
     file: &[u8],
     space: &KeySpace<'a>,
     progress: &dyn Progress,
@@ -52,11 +52,11 @@ pub(crate) fn overwritten<'a>(
     let mut found = Vec::new();
     for item in bucket.items() {
         let item = item?;
-        let flaw = Flaw::of(file, item.value, matches!(bucket.root(), Root::Page(_)));
-        found.extend((flaw != Flaw::None).then_some((flaw, item)));
+        let flaw = SectorDamageSign::of(file, item.value, matches!(bucket.root(), Root::Page(_)));
+        found.extend((flaw != SectorDamageSign::None).then_some((flaw, item)));
     }
-    Flaw::excuse(found.iter_mut().map(|(flaw, _)| flaw));
-    found.retain(|(flaw, _)| *flaw > Flaw::Zeros);
+    SectorDamageSign::excuse(found.iter_mut().map(|(flaw, _)| flaw));
+    found.retain(|(flaw, _)| *flaw > SectorDamageSign::Zeros);
     if found.is_empty() {
         return Ok(Vec::new());
     }

@@ -51,13 +51,13 @@ mod unknown;
 mod write;
 
 pub use carve::{Carved, Carver, Certainty, Origin};
-pub(crate) use commits::{Commit, Table};
+pub(crate) use commits::{SalvagedBucket, SalvagedCommit};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::{CutRecord, Salvage};
 pub use doubtful::{Doubtful, doubtful};
 pub use error::Error;
 pub use fate::{Fates, State, Tier};
-pub(crate) use flaw::{Flaw, overwritten};
+pub(crate) use flaw::{SectorDamageSign, keys_with_overwritten_values};
 pub use judged::{DamagedRecord, damaged_records};
 pub use plan::{Options, Plan, Zeros};
 pub use proof::is_continued_by;
@@ -65,7 +65,7 @@ pub use report::{
     BucketFrom, BucketReport, Doubt, Hole, KeyLosses, LostPages, LostRecord, MisnamedPage,
     PageLosses, RecordCounts, Report, Run, SourceFacts, Tree,
 };
-pub(crate) use rows::{Held, Readable, Row, before};
+pub(crate) use rows::{GaplessRange, SalvagedContents, SalvagedRecord, start_of_revision};
 pub use survey::{Survey, WithoutKeys};
 
 pub use crate::formats::bolt::salvage::Sizing;

@@ -7,8 +7,8 @@ use std::ops::Range;
 
 use super::{
     Error, Survey,
-    commits::{Commit, Marks},
-    flaw::Flaw,
+    commits::{CompactionBounds, SalvagedCommit},
+    flaw::SectorDamageSign,
     followed::Followed,
     headless::headless,
     record::{HIGHEST, is_bump, record, revision},
@@ -26,65 +26,79 @@ use crate::{
 };
 
 /// The place before all changes of the transaction `main`.
-pub(crate) const fn before(main: i64) -> Revision {
+pub(crate) const fn start_of_revision(main: i64) -> Revision {
     Revision { main, sub: -1 }
 }
 
 /// A record in a file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Held<'a> {
+pub(crate) struct SalvagedRecord<'a> {
     main: i64,
     sub: u32,
     pub tombstone: bool,
-    pub flaw: Flaw,
-    pub message: &'a [u8],
+    pub damage_sign: SectorDamageSign,
+    pub encoded_key_value: &'a [u8],
 }
 
-impl<'a> Held<'a> {
-    fn new(key: RecordKey, message: &'a [u8], flaw: Flaw) -> Self {
+impl<'a> SalvagedRecord<'a> {
+    fn new(key: RecordKey, message: &'a [u8], flaw: SectorDamageSign) -> Self {
         let Revision { main, sub } = key.revision;
-        Self { main, sub: sub as u32, tombstone: key.tombstone, flaw, message }
+        Self {
+            main,
+            sub: sub as u32,
+            tombstone: key.tombstone,
+            damage_sign: flaw,
+            encoded_key_value: message,
+        }
     }
 
-    pub fn at(&self) -> Revision {
+    pub fn revision(&self) -> Revision {
         Revision { main: self.main, sub: self.sub.into() }
     }
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Row {
+pub(crate) struct GaplessRange {
     pub revisions: Range<Revision>,
     records: Range<usize>,
-    pub marks: Marks,
+    pub compaction: CompactionBounds,
 }
 
 /// All that can be read in a file.
 #[derive(Debug)]
-pub(crate) struct Readable<'a> {
+pub(crate) struct SalvagedContents<'a> {
     pub pages: Pages<'a>,
-    pub records: Vec<Held<'a>>,
+    pub records: Vec<SalvagedRecord<'a>>,
     /// Those of the newest tree come first.
-    pub rows: Vec<Row>,
+    pub gapless_ranges: Vec<GaplessRange>,
     /// The leaves of the newest tree, in order.
-    pub leaves: Vec<PageId>,
+    pub newest_tree_leaves: Vec<PageId>,
     /// The puts on pages without an element table. They prove nothing.
-    pub fragments: Vec<Held<'a>>,
+    pub fragments: Vec<SalvagedRecord<'a>>,
     /// The newest comes first.
-    pub commits: Vec<Commit>,
+    pub commits: Vec<SalvagedCommit>,
     /// The row that is being read.
-    open: Option<Row>,
+    open: Option<GaplessRange>,
 }
 
-impl<'a> Readable<'a> {
+impl<'a> SalvagedContents<'a> {
     /// Reads `bytes`, which may have any content.
     pub fn of(bytes: &'a [u8], progress: &dyn Progress) -> Result<Self, Error> {
         let Survey { pages, base, older, both_metas, .. } = Survey::read(bytes, progress)?;
         let (records, rows, leaves, fragments, commits) = Default::default();
-        let mut file =
-            Self { pages: pages.clone(), records, rows, leaves, fragments, commits, open: None };
+        let mut file = Self {
+            pages: pages.clone(),
+            records,
+            gapless_ranges: rows,
+            newest_tree_leaves: leaves,
+            fragments,
+            commits,
+            open: None,
+        };
         let all = scan(&pages, &PageSet::new(pages.count()), progress)?;
         let read = PageSet::new(pages.count());
-        let index = |tree: &Followed<'_>| Commit::of(&tree.root, &tree.small).map(|it| it.index);
+        let index =
+            |tree: &Followed<'_>| SalvagedCommit::of(&tree.root, &tree.small).map(|it| it.index);
         // A restore numbers the entries anew.
         let newest = base.as_ref().and_then(index);
         let older = older.filter(|older| newest.is_none() || index(older) <= newest);
@@ -105,17 +119,19 @@ impl<'a> Readable<'a> {
             else {
                 continue;
             };
-            let commit = Commit::of(&tree.root, &tree.small);
-            let mut marks = commit.as_ref().map_or(Marks::at_most(ceiling), |commit| commit.marks);
-            marks.scheduled.take_if(|_| !standing.is_exact);
-            ceiling = if is_newest { marks.scheduled } else { ceiling };
+            let commit = SalvagedCommit::of(&tree.root, &tree.small);
+            let mut marks = commit
+                .as_ref()
+                .map_or(CompactionBounds::at_most(ceiling), |commit| commit.compaction);
+            marks.max_scheduled_revision.take_if(|_| !standing.is_exact);
+            ceiling = if is_newest { marks.max_scheduled_revision } else { ceiling };
             if standing.has_start {
-                file.begin(before(2), marks);
+                file.begin(start_of_revision(2), marks);
             }
             let revision = file.tree(tree, marks, &read, progress)?.filter(|_| standing.is_exact);
-            file.commits.extend(commit.map(|commit| Commit {
+            file.commits.extend(commit.map(|commit| SalvagedCommit {
                 revision,
-                is_free: !standing.is_exact,
+                has_freed_root: !standing.is_exact,
                 ..commit
             }));
         }
@@ -123,18 +139,18 @@ impl<'a> Readable<'a> {
         let loose = Vec::from_iter(loose);
         for leaf in &loose {
             progress.go_on()?;
-            file.leaf(not_reused(&pages, leaf), Marks::at_most(ceiling), true);
+            file.leaf(not_reused(&pages, leaf), CompactionBounds::at_most(ceiling), true);
             file.close(None);
         }
         for root in recognised(&pages, &loose) {
-            let commit = Commit::of_free_root(&pages, &root)?;
+            let commit = SalvagedCommit::of_free_root(&pages, &root)?;
             file.commits.extend(commit.filter(|it| ceiling.is_none() || Some(it.index) < newest));
         }
-        Flaw::excuse(file.records.iter_mut().map(|record| &mut record.flaw));
+        SectorDamageSign::excuse(file.records.iter_mut().map(|record| &mut record.damage_sign));
         Ok(file)
     }
 
-    pub fn records_of(&self, row: &Row) -> &[Held<'a>] {
+    pub fn records_of(&self, row: &GaplessRange) -> &[SalvagedRecord<'a>] {
         self.records.get(row.records.clone()).unwrap_or_default()
     }
 
@@ -142,15 +158,17 @@ impl<'a> Readable<'a> {
     fn tree(
         &mut self,
         tree: &Followed<'a>,
-        marks: Marks,
+        marks: CompactionBounds,
         read: &PageSet,
         progress: &dyn Progress,
     ) -> Result<Option<i64>, Error> {
         let (keys, walked) = (&tree.keys, &tree.keys.tree);
-        if self.rows.is_empty() {
-            self.leaves.clone_from(&walked.leaves);
+        if self.gapless_ranges.is_empty() {
+            self.newest_tree_leaves.clone_from(&walked.leaves);
             let found = headless(&self.pages, keys, progress)?.into_iter();
-            self.fragments.extend(found.map(|it| Held::new(it.key, it.item.value, Flaw::Torn)));
+            self.fragments.extend(
+                found.map(|it| SalvagedRecord::new(it.key, it.item.value, SectorDamageSign::Torn)),
+            );
         }
         keys.inline.into_iter().for_each(|leaf| self.leaf(leaf, marks, false));
         let mut gaps = walked.gaps.iter().peekable();
@@ -167,7 +185,7 @@ impl<'a> Readable<'a> {
                 // It may be an older version of the leaf that belongs here.
                 Some(leaf) if !leaf.own_id => {
                     self.close(None);
-                    self.leaf(leaf, Marks::at_most(marks.scheduled), true);
+                    self.leaf(leaf, CompactionBounds::at_most(marks.max_scheduled_revision), true);
                     self.close(None);
                 }
                 Some(leaf) if is_new => self.leaf(leaf, marks, true),
@@ -177,8 +195,8 @@ impl<'a> Readable<'a> {
         gaps.for_each(|gap| self.close(self.start_of(gap)));
         let last =
             self.open.as_ref().map(|row| self.records_of(row).last().map_or(1, |it| it.main));
-        let last = last.map(|last| last.max(marks.least));
-        self.close(last.map(|last| before(last.saturating_add(1))));
+        let last = last.map(|last| last.max(marks.min_scheduled_revision));
+        self.close(last.map(|last| start_of_revision(last.saturating_add(1))));
         Ok(last)
     }
 
@@ -192,7 +210,7 @@ impl<'a> Readable<'a> {
         Some(Revision { sub: 0, ..first.revision })
     }
 
-    fn leaf(&mut self, leaf: Found<'a>, marks: Marks, has_pages: bool) {
+    fn leaf(&mut self, leaf: Found<'a>, marks: CompactionBounds, has_pages: bool) {
         let file = self.pages.bytes();
         for piece in leaf.pieces() {
             let (Piece::Whole(item) | Piece::Cut(item)) = piece else {
@@ -202,12 +220,14 @@ impl<'a> Readable<'a> {
             let next = self.open.as_ref().map(|row| row.revisions.end);
             let key = revision(item.key)
                 .filter(|key| next <= Some(key.revision) && key.revision.main < HIGHEST);
-            let flaw = Flaw::of(file, item.value, has_pages);
+            let flaw = SectorDamageSign::of(file, item.value, has_pages);
             let is_readable = piece == Piece::Whole(item)
-                && (record(&item).is_some() || (is_bump(&item) && flaw == Flaw::None));
+                && (record(&item).is_some() || (is_bump(&item) && flaw == SectorDamageSign::None));
             // A deletion has nothing but its key, so a damaged one says nothing.
-            match key.filter(|key| is_readable && (!key.tombstone || flaw == Flaw::None)) {
-                Some(key) => self.push(Held::new(key, item.value, flaw), marks),
+            match key
+                .filter(|key| is_readable && (!key.tombstone || flaw == SectorDamageSign::None))
+            {
+                Some(key) => self.push(SalvagedRecord::new(key, item.value, flaw), marks),
                 None => {
                     let follows = |at: &Revision| {
                         next.is_some_and(|it| (at.main - 1, at.sub) == (it.main, 0))
@@ -221,13 +241,17 @@ impl<'a> Readable<'a> {
         }
     }
 
-    fn begin(&mut self, from: Revision, marks: Marks) -> &mut Row {
+    fn begin(&mut self, from: Revision, marks: CompactionBounds) -> &mut GaplessRange {
         let next = self.records.len();
-        self.open.get_or_insert(Row { revisions: from..from, records: next..next, marks })
+        self.open.get_or_insert(GaplessRange {
+            revisions: from..from,
+            records: next..next,
+            compaction: marks,
+        })
     }
 
-    fn push(&mut self, record: Held<'a>, marks: Marks) {
-        let at = record.at();
+    fn push(&mut self, record: SalvagedRecord<'a>, marks: CompactionBounds) {
+        let at = record.revision();
         let row = self.begin(at, marks);
         row.revisions.end = Revision { sub: at.sub + 1, ..at };
         row.records.end += 1;
@@ -238,7 +262,7 @@ impl<'a> Readable<'a> {
     fn close(&mut self, next: Option<Revision>) {
         if let Some(mut row) = self.open.take() {
             row.revisions.end = next.into_iter().fold(row.revisions.end, Ord::max);
-            self.rows.push(row);
+            self.gapless_ranges.push(row);
         }
     }
 }

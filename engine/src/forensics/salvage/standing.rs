@@ -3,7 +3,7 @@
 //! A commit uses the pages that the one before it has freed, even if a crash interrupts it. An older root can then lead to a
 //! newer leaf, which looks like a whole tree.
 
-use super::{commits::Commit, followed::Followed, record::revision, report::Tree};
+use super::{commits::SalvagedCommit, followed::Followed, record::revision, report::Tree};
 use crate::{
     formats::bolt::{
         PageId,
@@ -45,10 +45,10 @@ impl Standing {
             .gaps
             .iter()
             .any(|gap| matches!(gap.why, Why::OtherKeys | Why::Shallow | Why::Again));
-        let (first, commit) = (first(pages, tree), Commit::of(&tree.root, &tree.small));
-        let skips = first
-            .zip(commit)
-            .is_some_and(|(first, it)| first.revision.main - 1 > it.marks.least.max(1));
+        let (first, commit) = (first(pages, tree), SalvagedCommit::of(&tree.root, &tree.small));
+        let skips = first.zip(commit).is_some_and(|(first, it)| {
+            first.revision.main - 1 > it.compaction.min_scheduled_revision.max(1)
+        });
         if is_mixed
             || skips
             || newer.is_some_and(is_passed)

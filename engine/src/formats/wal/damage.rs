@@ -101,7 +101,7 @@ impl Damage {
     /// What servers do with such a log.
     pub fn servers(&self) -> &'static str {
         match self {
-            _ if self.is_refused() => "etcd refuses this WAL",
+            _ if self.is_fatal_to_every_etcd_release() => "etcd refuses this WAL",
             // No checksum covers the type.
             Self::Record(Error::WrongKind { .. }) => {
                 "etcd refuses this WAL or silently misreads the record"
@@ -113,7 +113,7 @@ impl Damage {
     }
 
     /// Whether every release of etcd exits when it reads this damage.
-    pub(crate) fn is_refused(&self) -> bool {
+    pub(crate) fn is_fatal_to_every_etcd_release(&self) -> bool {
         match self {
             // Tested: etcd 3.4.23 refuses lengths from 10 MiB on; 3.5.35, 3.6.16 and 3.7.3 log "repaired".
             Self::Length { says, left, .. } if says > left => false,

@@ -7,7 +7,7 @@ use std::{
 };
 
 use super::{
-    Error, Plaintext, Spool, Unapplied, Unpacking,
+    Error, Plaintext, Spool, UnappliedSource, Unpacking,
     bounds::db_bytes,
     extract::{extract, is_worth_keeping, keep},
     names::{self, SeriesFile},
@@ -49,7 +49,7 @@ pub(super) struct Contents {
     pub checked: Checked,
     pub remarks: Vec<Finding>,
     /// The paths are the names of the entries.
-    pub unapplied: Vec<Unapplied>,
+    pub unapplied: Vec<UnappliedSource>,
 }
 
 impl Contents {
@@ -115,7 +115,7 @@ struct Search<'s> {
     candidates: BTreeMap<(String, bool), Candidate>,
     /// The number of other files, and what the first of them are.
     others: (u64, Vec<String>),
-    unapplied: Vec<Unapplied>,
+    unapplied: Vec<UnappliedSource>,
     name_bytes: usize,
     /// A member dir with a segment under another name.
     renamed_log: Option<String>,
@@ -251,7 +251,7 @@ impl Search<'_> {
             is_undecodable || (!head.is_empty() && (is_blank(head) || foreign(head).is_none()));
         let may_be_anything =
             is_undecodable && file.contains('.') && names::inner_extension(file).is_none();
-        let unknown = |why: &str| Some(Unapplied::unknown(name, why));
+        let unknown = |why: &str| Some(UnappliedSource::with_unknown_revisions(name, why));
         let part = if is_delta(head) {
             unknown(
                 "a delta snapshot whose position in the chain cannot be determined from its file name",
@@ -262,8 +262,8 @@ impl Search<'_> {
             unknown("a WAL segment that was renamed")
         } else if file.ends_with(".piece") {
             unknown("a WAL chunk that cannot be read outside its archiver run directory")
-        } else if is_ruined && (names::promises_backup(file) || may_be_anything) {
-            Some(Unapplied::ruined(name))
+        } else if is_ruined && (names::has_backup_extension(file) || may_be_anything) {
+            Some(UnappliedSource::ruined(name))
         } else {
             None
         };
@@ -331,7 +331,7 @@ impl Search<'_> {
             let is_meant =
                 |name: &str| if has_whole { is_whole(name) } else { names::is_meant(name, wanted) };
             for (name, _) in all.extract_if(.., |(name, _)| !is_meant(name)) {
-                self.unapplied.push(Unapplied::declined(names::data_dir(&name).0));
+                self.unapplied.push(UnappliedSource::declined(names::data_dir(&name).0));
             }
         }
         match (all.pop(), all.is_empty()) {
@@ -376,7 +376,9 @@ impl Search<'_> {
         let extracted = extract(file, (top, &keep_as), unpacking, progress)?;
         match extracted.incomplete {
             Some(error) if !member.is_kept() => return Err(error),
-            Some(error) => self.unapplied.push(Unapplied::unknown(top, error.to_string())),
+            Some(error) => {
+                self.unapplied.push(UnappliedSource::with_unknown_revisions(top, error.to_string()))
+            }
             None => {}
         }
         Ok(extracted.files)
@@ -431,14 +433,16 @@ impl Search<'_> {
             ));
         }
         if !checked.has_loss && !checked.findings.is_empty() {
-            self.unapplied.push(Unapplied::unknown(
+            self.unapplied.push(UnappliedSource::with_unknown_revisions(
                 "",
                 "the damaged part of the file, which may contain more data",
             ));
         }
         if let Some(error) = self.walk.closed.take() {
-            self.unapplied
-                .push(Unapplied::unknown("", format!("an entry that cannot be opened ({error})")));
+            self.unapplied.push(UnappliedSource::with_unknown_revisions(
+                "",
+                format!("an entry that cannot be opened ({error})"),
+            ));
         }
         if !transit.is_empty() {
             let is_proven = matches!(&kept, Kept::File(file) if end_at_digest(file, access)?);

@@ -3,7 +3,7 @@
 use std::{io, path::PathBuf};
 
 use crate::{
-    base::finding::{counted, listed},
+    base::finding::{comma_list_up_to, counted},
     base::os::SystemFault,
     base::progress::Interrupted,
     base::source,
@@ -76,7 +76,7 @@ pub enum Error {
     #[error("there is no etcd database in this file; {0}")]
     NoBackup(String),
     /// An archive has several backups, and the caller chose none.
-    #[error("the tar or zip file contains {}: {}", counted(names.len() as u64, "backup", "backups"), listed(names, NAMED))]
+    #[error("the tar or zip file contains {}: {}", counted(names.len() as u64, "backup", "backups"), comma_list_up_to(names, NAMED))]
     SeveralEntries {
         /// Their names.
         names: Vec<String>,
@@ -84,7 +84,7 @@ pub enum Error {
     /// An archive does not have the backup that the caller chose.
     #[error(
         "the tar or zip file contains no backup named {wanted:?}, only {}",
-        listed(names, NAMED)
+        comma_list_up_to(names, NAMED)
     )]
     NoSuchEntry {
         /// The caller's choice.

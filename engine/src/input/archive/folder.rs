@@ -10,7 +10,7 @@ use crate::base::collections::SharedSort;
 
 /// What lies directly in a folder, each kind sorted by name.
 #[derive(Debug, Default)]
-pub(crate) struct Folder {
+pub(crate) struct FolderListing {
     pub files: Vec<Stored>,
     pub folders: Vec<PathBuf>,
     /// Links, devices and the like.
@@ -19,7 +19,11 @@ pub(crate) struct Folder {
 
 impl Unpacking {
     /// Lists `dir`. Its folders cost another request to an object store, so they are only listed there `with_folders`.
-    pub(crate) fn folder(&self, dir: &Path, with_folders: bool) -> Result<Folder, Error> {
+    pub(crate) fn list_folder(
+        &self,
+        dir: &Path,
+        with_folders: bool,
+    ) -> Result<FolderListing, Error> {
         if let Some(folder) = self.series_folder(dir) {
             return Ok(folder);
         } else if let Some(tree) = self.tree(dir) {
@@ -28,7 +32,7 @@ impl Unpacking {
         let mut folder = match self.stores_for(dir)? {
             Some(stores) => {
                 let folders = if with_folders { stores.folders(dir)? } else { Vec::new() };
-                Folder { files: stores.list(dir)?, folders, others: Vec::new() }
+                FolderListing { files: stores.list(dir)?, folders, others: Vec::new() }
             }
             None => local(dir)?,
         };
@@ -39,7 +43,7 @@ impl Unpacking {
     }
 
     /// Describes a file or an object, or returns `None` if there is none at `path`.
-    pub(crate) fn stored(&self, path: &Path) -> Result<Option<Stored>, Error> {
+    pub(crate) fn file_metadata(&self, path: &Path) -> Result<Option<Stored>, Error> {
         if let Some(file) = self.series_file(path) {
             return Ok(Some(series::stored(path.to_owned(), file.size())));
         } else if let Some(file) = self.tree(path).and_then(|tree| tree.stored(path)) {
@@ -49,8 +53,8 @@ impl Unpacking {
     }
 }
 
-fn local(dir: &Path) -> io::Result<Folder> {
-    let mut folder = Folder::default();
+fn local(dir: &Path) -> io::Result<FolderListing> {
+    let mut folder = FolderListing::default();
     for entry in fs::read_dir(if dir.as_os_str().is_empty() { Path::new(".") } else { dir })? {
         let entry = entry?;
         let path = dir.join(entry.file_name());

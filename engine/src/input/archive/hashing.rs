@@ -9,7 +9,7 @@ use std::{
 
 use crate::base::{
     os::FileExt as _,
-    sha256::{Chain, Hashed, States},
+    sha256::{PrehashedSpans, Sha256Checkpoints, Sha256Hasher},
 };
 
 /// Hashes the beginning of a file whose pieces are written in any order.
@@ -17,15 +17,15 @@ pub(super) struct Hashing<'f> {
     file: &'f File,
     /// How many bytes to hash.
     len_bytes: u64,
-    hints: &'f States,
-    state: Mutex<(Hashed, Early)>,
+    hints: &'f Sha256Checkpoints,
+    state: Mutex<(Sha256Hasher, Early)>,
 }
 
 /// The length and the chain of each piece that came too early, by its offset.
-type Early = BTreeMap<u64, (usize, Chain)>;
+type Early = BTreeMap<u64, (usize, PrehashedSpans)>;
 
 impl<'f> Hashing<'f> {
-    pub fn new(file: &'f File, len_bytes: u64, hints: &'f States) -> Self {
+    pub fn new(file: &'f File, len_bytes: u64, hints: &'f Sha256Checkpoints) -> Self {
         Self { file, len_bytes, hints, state: Mutex::default() }
     }
 
@@ -47,7 +47,7 @@ impl<'f> Hashing<'f> {
         Ok(())
     }
 
-    pub fn finish(self) -> Hashed {
+    pub fn finish(self) -> Sha256Hasher {
         self.state.into_inner().unwrap_or_else(PoisonError::into_inner).0
     }
 }
@@ -60,9 +60,11 @@ mod tests {
     fn the_order_of_the_pieces_does_not_matter() {
         const PIECE: usize = 128 << 10;
         let bytes = Vec::from_iter((0..5 * PIECE).map(|at| (at % 251) as u8));
-        let mut right = Hashed::default();
+        let mut right = Sha256Hasher::default();
         right.add(&bytes[..4 * PIECE - 5]);
-        for hints in [States::NONE, right.states(), &States::from_bytes(&bytes[..320])] {
+        for hints in
+            [Sha256Checkpoints::NONE, right.states(), &Sha256Checkpoints::from_bytes(&bytes[..320])]
+        {
             let file = tempfile::tempfile().unwrap();
             let hashing = Hashing::new(&file, right.len_bytes(), hints);
             for start in [4, 1, 0, 3, 2].map(|piece| piece * PIECE) {

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// How many bytes are read to recognise a file. They include both meta pages.
-pub(crate) const HEAD: u64 = 128 << 10;
+pub(crate) const FORMAT_DETECTION_BYTES: u64 = 128 << 10;
 
 /// What a file holds, in the order of precedence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -64,7 +64,7 @@ impl Unpacking {
     /// Finds out what the file at `path` holds. It reads an archive up to its first backup.
     pub(crate) fn holds(&self, path: &Path, progress: &dyn Progress) -> Result<Holds, Error> {
         let file = self.bytes(path, progress)?;
-        let stored = file.read(0..HEAD)?;
+        let stored = file.read(0..FORMAT_DETECTION_BYTES)?;
         if is_database(&stored) || is_container(&stored) {
             return Ok(Holds::Backup);
         } else if is_encrypted(&stored) && self.identities.files.is_empty() {

@@ -6,7 +6,7 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use super::{Archive, Error, PackedTree, Spool, Unapplied, Unpacked, Unpacking, names};
+use super::{Archive, Error, PackedTree, Spool, UnappliedSource, Unpacked, Unpacking, names};
 use crate::{
     base::finding::Finding,
     base::progress::Silent,
@@ -30,7 +30,7 @@ pub(crate) struct PackedMember {
     pub tree: Arc<PackedTree>,
     checked: Checked,
     remarks: Vec<Finding>,
-    unapplied: Vec<Unapplied>,
+    unapplied: Vec<UnappliedSource>,
 }
 
 impl PackedMember {
@@ -38,7 +38,7 @@ impl PackedMember {
     pub(super) fn new(
         archive: Archive,
         (name, files): (&str, BTreeMap<String, Spool>),
-        (checked, remarks, unapplied): (Checked, Vec<Finding>, Vec<Unapplied>),
+        (checked, remarks, unapplied): (Checked, Vec<Finding>, Vec<UnappliedSource>),
         unpacking: &Unpacking,
     ) -> Arc<Self> {
         let (dir, (_, kind)) = (archive.path().join(name), names::data_dir(name));
@@ -61,8 +61,8 @@ impl PackedMember {
         let plain = Unpacked::of(self.archive.clone(), Some(self.archive.kind()));
         Unpacked {
             checked: self.checked.clone(),
-            remarks: self.remarks.clone(),
-            unapplied: self.unapplied.clone(),
+            unpack_findings: self.remarks.clone(),
+            unapplied_sources: self.unapplied.clone(),
             member: Some(self),
             ..plain
         }
@@ -71,7 +71,7 @@ impl PackedMember {
 
 impl Unpacking {
     /// The member in the archive at `path`, if it is still unpacked and the archive has not changed.
-    pub(crate) fn member_in(&self, path: &Path) -> Option<Arc<PackedMember>> {
+    pub(crate) fn cached_packed_member(&self, path: &Path) -> Option<Arc<PackedMember>> {
         let members = self.members.lock().unwrap_or_else(PoisonError::into_inner).clone();
         members.iter().rev().filter_map(Weak::upgrade).find(|member| {
             let is_same = member.archive.path() == path && member.wanted == self.entry;

@@ -120,7 +120,7 @@ pub(crate) fn inner_extension(file: &str) -> Option<&str> {
 }
 
 /// Whether `file` has the extension of a backup, which may be packed or rotated.
-pub(crate) fn promises_backup(file: &str) -> bool {
+pub(crate) fn has_backup_extension(file: &str) -> bool {
     matches!(inner_extension(&file.to_ascii_lowercase()), Some("db" | "snapshot"))
         && !file.starts_with('.')
 }

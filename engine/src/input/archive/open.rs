@@ -9,7 +9,8 @@ use std::{
 };
 
 use super::{
-    Error, HEAD, PackedMember, PackedSeries, Plaintext, Spool, Unapplied, Unpacking,
+    Error, FORMAT_DETECTION_BYTES, PackedMember, PackedMultiFileBackup, Plaintext, Spool,
+    UnappliedSource, Unpacking,
     bounds::{Bounds, db_bytes},
     contents::{self, Contents, Kept},
     hashing::Hashing,
@@ -21,7 +22,7 @@ use super::{
 use crate::{
     base::finding::Finding,
     base::progress::Progress,
-    base::sha256::{Hashed, States},
+    base::sha256::{Sha256Checkpoints, Sha256Hasher},
     base::source::{Access, Pieces, Source},
     input::container::{Checked, Container, Manifest, ReadAt},
     input::datadir::Kind,
@@ -77,19 +78,19 @@ pub struct Unpacked {
     /// Its damage. The temporary file has zeros in place of lost pages.
     pub checked: Checked,
     /// The temporary file, if it is in the directory that the caller chose and can get a name there.
-    pub(crate) linkable: Option<File>,
+    pub(crate) linkable_temp_file: Option<File>,
     /// The part of the temporary file that was hashed on the way.
-    pub(crate) hashed: Hashed,
+    pub(crate) hashed_prefix: Sha256Hasher,
     /// The states of SHA-256 in its manifest. An outline has no use for them.
-    pub(crate) hints: States,
+    pub(crate) sha256_checkpoints: Sha256Checkpoints,
     /// Which entry was read, and what was undone.
-    pub(crate) remarks: Vec<Finding>,
+    pub(crate) unpack_findings: Vec<Finding>,
     /// All files, if the archive holds a member.
     pub(crate) member: Option<Arc<PackedMember>>,
     /// All files, if the archive holds a series.
-    pub(crate) series: Option<Arc<PackedSeries>>,
+    pub(crate) series: Option<Arc<PackedMultiFileBackup>>,
     /// The other entries that may hold data.
-    pub(crate) unapplied: Vec<Unapplied>,
+    pub(crate) unapplied_sources: Vec<UnappliedSource>,
 }
 
 impl Unpacked {
@@ -100,18 +101,18 @@ impl Unpacked {
             kind,
             manifest: None,
             checked,
-            linkable: None,
-            hashed,
-            hints,
-            remarks,
+            linkable_temp_file: None,
+            hashed_prefix: hashed,
+            sha256_checkpoints: hints,
+            unpack_findings: remarks,
             member: None,
             series: None,
-            unapplied: Vec::new(),
+            unapplied_sources: Vec::new(),
         }
     }
 
     /// Describes a sound compressed snapshot that is read where it is.
-    pub(crate) fn in_place(archive: Archive, container: &Container) -> Self {
+    pub(crate) fn left_compressed(archive: Archive, container: &Container) -> Self {
         let kind = Some(archive.kind());
         Self { manifest: container.manifest().cloned(), ..Self::of(archive, kind) }
     }
@@ -224,10 +225,14 @@ impl Archive {
             _ => head_unless_whole(content)?,
         };
         container.take_if(|_| Transit::of(&head).is_some());
-        let hints =
-            container.as_ref().map(Container::states).transpose()?.flatten().unwrap_or_default();
+        let hints = container
+            .as_ref()
+            .map(Container::sha256_checkpoints)
+            .transpose()?
+            .flatten()
+            .unwrap_or_default();
         let plain = Contents::plain;
-        let (mut hashed, mut kind) = (Hashed::default(), Some(self.kind()));
+        let (mut hashed, mut kind) = (Sha256Hasher::default(), Some(self.kind()));
         let Contents { kept, checked, remarks, mut unapplied } = if let Some(container) = &container
         {
             let (spool, checked);
@@ -270,11 +275,11 @@ impl Archive {
                     Unpacked {
                         manifest,
                         checked,
-                        linkable,
-                        hashed,
-                        hints,
-                        remarks,
-                        unapplied,
+                        linkable_temp_file: linkable,
+                        hashed_prefix: hashed,
+                        sha256_checkpoints: hints,
+                        unpack_findings: remarks,
+                        unapplied_sources: unapplied,
                         ..Unpacked::of(self, kind)
                     },
                 )
@@ -282,8 +287,12 @@ impl Archive {
             Kept::Series(files) => {
                 // Each file has its own checksums, so the state up to the damage is still right.
                 let remarks = [remarks, checked.findings].concat();
-                let series =
-                    Some(PackedSeries::new(self.clone(), files, (remarks, unapplied), unpacking)?);
+                let series = Some(PackedMultiFileBackup::new(
+                    self.clone(),
+                    files,
+                    (remarks, unapplied),
+                    unpacking,
+                )?);
                 (Source::from_bytes(Vec::new()), Unpacked { series, ..Unpacked::of(self, kind) })
             }
             Kept::Member(name, files) => {
@@ -324,7 +333,8 @@ impl Archive {
 
 /// Reads the beginning of a file. Returns no bytes for a db or snapshot of the right length, which most files are.
 fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
-    let after = db_bytes(&file.read(0..HEAD)?).and_then(|bytes| file.size().checked_sub(bytes));
+    let after = db_bytes(&file.read(0..FORMAT_DETECTION_BYTES)?)
+        .and_then(|bytes| file.size().checked_sub(bytes));
     let is_whole = after.is_some_and(|after| after == TRAILER as u64 || after % 4096 == 0);
     if is_whole { Ok(Vec::new()) } else { file.read(0..STEP as u64) }
 }
@@ -332,11 +342,11 @@ fn head_unless_whole(file: &dyn ReadAt) -> io::Result<Vec<u8>> {
 /// Unpacks a compressed snapshot to a temporary file, if possible in `directory`.
 pub(crate) fn decompress(
     container: &Container,
-    hints: &States,
+    hints: &Sha256Checkpoints,
     plaintext: &Plaintext,
     directory: Option<&Path>,
     progress: &dyn Progress,
-) -> io::Result<(Spool, Checked, Hashed)> {
+) -> io::Result<(Spool, Checked, Sha256Hasher)> {
     let mut spool = plaintext.spool(directory)?;
     spool.require_space(container.plain_bytes())?;
     progress.begin("unpack", container.plain_bytes());

@@ -11,7 +11,9 @@ use std::{
     sync::{Arc, Mutex, PoisonError, Weak},
 };
 
-use super::{Archive, Error, Folder, Spool, Stored, Unapplied, Unpacking, stream::append};
+use super::{
+    Archive, Error, FolderListing, Spool, Stored, UnappliedSource, Unpacking, stream::append,
+};
 use crate::{
     base::finding::Finding,
     base::progress::{Progress, Silent},
@@ -21,7 +23,7 @@ use crate::{
 };
 
 /// The series that are unpacked at present.
-pub(super) type AllSeries = Arc<Mutex<Vec<Weak<PackedSeries>>>>;
+pub(super) type AllSeries = Arc<Mutex<Vec<Weak<PackedMultiFileBackup>>>>;
 
 /// The files of a series while they are unpacked.
 pub(super) struct SeriesFiles {
@@ -49,26 +51,33 @@ impl SeriesFiles {
 
 /// The unpacked files of a series.
 #[derive(Debug)]
-pub(crate) struct PackedSeries {
+pub(crate) struct PackedMultiFileBackup {
     archive: Archive,
     /// The entry that the caller asked for.
     wanted: Option<String>,
     bytes: Pieces,
     places: BTreeMap<PathBuf, Range<u64>>,
-    pub remarks: Vec<Finding>,
-    pub unapplied: Vec<Unapplied>,
+    pub unpack_findings: Vec<Finding>,
+    pub unapplied_sources: Vec<UnappliedSource>,
 }
 
-impl PackedSeries {
+impl PackedMultiFileBackup {
     pub(super) fn new(
         archive: Archive,
         SeriesFiles { spool, places }: SeriesFiles,
-        (remarks, unapplied): (Vec<Finding>, Vec<Unapplied>),
+        (remarks, unapplied): (Vec<Finding>, Vec<UnappliedSource>),
         unpacking: &Unpacking,
     ) -> Result<Arc<Self>, Error> {
         let (bytes, wanted) =
             (Pieces::of_file(&spool.file, archive.path())?, unpacking.entry.clone());
-        let series = Arc::new(Self { archive, wanted, bytes, places, remarks, unapplied });
+        let series = Arc::new(Self {
+            archive,
+            wanted,
+            bytes,
+            places,
+            unpack_findings: remarks,
+            unapplied_sources: unapplied,
+        });
         let mut all = unpacking.series.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|series| series.strong_count() > 0);
         all.push(Arc::downgrade(&series));
@@ -77,7 +86,7 @@ impl PackedSeries {
 }
 
 /// One file of a series.
-struct Entry(Arc<PackedSeries>, Range<u64>);
+struct Entry(Arc<PackedMultiFileBackup>, Range<u64>);
 
 impl ReadAt for Entry {
     fn size(&self) -> u64 {
@@ -97,7 +106,7 @@ impl Unpacking {
     pub(super) fn series_around<'p>(
         &self,
         path: &'p Path,
-    ) -> Option<(Arc<PackedSeries>, &'p Path)> {
+    ) -> Option<(Arc<PackedMultiFileBackup>, &'p Path)> {
         let all = self.series.lock().unwrap_or_else(PoisonError::into_inner).clone();
         all.iter().rev().filter_map(Weak::upgrade).find_map(|series| {
             let within = path.strip_prefix(series.archive.path()).ok()?;
@@ -106,7 +115,10 @@ impl Unpacking {
     }
 
     /// The series in the archive at `path`, if it is still unpacked and the archive has not changed.
-    pub(crate) fn series_in(&self, path: &Path) -> Option<Arc<PackedSeries>> {
+    pub(crate) fn cached_multi_file_backup(
+        &self,
+        path: &Path,
+    ) -> Option<Arc<PackedMultiFileBackup>> {
         let (series, within) = self.series_around(path)?;
         (within.as_os_str().is_empty() && series.archive.check().is_ok()).then_some(series)
     }
@@ -117,7 +129,7 @@ impl Unpacking {
         path: &Path,
         access: Access,
         progress: &dyn Progress,
-    ) -> Result<Option<Arc<PackedSeries>>, Error> {
+    ) -> Result<Option<Arc<PackedMultiFileBackup>>, Error> {
         let Some(archive) = Archive::open(path, self, progress)? else { return Ok(None) };
         Ok(archive.unpack(self, None, access, progress)?.and_then(|(_, unpacked)| unpacked.series))
     }
@@ -130,9 +142,9 @@ impl Unpacking {
     }
 
     /// Lists a folder of a series.
-    pub(super) fn series_folder(&self, dir: &Path) -> Option<Folder> {
+    pub(super) fn series_folder(&self, dir: &Path) -> Option<FolderListing> {
         let (series, within) = self.series_around(dir)?;
-        let mut folder = Folder::default();
+        let mut folder = FolderListing::default();
         let from = series.places.range(within.to_owned()..);
         for (name, place) in
             from.map_while(|(name, place)| Some((name.strip_prefix(within).ok()?, place)))

@@ -8,7 +8,7 @@ use std::{
 
 use memchr::{memchr, memchr_iter, memmem, memrchr};
 
-use super::{HEAD, bounds::db_bytes, compression::Compression, stream::is_zip};
+use super::{FORMAT_DETECTION_BYTES, bounds::db_bytes, compression::Compression, stream::is_zip};
 use crate::{
     base::collections::SharedSort,
     base::{raw::Raw, source::Pieces},
@@ -111,7 +111,8 @@ pub(super) fn parts(path: &Path) -> Option<Vec<PathBuf>> {
     names.shared_sort();
     let place = names.iter().position(|name| name == own)?;
     let open = |at: usize| Pieces::open(&path.with_file_name(names.get(at)?)).ok();
-    let begins = |at: usize| Some((at, db_bytes(&open(at)?.read(0..HEAD).ok()?)?));
+    let begins =
+        |at: usize| Some((at, db_bytes(&open(at)?.read(0..FORMAT_DETECTION_BYTES).ok()?)?));
     let (first, db_bytes) = (0..=place).rev().find_map(begins)?;
     let (mut lacking, mut end) = (db_bytes.checked_add(TRAILER as u64)?, first);
     while lacking > 0 {

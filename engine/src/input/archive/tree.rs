@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Archive, Error, Folder, Spool, Stored, Unpacking, extract::extract, names, stream::STEP,
+    Archive, Error, FolderListing, Spool, Stored, Unpacking, extract::extract, names, stream::STEP,
     walk::has_layer,
 };
 use crate::{
@@ -73,8 +73,8 @@ impl PackedTree {
         paths
     }
 
-    pub(super) fn folder(&self, dir: &Path) -> Result<Folder, Error> {
-        let mut folder = Folder::default();
+    pub(super) fn folder(&self, dir: &Path) -> Result<FolderListing, Error> {
+        let mut folder = FolderListing::default();
         for path in self.children(dir) {
             match self.stored(&path) {
                 Some(file) => folder.files.push(file?),
@@ -117,7 +117,7 @@ impl Unpacking {
     }
 
     /// Like [`Unpacking::tree`], but unpacks the entry if `path` continues that of a local archive.
-    pub(crate) fn tree_around(
+    pub(crate) fn unpack_tree_containing(
         &self,
         path: &Path,
         progress: &dyn Progress,
@@ -158,7 +158,7 @@ impl Unpacking {
     }
 
     /// Whether a file exists, which may be in an archive.
-    pub(crate) fn has(&self, path: &Path) -> Result<bool, datadir::Error> {
+    pub(crate) fn file_exists(&self, path: &Path) -> Result<bool, datadir::Error> {
         let is_packed = self.tree(path).is_some_and(|tree| tree.files.contains_key(path));
         Ok(is_packed || datadir::is_there(path)?)
     }

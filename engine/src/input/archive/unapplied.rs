@@ -4,19 +4,19 @@ use std::path::PathBuf;
 
 /// A part of an input that may hold data, and was not read or not applied.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unapplied {
+pub(crate) struct UnappliedSource {
     /// The path of an entry continues that of its tar or zip archive.
     pub path: PathBuf,
     /// The last revision that its name promises; `None` if that is unknown, or counts in another history.
     pub last_revision: Option<i64>,
     /// What it is and why it was left, as a phrase. Parts with the same phrase are told together.
-    pub why: String,
-    pub kind: UnappliedKind,
+    pub reason: String,
+    pub kind: UnappliedSourceKind,
 }
 
 /// The parts that get a treatment of their own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum UnappliedKind {
+pub(crate) enum UnappliedSourceKind {
     /// The caller has chosen another entry instead.
     Declined,
     /// It should be a backup, but has no meta page.
@@ -24,21 +24,26 @@ pub(crate) enum UnappliedKind {
     Other,
 }
 
-impl Unapplied {
+impl UnappliedSource {
     /// A backup beside the entry that the caller has chosen.
     pub fn declined(path: impl Into<PathBuf>) -> Self {
         let why = "another, possibly newer backup in the same tar or zip file";
-        Self { kind: UnappliedKind::Declined, ..Self::unknown(path, why) }
+        Self { kind: UnappliedSourceKind::Declined, ..Self::with_unknown_revisions(path, why) }
     }
 
     /// An entry of an archive that should be a backup, but is none.
     pub fn ruined(path: impl Into<PathBuf>) -> Self {
         let why = "a file that is named like a backup but has no bbolt meta page";
-        Self { kind: UnappliedKind::Ruined, ..Self::unknown(path, why) }
+        Self { kind: UnappliedSourceKind::Ruined, ..Self::with_unknown_revisions(path, why) }
     }
 
     /// A part whose revisions are unknown.
-    pub fn unknown(path: impl Into<PathBuf>, why: impl Into<String>) -> Self {
-        Self { path: path.into(), last_revision: None, why: why.into(), kind: UnappliedKind::Other }
+    pub fn with_unknown_revisions(path: impl Into<PathBuf>, why: impl Into<String>) -> Self {
+        Self {
+            path: path.into(),
+            last_revision: None,
+            reason: why.into(),
+            kind: UnappliedSourceKind::Other,
+        }
     }
 }

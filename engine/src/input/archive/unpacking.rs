@@ -87,13 +87,13 @@ impl Unpacking {
     }
 
     /// The same for a caller that takes what is left of a damaged file.
-    pub(crate) fn salvaging(&self) -> Self {
+    pub(crate) fn tolerating_damage(&self) -> Self {
         Self { bad_block: BadBlock::Zeroed, ..self.clone() }
     }
 
     /// The same for a caller that makes `path` its output in `directory`. If that is standard input and nobody has read
     /// it yet, its copy goes there. The original options do not share this copy, because it will change.
-    pub(crate) fn keeping(
+    pub(crate) fn spooling_stdin_to(
         &self,
         path: &Path,
         directory: Option<&Path>,
@@ -182,7 +182,12 @@ impl Unpacking {
     }
 
     /// The first `bytes` of the file at `path` as they are stored, if it can be read.
-    pub(crate) fn head(&self, path: &Path, bytes: u64, progress: &dyn Progress) -> Option<Vec<u8>> {
+    pub(crate) fn read_first_bytes(
+        &self,
+        path: &Path,
+        bytes: u64,
+        progress: &dyn Progress,
+    ) -> Option<Vec<u8>> {
         self.bytes(path, progress).ok()?.read(0..bytes).ok()
     }
 }

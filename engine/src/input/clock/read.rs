@@ -20,7 +20,7 @@ use crate::{
     input::member::{ArchivePosition, Opened, WalFacts},
     keyspace::mvcc::{
         Error, KeySpace, Record,
-        abridged::Locator,
+        abridged::ValueLocator,
         log::{Span, changes},
     },
     keyspace::schema::Store,
@@ -179,13 +179,14 @@ fn each_found<'a>(
 ) -> Result<(), Error> {
     let values = opened.values();
     // Without a log, no record is newer than `floor`.
-    let has_notes = opened
-        .outline()
-        .is_some_and(|it| it.wanted.note.is_some() && !it.is_continued(opened.bytes()));
-    let read = |one: Record<'a>| match has_notes.then(|| Locator::decode(one.kv.value)).flatten() {
-        Some(locator) => Found::with(&one, noted(one.kv.key, locator.note), None),
-        None => Found::of(&one, one.kv.value, floor),
-    };
+    let has_notes = opened.still_compressed_db().is_some_and(|it| {
+        it.scan_needs.value_annotator.is_some() && !it.has_applied_wal(opened.bytes())
+    });
+    let read =
+        |one: Record<'a>| match has_notes.then(|| ValueLocator::decode(one.kv.value)).flatten() {
+            Some(locator) => Found::with(&one, noted(one.kv.key, locator.note), None),
+            None => Found::of(&one, one.kv.value, floor),
+        };
     if values.are_compressed() && !has_notes {
         let items = space.bucket().into_iter().flat_map(|bucket| bucket.items());
         for batch in values.batches(items.map(|item| Record::decode(&item?)), |_| 0) {

@@ -25,4 +25,4 @@ pub use manifest::{Facts, Manifest};
 pub(crate) use read::is_container;
 pub use read::{Container, ReadAt};
 pub use write::{Contents, DEFAULT_LEVEL, Written, write};
-pub(crate) use write::{Known, write_hashed};
+pub(crate) use write::{KnownSha256, write_hashed};

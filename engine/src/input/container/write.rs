@@ -13,7 +13,7 @@ use super::{
 use crate::{
     base::parallel,
     base::progress::Progress,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     keyspace::snapshot::{Digest, TRAILER},
 };
 
@@ -45,16 +45,16 @@ pub enum Contents<'a> {
 
 /// What the caller knows about the SHA-256 of a [`Contents::File`].
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Known<'a> {
+pub(crate) enum KnownSha256<'a> {
     Nothing,
     /// It has hashed all bytes.
-    Hashed(&'a Hashed),
+    Hashed(&'a Sha256Hasher),
     /// The file ends with this digest, which nobody has checked. The writer fails if it is wrong.
-    Trailer(Digest),
+    UncheckedTrailer(Digest),
 }
 
-impl<'a> From<Option<&'a Hashed>> for Known<'a> {
-    fn from(hashed: Option<&'a Hashed>) -> Self {
+impl<'a> From<Option<&'a Sha256Hasher>> for KnownSha256<'a> {
+    fn from(hashed: Option<&'a Sha256Hasher>) -> Self {
         hashed.map_or(Self::Nothing, Self::Hashed)
     }
 }
@@ -83,12 +83,12 @@ pub fn write(
     out: &mut (dyn Write + Send),
     progress: &dyn Progress,
 ) -> io::Result<Written> {
-    write_hashed((contents, Known::Nothing), facts, keys, level, out, progress)
+    write_hashed((contents, KnownSha256::Nothing), facts, keys, level, out, progress)
 }
 
 /// Like [`write()`], for a caller that knows more about the digest.
 pub(crate) fn write_hashed(
-    (contents, known): (Contents<'_>, Known<'_>),
+    (contents, known): (Contents<'_>, KnownSha256<'_>),
     facts: &Facts,
     keys: &[Entry<'_>],
     level: i32,
@@ -142,7 +142,7 @@ impl Writer {
     fn all(
         &mut self,
         contents: Contents<'_>,
-        known: Known<'_>,
+        known: KnownSha256<'_>,
         facts: &Facts,
         keys: &[Entry<'_>],
         progress: &dyn Progress,
@@ -167,9 +167,9 @@ impl Writer {
     fn snapshot(
         &mut self,
         contents: Contents<'_>,
-        known: Known<'_>,
+        known: KnownSha256<'_>,
         progress: &dyn Progress,
-    ) -> io::Result<(Written, Hashed)> {
+    ) -> io::Result<(Written, Sha256Hasher)> {
         let chunk_bytes = CHUNK_BYTES.next_multiple_of(self.page_size);
         let (first, rest, sha256, known) = match contents {
             Contents::File { bytes, sha256 } => (Vec::new(), bytes, sha256, known),
@@ -177,15 +177,17 @@ impl Writer {
                 // The first chunk is filled up, so that each chunk begins with a span of the digest.
                 let (first, rest) =
                     pages.split_at(chunk_bytes.saturating_sub(metas.len()).min(pages.len()));
-                ([metas, first].concat(), rest, None, Known::Nothing)
+                ([metas, first].concat(), rest, None, KnownSha256::Nothing)
             }
         };
         let len_bytes = first.len() + rest.len();
         progress.begin("write", len_bytes as u64);
         let (mut hashed, mut unhashed_bytes) = match known {
-            Known::Nothing => (Hashed::default(), len_bytes),
-            Known::Hashed(hashed) => (hashed.clone(), 0),
-            Known::Trailer(_) => (Hashed::default(), len_bytes.saturating_sub(TRAILER)),
+            KnownSha256::Nothing => (Sha256Hasher::default(), len_bytes),
+            KnownSha256::Hashed(hashed) => (hashed.clone(), 0),
+            KnownSha256::UncheckedTrailer(_) => {
+                (Sha256Hasher::default(), len_bytes.saturating_sub(TRAILER))
+            }
         };
         for wave in [&first[..]].into_iter().chain(rest.chunks(chunk_bytes * self.wave)) {
             progress.go_on().map_err(io::Error::other)?;
@@ -194,12 +196,13 @@ impl Writer {
             parallel::join(|| hashed.add(unhashed), || self.chunks(wave, chunk_bytes)).1?;
             progress.advance(wave.len() as u64);
         }
-        if let Known::Trailer(stored) = known
-            && hashed.seal().0 != stored
+        if let KnownSha256::UncheckedTrailer(stored) = known
+            && hashed.append_own_digest().0 != stored
         {
             return Err(io::Error::other("the snapshot does not match its SHA-256 checksum"));
         }
-        let trailer = matches!(contents, Contents::Database { .. }).then(|| hashed.seal().0);
+        let trailer =
+            matches!(contents, Contents::Database { .. }).then(|| hashed.append_own_digest().0);
         if let Some(Digest(trailer)) = &trailer {
             self.chunks(trailer, chunk_bytes)?;
         }

@@ -4,7 +4,7 @@
 
 use std::{io, sync::Arc};
 
-use super::{End, Run, millis};
+use super::{ArchiveRun, ArchivedLogEnd, millis};
 use crate::{
     base::{crc32c, raw::Raw, time::Time},
     input::archive::{Error, Recipients, Unpacking, is_encrypted},
@@ -34,18 +34,23 @@ fn minor(line: Line) -> u64 {
 
 /// A committed entry.
 #[derive(Clone, Copy, Debug)]
-pub struct Entry<'b> {
+pub struct TimedRaftEntry<'b> {
     pub index: u64,
     pub term: u64,
     /// The earliest and the latest time at which it was committed.
-    pub written: (Time, Time),
+    pub commit_time_bounds: (Time, Time),
     pub kind: i32,
     pub data: &'b [u8],
 }
 
-impl<'b> Entry<'b> {
+impl<'b> TimedRaftEntry<'b> {
     pub fn append_to(&self, out: &mut Vec<u8>) {
-        let numbers = [self.index, self.term, millis(self.written.0), millis(self.written.1)];
+        let numbers = [
+            self.index,
+            self.term,
+            millis(self.commit_time_bounds.0),
+            millis(self.commit_time_bounds.1),
+        ];
         out.extend(numbers.into_iter().flat_map(u64::to_le_bytes));
         out.extend(self.kind.to_le_bytes());
         // `seal` refuses what is too long.
@@ -61,7 +66,7 @@ impl<'b> Entry<'b> {
         Some(Self {
             index: raw.u64_le(0)?,
             term: raw.u64_le(8)?,
-            written,
+            commit_time_bounds: written,
             kind: raw.u32_le(32)?.cast_signed(),
             data,
         })
@@ -70,13 +75,13 @@ impl<'b> Entry<'b> {
 
 /// Makes the frame for the encoded `entries`, which follow the entry `after`.
 pub fn seal(
-    run: &Run,
-    (after, end): (u64, &End),
+    run: &ArchiveRun,
+    (after, end): (u64, &ArchivedLogEnd),
     entries: &[u8],
     recipients: Option<&Recipients>,
 ) -> io::Result<Vec<u8>> {
-    let head =
-        [millis(run.started), after, millis(end.current), minor(end.line)].map(u64::to_le_bytes);
+    let head = [millis(run.started), after, millis(end.complete_until), minor(end.line)]
+        .map(u64::to_le_bytes);
     let plain = [head.as_flattened(), entries].concat();
     if plain.len() > MOST_BYTES {
         return Err(io::Error::other(format!(
@@ -113,20 +118,20 @@ pub fn is_sound(piece: &[u8]) -> bool {
 
 /// A block whose entries follow each other.
 #[derive(Debug)]
-pub struct Block {
+pub struct EntryBlock {
     plain: Vec<u8>,
     pub(super) after: u64,
     pub(super) last: u64,
     /// No later entry was committed before this time.
-    pub current: Time,
+    pub complete_until: Time,
     pub line: Line,
 }
 
-impl Block {
+impl EntryBlock {
     /// Returns `None` unless `body` is a block of `run`.
     pub(super) fn open(
         body: &[u8],
-        run: &Run,
+        run: &ArchiveRun,
         unpacking: &Unpacking,
     ) -> Result<Option<Self>, Error> {
         if !is_encrypted(body) {
@@ -140,13 +145,13 @@ impl Block {
         }
     }
 
-    fn decompress(compressed: &[u8], run: &Run) -> Result<Option<Self>, Error> {
+    fn decompress(compressed: &[u8], run: &ArchiveRun) -> Result<Option<Self>, Error> {
         let len = zstd::content_bytes(compressed).filter(|len| *len <= MOST_BYTES as u64);
         let Some(len) = len else { return Ok(None) };
         Ok(zstd::decompress(compressed, len as usize)?.and_then(|plain| Self::decode(plain, run)))
     }
 
-    fn decode(plain: Vec<u8>, run: &Run) -> Option<Self> {
+    fn decode(plain: Vec<u8>, run: &ArchiveRun) -> Option<Self> {
         let raw = Raw::new(&plain);
         raw.u64_le(0).filter(|started| *started == millis(run.started))?;
         let (after, current) = (raw.u64_le(8)?, Time::from_millis(raw.u64_le(16)?));
@@ -154,13 +159,13 @@ impl Block {
         let (mut rest, mut last) = (raw.tail(BLOCK_HEAD)?, after);
         while !rest.is_empty() {
             last = last.checked_add(1)?;
-            Entry::take(&mut rest).filter(|entry| entry.index == last)?;
+            TimedRaftEntry::take(&mut rest).filter(|entry| entry.index == last)?;
         }
-        Some(Self { plain, after, last, current, line })
+        Some(Self { plain, after, last, complete_until: current, line })
     }
 
-    pub fn entries(&self) -> impl Iterator<Item = Entry<'_>> {
+    pub fn entries(&self) -> impl Iterator<Item = TimedRaftEntry<'_>> {
         let mut rest = self.plain.get(BLOCK_HEAD..).unwrap_or_default();
-        std::iter::from_fn(move || Entry::take(&mut rest))
+        std::iter::from_fn(move || TimedRaftEntry::take(&mut rest))
     }
 }

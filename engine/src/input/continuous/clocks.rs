@@ -5,14 +5,14 @@
 
 use std::{path::PathBuf, time::Duration};
 
-use super::{Contents, Run, Step, pieces};
+use super::{ArchiveRun, ArchiveRunListing, ClockChangeNote, list_archived_log_files};
 use crate::{
     base::time::Time,
     input::archive::{Error, Unpacking},
 };
 
 /// A smaller change of the clock is no step.
-pub const STEP: Duration = Duration::from_secs(1);
+pub const MIN_CLOCK_JUMP: Duration = Duration::from_secs(1);
 
 /// A clock that nobody has corrected for so long counts as right.
 const SETTLED: Duration = Duration::from_secs(7 * 24 * 3600);
@@ -48,11 +48,13 @@ impl Change {
     }
 
     fn is_back(&self) -> bool {
-        self.from.since(self.to) > STEP
+        self.from.since(self.to) > MIN_CLOCK_JUMP
     }
 
     fn cancels_exactly(&self, other: &Self) -> bool {
-        self.is_measured && other.is_measured && self.size().abs_diff(other.size()) <= STEP
+        self.is_measured
+            && other.is_measured
+            && self.size().abs_diff(other.size()) <= MIN_CLOCK_JUMP
     }
 
     /// How long the clock was wrong, if this step back and `leap` cancel each other. A step between two writers includes their pause.
@@ -61,7 +63,7 @@ impl Change {
             if leap_is_earlier { (leap.to, self.from) } else { (self.to, leap.from) };
         // An end long before the start is the time of yet another clock, and not near.
         let distance = end.since(start).max(start.since(end));
-        let is_alike = self.size().abs_diff(leap.size()) <= STEP + self.size() / 20;
+        let is_alike = self.size().abs_diff(leap.size()) <= MIN_CLOCK_JUMP + self.size() / 20;
         let fits = match leap.is_measured {
             true => is_alike,
             false if self.size() < MINUTE => false,
@@ -101,7 +103,7 @@ impl Doubt {
     fn touches(&self, time: Time) -> bool {
         let follows = |start: Time| (start..=start.plus(SETTLED)).contains(&time);
         let (first, last) = self.span();
-        let is_within = (first.minus(STEP)..=last.plus(STEP)).contains(&time);
+        let is_within = (first.minus(MIN_CLOCK_JUMP)..=last.plus(MIN_CLOCK_JUMP)).contains(&time);
         match self {
             // The pair is a guess, and the clock may still be behind.
             Self::Ahead { leap, back } | Self::Behind { back, leap } => {
@@ -132,24 +134,30 @@ impl Doubt {
 
 /// The steps of the clocks that wrote an archive. The default knows none.
 #[derive(Clone, Debug, Default)]
-pub struct Clocks {
+pub struct ClockCorrections {
     runs: Vec<PathBuf>,
     oldest_base: Option<Spot>,
     changes: Vec<Change>,
     doubts: Vec<Doubt>,
 }
 
-impl Clocks {
+impl ClockCorrections {
     /// Reads the writers' notes. Where there are none, the names of the pieces stand in for them. Listing those costs a request for
     /// each folder, so it is only done `thoroughly`, or if the bases are out of order.
-    pub fn read(runs: &[Run], thoroughly: bool, unpacking: &Unpacking) -> Result<Self, Error> {
-        let all: Vec<Contents> =
+    pub fn read(
+        runs: &[ArchiveRun],
+        thoroughly: bool,
+        unpacking: &Unpacking,
+    ) -> Result<Self, Error> {
+        let all: Vec<ArchiveRunListing> =
             runs.iter().map(|run| run.contents(unpacking)).collect::<Result<_, _>>()?;
         let noted = Vec::from_iter(all.iter().enumerate().flat_map(|(run, contents)| {
-            contents.steps.iter().map(move |&Step { index, from, to, is_measured, .. }| {
-                let after = Spot { run, index };
-                Change { after, until: after, from, to, is_measured }
-            })
+            contents.steps.iter().map(
+                move |&ClockChangeNote { index, from, to, is_measured, .. }| {
+                    let after = Spot { run, index };
+                    Change { after, until: after, from, to, is_measured }
+                },
+            )
         }));
         let mut changes = match thoroughly || is_out_of_order(runs, &all, unpacking)? {
             true => by_names(runs, &all, noted.first().map(|first| first.after), unpacking)?,
@@ -164,7 +172,7 @@ impl Clocks {
     }
 
     /// Describes the steps that make `time` doubtful, or else all.
-    pub fn doubts(&self, time: Option<Time>) -> impl Iterator<Item = String> {
+    pub fn describe_clock_jumps(&self, time: Option<Time>) -> impl Iterator<Item = String> {
         self.doubts
             .iter()
             .filter(move |it| time.is_none_or(|time| it.touches(time)))
@@ -172,27 +180,27 @@ impl Clocks {
     }
 
     /// Describes the steps that make `time` or a later one doubtful.
-    pub fn doubts_since(&self, time: Time) -> impl Iterator<Item = String> {
+    pub fn describe_clock_jumps_since(&self, time: Time) -> impl Iterator<Item = String> {
         self.doubts
             .iter()
             .filter(move |it| it.touches(time) || it.span().1 >= time)
             .map(Doubt::text)
     }
 
-    fn spot(&self, run: &Run, index: u64) -> Option<Spot> {
+    fn spot(&self, run: &ArchiveRun, index: u64) -> Option<Spot> {
         self.doubts.first()?;
         Some(Spot { run: self.runs.iter().position(|path| *path == run.path)?, index })
     }
 
     /// Whether a step back is known after the entry `index`.
-    pub fn went_back(&self, run: &Run, index: u64) -> bool {
+    pub fn has_backward_jump_after(&self, run: &ArchiveRun, index: u64) -> bool {
         self.spot(run, index).is_some_and(|spot| {
             self.changes.iter().any(|it| it.is_back() && (it.after..=it.until).contains(&spot))
         })
     }
 
     /// Corrects a `time` by which the entry `index` was committed.
-    pub fn latest(&self, run: &Run, index: u64, time: Time) -> Time {
+    pub fn corrected_upper_bound(&self, run: &ArchiveRun, index: u64, time: Time) -> Time {
         let Some(spot) = self.spot(run, index) else { return time };
         let moved = self.doubts.iter().filter_map(|doubt| match doubt {
             Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
@@ -211,7 +219,7 @@ impl Clocks {
     }
 
     /// Corrects a `time` before which the entry `index`, or the next one, was not committed.
-    pub fn earliest(&self, run: &Run, index: u64, time: Time) -> Time {
+    pub fn corrected_lower_bound(&self, run: &ArchiveRun, index: u64, time: Time) -> Time {
         let Some(spot) = self.spot(run, index) else { return time };
         let moved = self.doubts.iter().filter_map(|doubt| match doubt {
             Doubt::Ahead { leap, back } if (leap.after..=back.until).contains(&spot) => {
@@ -246,32 +254,36 @@ fn paired(changes: &[Change]) -> Vec<Doubt> {
     doubts
 }
 
-fn is_out_of_order(runs: &[Run], all: &[Contents], unpacking: &Unpacking) -> Result<bool, Error> {
+fn is_out_of_order(
+    runs: &[ArchiveRun],
+    all: &[ArchiveRunListing],
+    unpacking: &Unpacking,
+) -> Result<bool, Error> {
     let mut times = Vec::new();
     for (run, contents) in runs.iter().zip(all) {
         times.extend(contents.bases.iter().map(|base| base.time));
-        times.extend(run.last_piece(contents, unpacking)?.map(|piece| piece.end.current));
+        times.extend(run.last_log_file(contents, unpacking)?.map(|piece| piece.end.complete_until));
     }
     Ok(!times.is_sorted_by(|one, next| one.since(*next) < MINUTE))
 }
 
 /// The steps that the names of the pieces show, up to the first note.
 fn by_names(
-    runs: &[Run],
-    all: &[Contents],
+    runs: &[ArchiveRun],
+    all: &[ArchiveRunListing],
     noted: Option<Spot>,
     unpacking: &Unpacking,
 ) -> Result<Vec<Change>, Error> {
     let mut ends = Vec::new();
     for (position, (run, contents)) in runs.iter().zip(all).enumerate() {
         let spot = |index| Spot { run: position, index };
-        for after in contents.folders.iter().filter(|it| noted.is_none_or(|end| spot(**it) < end)) {
-            let pieces = pieces(&run.folder(*after), unpacking)?;
-            ends.extend(
-                pieces
-                    .iter()
-                    .map(|it| (spot(it.end.index), it.after == it.end.index, it.end.current)),
-            );
+        for after in
+            contents.log_folder_indexes.iter().filter(|it| noted.is_none_or(|end| spot(**it) < end))
+        {
+            let pieces = list_archived_log_files(&run.log_folder_after(*after), unpacking)?;
+            ends.extend(pieces.iter().map(|it| {
+                (spot(it.end.index), it.preceding_index == it.end.index, it.end.complete_until)
+            }));
         }
     }
     ends.sort_unstable();

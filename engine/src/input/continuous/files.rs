@@ -2,7 +2,7 @@
 
 use std::io::{self, Read};
 
-use super::{Base, Piece, Run, block};
+use super::{ArchiveRun, ArchivedLogFile, BaseSnapshot, block};
 use crate::{
     base::{
         crc32c,
@@ -11,11 +11,11 @@ use crate::{
     input::archive::{Cursor, Error, Unpacking},
 };
 
-impl Base {
+impl BaseSnapshot {
     /// Whether the file has the checksum in its name.
     pub fn is_sound(
         &self,
-        run: &Run,
+        run: &ArchiveRun,
         unpacking: &Unpacking,
         progress: &dyn Progress,
     ) -> Result<bool, Error> {
@@ -34,15 +34,19 @@ pub fn crc_of(mut file: impl Read) -> io::Result<u32> {
     Ok(crc)
 }
 
-impl Piece {
+impl ArchivedLogFile {
     /// Returns `None` unless the length and all checksums are right.
-    pub fn read_sound(&self, unpacking: &Unpacking) -> Result<Option<Vec<u8>>, Error> {
+    pub fn read_if_intact(&self, unpacking: &Unpacking) -> Result<Option<Vec<u8>>, Error> {
         Ok(Some(self.read(unpacking)?)
-            .filter(|bytes| self.has_its_length && block::is_sound(bytes)))
+            .filter(|bytes| self.has_expected_length && block::is_sound(bytes)))
     }
 
     /// The blocks that are intact. A piece that the writer has just merged has none.
-    pub fn blocks(&self, run: &Run, unpacking: &Unpacking) -> Result<Vec<block::Block>, Error> {
+    pub fn blocks(
+        &self,
+        run: &ArchiveRun,
+        unpacking: &Unpacking,
+    ) -> Result<Vec<block::EntryBlock>, Error> {
         let bytes = match self.read(unpacking) {
             Err(error) if error.is_gone() => Vec::new(),
             read => read?,
@@ -50,7 +54,7 @@ impl Piece {
         let (mut blocks, mut offset) = (Vec::new(), 0);
         while offset < bytes.len() {
             if let Some(body) = block::next_body(&bytes, &mut offset) {
-                blocks.extend(block::Block::open(body, run, unpacking)?);
+                blocks.extend(block::EntryBlock::open(body, run, unpacking)?);
             }
         }
         Ok(blocks)
@@ -61,13 +65,13 @@ impl Piece {
         Ok(file.read(0..file.size().min(self.bytes))?)
     }
 
-    pub fn damaged(&self) -> String {
+    pub fn damage_message(&self) -> String {
         format!("{} is damaged", self.path.display())
     }
 }
 
 /// Names the entries between `reached` and the piece that follows `after`.
-pub fn missing(run: &Run, reached: u64, after: u64) -> String {
+pub fn missing_entries_message(run: &ArchiveRun, reached: u64, after: u64) -> String {
     format!(
         "{} is missing the WAL chunk for entries {} to {after}",
         run.path.display(),

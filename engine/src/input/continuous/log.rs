@@ -3,9 +3,9 @@
 use std::{collections::VecDeque, path::PathBuf};
 
 use super::{
-    Piece, Run,
-    block::{Block, next_body},
-    missing, pieces,
+    ArchiveRun, ArchivedLogFile,
+    block::{EntryBlock, next_body},
+    list_archived_log_files, missing_entries_message,
 };
 use crate::{
     base::time::Time,
@@ -18,32 +18,37 @@ const LISTINGS: u32 = 3;
 
 /// Why a log does not go on.
 #[derive(Debug)]
-pub enum Stop {
+pub enum ArchivedLogError {
     /// The text names a damaged or missing piece.
-    Lost(String),
+    DamagedOrMissingFile(String),
     /// This file cannot be read, which says nothing about the archive.
-    Failed(PathBuf, Error),
+    ReadFailed(PathBuf, Error),
 }
 
 /// The blocks that follow an entry.
-pub struct Log<'l> {
-    run: &'l Run,
+pub struct ArchivedLogReader<'l> {
+    run: &'l ArchiveRun,
     folders: &'l [u64],
     unpacking: &'l Unpacking,
     reached: (u64, Time),
     /// The last entry that a name has promised.
     promised: u64,
     unlisted: &'l [u64],
-    listed: VecDeque<Piece>,
+    listed: VecDeque<ArchivedLogFile>,
     listings: u32,
     /// A piece, its bytes, and the offset of its next frame.
-    open: Option<(Piece, Vec<u8>, usize)>,
+    open: Option<(ArchivedLogFile, Vec<u8>, usize)>,
     /// Damage only counts if no other block has the entries.
     damage: Option<String>,
 }
 
-impl<'l> Log<'l> {
-    pub fn after(index: u64, run: &'l Run, folders: &'l [u64], unpacking: &'l Unpacking) -> Self {
+impl<'l> ArchivedLogReader<'l> {
+    pub fn after(
+        index: u64,
+        run: &'l ArchiveRun,
+        folders: &'l [u64],
+        unpacking: &'l Unpacking,
+    ) -> Self {
         let (reached, listed) = ((index, Time::from_seconds(0)), VecDeque::new());
         let mut log = Self {
             run,
@@ -71,7 +76,7 @@ impl<'l> Log<'l> {
     }
 
     /// The next block. Its first entries may have come before.
-    pub fn next_block(&mut self) -> Result<Option<Block>, Stop> {
+    pub fn next_block(&mut self) -> Result<Option<EntryBlock>, ArchivedLogError> {
         loop {
             let Some((piece, bytes, offset)) = &mut self.open else {
                 if self.open_next()? {
@@ -81,33 +86,35 @@ impl<'l> Log<'l> {
             };
             if *offset >= bytes.len() {
                 if self.reached.0 < piece.end.index {
-                    self.damage.get_or_insert_with(|| piece.damaged());
+                    self.damage.get_or_insert_with(|| piece.damage_message());
                 }
                 self.open = None;
                 continue;
             }
             let block = next_body(bytes, offset)
-                .map_or(Ok(None), |body| Block::open(body, self.run, self.unpacking));
+                .map_or(Ok(None), |body| EntryBlock::open(body, self.run, self.unpacking));
             let block = match block {
                 // What precedes a base may be for an earlier recipient.
                 Err(error) if error.lacks_key() && piece.end.index <= self.reached.0 => None,
-                block => block.map_err(|error| Stop::Failed(piece.path.clone(), error))?,
+                block => block
+                    .map_err(|error| ArchivedLogError::ReadFailed(piece.path.clone(), error))?,
             };
-            let goes_on = |block: &Block| {
-                block.after <= self.reached.0 && (block.last, block.current) > self.reached
+            let goes_on = |block: &EntryBlock| {
+                block.after <= self.reached.0 && (block.last, block.complete_until) > self.reached
             };
             if let Some(block) = block.filter(goes_on) {
-                (self.reached, self.listings, self.damage) = ((block.last, block.current), 0, None);
+                (self.reached, self.listings, self.damage) =
+                    ((block.last, block.complete_until), 0, None);
                 return Ok(Some(block));
             }
         }
     }
 
-    fn open_next(&mut self) -> Result<bool, Stop> {
+    fn open_next(&mut self) -> Result<bool, ArchivedLogError> {
         loop {
             let lacking = match (self.listed.pop_front(), self.unlisted.split_first()) {
                 (Some(piece), _) if piece.end.reach() <= self.reached => continue,
-                (Some(piece), _) if piece.after > self.reached.0 => piece.after,
+                (Some(piece), _) if piece.preceding_index > self.reached.0 => piece.preceding_index,
                 (Some(piece), _) => match piece.read(self.unpacking) {
                     Ok(bytes) => {
                         self.promised = self.promised.max(piece.end.index);
@@ -115,12 +122,12 @@ impl<'l> Log<'l> {
                         return Ok(true);
                     }
                     Err(error) if error.is_gone() => piece.end.index,
-                    Err(error) => return Err(Stop::Failed(piece.path, error)),
+                    Err(error) => return Err(ArchivedLogError::ReadFailed(piece.path, error)),
                 },
                 (None, Some((after, later))) => {
-                    let folder = self.run.folder(*after);
-                    self.listed = pieces(&folder, self.unpacking)
-                        .map_err(|error| Stop::Failed(folder, error))?
+                    let folder = self.run.log_folder_after(*after);
+                    self.listed = list_archived_log_files(&folder, self.unpacking)
+                        .map_err(|error| ArchivedLogError::ReadFailed(folder, error))?
                         .into();
                     (self.unlisted, self.promised) = (later, self.promised.max(*after));
                     continue;
@@ -129,10 +136,10 @@ impl<'l> Log<'l> {
                 (None, None) => return Ok(false),
             };
             if !self.list_again() {
-                return Err(Stop::Lost(
-                    self.damage
-                        .take()
-                        .unwrap_or_else(|| missing(self.run, self.reached.0, lacking)),
+                return Err(ArchivedLogError::DamagedOrMissingFile(
+                    self.damage.take().unwrap_or_else(|| {
+                        missing_entries_message(self.run, self.reached.0, lacking)
+                    }),
                 ));
             }
         }

@@ -1,7 +1,7 @@
 //! The continuous archive: base snapshots, and the committed entries of the log with their times.
 //!
-//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`Run`] and [`Piece`] need no key.
-//! [`Log`] reads the entries of a run, and [`Tail`] those of a running member. This module applies no entry and writes no file.
+//! `docs/archive.md` describes the format. The names of the files are its index (`names`), so [`ArchiveRun`] and [`ArchivedLogFile`] need no key.
+//! [`ArchivedLogReader`] reads the entries of a run, and [`Tail`] those of a running member. This module applies no entry and writes no file.
 //!
 //! Start at [`runs`].
 
@@ -14,10 +14,16 @@ mod names;
 mod order;
 mod tail;
 
-pub use catalog::{Contents, is_continuous, pieces, runs, uncovered};
-pub use clocks::{Clocks, STEP};
-pub use files::{crc_of, missing};
-pub use log::{Log, Stop};
-pub use names::{Base, End, FORMAT, Made, Piece, Run, Step, millis};
-pub use order::disorder;
+pub use catalog::{
+    ArchiveRunListing, group_by_covering_file, is_continuous, list_archive_runs,
+    list_archived_log_files,
+};
+pub use clocks::{ClockCorrections, MIN_CLOCK_JUMP};
+pub use files::{crc_of, missing_entries_message};
+pub use log::{ArchivedLogError, ArchivedLogReader};
+pub use names::{
+    ArchiveRun, ArchivedLogEnd, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockChangeNote,
+    FORMAT, millis,
+};
+pub use order::describe_misordered_runs;
 pub use tail::{Committed, Tail};

@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::STEP;
+use super::MIN_CLOCK_JUMP;
 use crate::{
     base::{ids::ClusterId, time::Time},
     input::{archive::Stored, replay::Line},
@@ -13,16 +13,16 @@ pub const FORMAT: u64 = 1;
 
 /// A stretch of one history without a gap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Run {
+pub struct ArchiveRun {
     pub path: PathBuf,
     pub number: u64,
-    pub history: u64,
+    pub history_number: u64,
     pub cluster: ClusterId,
     /// Each block repeats this, so that one of another run is recognised.
     pub started: Time,
 }
 
-impl Run {
+impl ArchiveRun {
     pub fn new(
         dest: &Path,
         (number, history): (u64, u64),
@@ -36,7 +36,7 @@ impl Run {
         Self {
             path: dest.join(name),
             number,
-            history,
+            history_number: history,
             cluster,
             started: Time::from_millis(millis(started)),
         }
@@ -52,14 +52,14 @@ impl Run {
         Some(Self {
             path: path.to_owned(),
             number: number.strip_prefix("run")?.parse().ok()?,
-            history: history.strip_prefix("history")?.parse().ok()?,
+            history_number: history.strip_prefix("history")?.parse().ok()?,
             cluster: cluster.parse().ok()?,
             started: time(started)?,
         })
     }
 
     /// The folder for the pieces that follow the entry `after`.
-    pub fn folder(&self, after: u64) -> PathBuf {
+    pub fn log_folder_after(&self, after: u64) -> PathBuf {
         self.path.join(format!("log-{after:012}"))
     }
 
@@ -70,49 +70,49 @@ impl Run {
 
 /// Where a base comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Made {
+pub enum BaseSnapshotOrigin {
     /// The member sent it.
     Sent,
     /// The archive gave it, and its HashKV is the member's.
     Replayed,
     /// The member sent it, because the archive gave another HashKV.
-    Mismatch,
+    SentAfterHashMismatch,
 }
 
-impl Made {
+impl BaseSnapshotOrigin {
     fn word(self) -> &'static str {
         match self {
             Self::Sent => "sent",
             Self::Replayed => "replayed",
-            Self::Mismatch => "mismatch",
+            Self::SentAfterHashMismatch => "mismatch",
         }
     }
 }
 
 /// A compressed snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Base {
+pub struct BaseSnapshot {
     /// Raft index of its last entry.
     pub index: u64,
     pub revision: i64,
     /// All its entries were committed by this time.
     pub time: Time,
-    pub made: Made,
+    pub origin: BaseSnapshotOrigin,
     /// CRC-32C of the file as it is stored.
     pub crc: u32,
     pub is_encrypted: bool,
 }
 
-impl Base {
-    pub fn path(&self, run: &Run) -> PathBuf {
+impl BaseSnapshot {
+    pub fn path(&self, run: &ArchiveRun) -> PathBuf {
         let Self { index, revision, crc, .. } = self;
         let (time, made, age) =
-            (millis(self.time), self.made.word(), if self.is_encrypted { ".age" } else { "" });
+            (millis(self.time), self.origin.word(), if self.is_encrypted { ".age" } else { "" });
         run.path.join(format!("base-{index:012}-{revision}-{time}-{made}-{crc:08x}.db.zst{age}"))
     }
 
     /// The path of the writer's note about this base.
-    pub fn about(&self, run: &Run) -> PathBuf {
+    pub fn note_path(&self, run: &ArchiveRun) -> PathBuf {
         run.path.join(format!("about-{:012}-{:08x}.json", self.index, self.crc))
     }
 
@@ -127,9 +127,13 @@ impl Base {
             index: index.parse().ok()?,
             revision: revision.parse().ok()?,
             time: time(written)?,
-            made: [Made::Sent, Made::Replayed, Made::Mismatch]
-                .into_iter()
-                .find(|one| one.word() == made)?,
+            origin: [
+                BaseSnapshotOrigin::Sent,
+                BaseSnapshotOrigin::Replayed,
+                BaseSnapshotOrigin::SentAfterHashMismatch,
+            ]
+            .into_iter()
+            .find(|one| one.word() == made)?,
             crc: u32::from_str_radix(crc, 16).ok()?,
             is_encrypted: plain.is_none(),
         })
@@ -138,7 +142,7 @@ impl Base {
 
 /// A writer's note that the entries after `index` have the times of another clock: it has started, or its clock has stepped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Step {
+pub struct ClockChangeNote {
     /// Orders the notes of a run.
     pub number: u64,
     pub index: u64,
@@ -149,12 +153,12 @@ pub struct Step {
     pub is_measured: bool,
 }
 
-impl Step {
+impl ClockChangeNote {
     pub fn is_back(&self) -> bool {
-        self.from.since(self.to) > STEP
+        self.from.since(self.to) > MIN_CLOCK_JUMP
     }
 
-    pub fn path(&self, run: &Run) -> PathBuf {
+    pub fn path(&self, run: &ArchiveRun) -> PathBuf {
         let Self { number, index, .. } = self;
         let (from, to) = (millis(self.from), millis(self.to));
         let kind = if self.is_measured { "step" } else { "start" };
@@ -175,17 +179,17 @@ impl Step {
 pub(super) fn noted_index(path: &Path) -> Option<u64> {
     match fields(path, ".json") {
         Some(["about", index, _]) => index.parse().ok(),
-        _ => Step::parse(path).map(|step| step.index),
+        _ => ClockChangeNote::parse(path).map(|step| step.index),
     }
 }
 
 /// Where the log of a run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct End {
+pub struct ArchivedLogEnd {
     /// Raft index of the last entry.
     pub index: u64,
     /// No later entry was committed before this time.
-    pub current: Time,
+    pub complete_until: Time,
     pub term: u64,
     /// Id of the last request, or 0 if it is unknown. A restored cluster repeats indexes and terms, but not these ids.
     pub request: u64,
@@ -193,39 +197,45 @@ pub struct End {
     pub line: Line,
 }
 
-impl End {
+impl ArchivedLogEnd {
     /// Orders ends by how much they know.
     pub fn reach(&self) -> (u64, Time) {
-        (self.index, self.current)
+        (self.index, self.complete_until)
     }
 }
 
 /// A file of blocks, with the entries that follow `after`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Piece {
+pub struct ArchivedLogFile {
     pub path: PathBuf,
-    pub after: u64,
-    pub end: End,
+    pub preceding_index: u64,
+    pub end: ArchivedLogEnd,
     /// The length of the file when it was written.
     pub bytes: u64,
-    pub has_its_length: bool,
+    pub has_expected_length: bool,
 }
 
-impl Piece {
-    pub fn new(folder: &Path, after: u64, end: End, bytes: u64) -> Self {
-        let End { index, current, term, request, line } = end;
+impl ArchivedLogFile {
+    pub fn new(folder: &Path, after: u64, end: ArchivedLogEnd, bytes: u64) -> Self {
+        let ArchivedLogEnd { index, complete_until: current, term, request, line } = end;
         let name = format!(
             "{after:012}-{index:012}-{}-{term}-{request:x}-{line}-{bytes}.piece",
             millis(current)
         );
-        Self { path: folder.join(name), after, end, bytes, has_its_length: true }
+        Self {
+            path: folder.join(name),
+            preceding_index: after,
+            end,
+            bytes,
+            has_expected_length: true,
+        }
     }
 
     pub(super) fn parse(file: &Stored) -> Option<Self> {
         let [after, index, current, term, request, line, bytes] = fields(&file.path, ".piece")?;
-        let end = End {
+        let end = ArchivedLogEnd {
             index: index.parse().ok()?,
-            current: time(current)?,
+            complete_until: time(current)?,
             term: term.parse().ok()?,
             request: u64::from_str_radix(request, 16).ok()?,
             line: Line::of(&format!("{line}.0"))?,
@@ -234,10 +244,10 @@ impl Piece {
             (after.parse().ok().filter(|after| *after <= end.index)?, bytes.parse().ok()?);
         Some(Self {
             path: file.path.clone(),
-            after,
+            preceding_index: after,
             end,
             bytes,
-            has_its_length: bytes == file.bytes,
+            has_expected_length: bytes == file.bytes,
         })
     }
 }

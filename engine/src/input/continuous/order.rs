@@ -2,12 +2,12 @@
 //!
 //! Their numbers give the order, unless a writer has counted anew: one that started before its file system was mounted saw no run.
 
-use super::Run;
+use super::ArchiveRun;
 use crate::base::collections::SharedSort;
 use crate::input::archive::{Error, Unpacking};
 
 /// Sorts `runs`, the oldest first, and lets their histories rise.
-pub(super) fn sort(runs: &mut [Run], unpacking: &Unpacking) -> Result<(), Error> {
+pub(super) fn sort(runs: &mut [ArchiveRun], unpacking: &Unpacking) -> Result<(), Error> {
     runs.shared_sort_by_key(|run| (run.number, run.started));
     let mut is_counted_anew = false;
     for (one, next) in runs.iter().zip(runs.iter().skip(1)) {
@@ -21,32 +21,37 @@ pub(super) fn sort(runs: &mut [Run], unpacking: &Unpacking) -> Result<(), Error>
     }
     runs.shared_sort_by_key(|run| run.started);
     let named = runs.to_vec();
-    let mut history = named.first().map_or(0, |run| run.history);
+    let mut history = named.first().map_or(0, |run| run.history_number);
     for (before, run) in named.iter().zip(runs.iter_mut().skip(1)) {
         let is_same = run.cluster == before.cluster
-            && (run.history == before.history
+            && (run.history_number == before.history_number
                 || match run.number > before.number {
-                    true => run.history == history,
+                    true => run.history_number == history,
                     false => may_follow(run, before, unpacking)?,
                 });
-        history = if is_same { history } else { run.history.max(history.saturating_add(1)) };
-        run.history = history;
+        history = if is_same { history } else { run.history_number.max(history.saturating_add(1)) };
+        run.history_number = history;
     }
     Ok(())
 }
 
 /// Whether the log of `run` begins where that of `earlier` ends, or after it.
-fn may_follow(run: &Run, earlier: &Run, unpacking: &Unpacking) -> Result<bool, Error> {
+fn may_follow(
+    run: &ArchiveRun,
+    earlier: &ArchiveRun,
+    unpacking: &Unpacking,
+) -> Result<bool, Error> {
     let (own, other) = (run.contents(unpacking)?, earlier.contents(unpacking)?);
-    let ends = run.last_piece(&own, unpacking)?.zip(earlier.last_piece(&other, unpacking)?);
+    let ends = run.last_log_file(&own, unpacking)?.zip(earlier.last_log_file(&other, unpacking)?);
     Ok(run.cluster == earlier.cluster
         && ends.is_some_and(|(last, before)| {
-            own.folders.first() >= Some(&before.end.index) && last.end.term >= before.end.term
+            own.log_folder_indexes.first() >= Some(&before.end.index)
+                && last.end.term >= before.end.term
         }))
 }
 
 /// Names two sorted runs whose numbers and times contradict each other.
-pub fn disorder(runs: &[Run]) -> Option<String> {
+pub fn describe_misordered_runs(runs: &[ArchiveRun]) -> Option<String> {
     let mut pairs = runs.iter().zip(runs.iter().skip(1));
     let (one, next) =
         pairs.rfind(|(one, next)| one.number > next.number || one.started > next.started)?;

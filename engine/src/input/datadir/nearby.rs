@@ -14,7 +14,7 @@ use super::{
 };
 use crate::{
     base::collections::SharedSort,
-    base::{finding::listed, os, raw::Raw},
+    base::{finding::comma_list_up_to, os, raw::Raw},
     formats::bolt,
 };
 
@@ -178,7 +178,7 @@ fn dir(kind: Kind) -> &'static str {
 }
 
 fn list<P: AsRef<Path>>(paths: &[P]) -> String {
-    listed(paths.iter().map(|path| path.as_ref().display()), NAMED)
+    comma_list_up_to(paths.iter().map(|path| path.as_ref().display()), NAMED)
 }
 
 /// The data dir that contains `path`, or else the member dir.

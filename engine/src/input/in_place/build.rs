@@ -3,18 +3,18 @@
 use std::path::Path;
 
 use super::{
-    Wanted,
+    CompressedScanNeeds,
     buffer::Buffer,
-    fill::Ahead,
+    fill::PrewrittenLeaves,
     scan::{Scan, Scanned},
     stop::Stop,
     summaries::{Collecting, Summaries},
-    tree::{Shape, Trees},
+    tree::{PageTreeSummary, Trees},
 };
 use crate::{
     base::limits::Limits,
     base::progress::Progress,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::source::{Access, Source},
     formats::bolt::{
         Db, TxId,
@@ -25,7 +25,7 @@ use crate::{
     },
     input::archive::{self, Archive},
     input::container::{Container, Facts},
-    keyspace::snapshot::{Digest, Original, TRAILER},
+    keyspace::snapshot::{Digest, FullSnapshotFacts, TRAILER},
 };
 
 /// Up to this many records, and this many bytes each, the summaries and the outline stay in memory. A job then needs no disk.
@@ -33,27 +33,27 @@ const IN_MEMORY: (u64, usize) = (750_000, 96 << 20);
 
 /// What an outline does not say about its snapshot, and the file that has the values.
 #[derive(Debug)]
-pub(crate) struct Outline {
+pub(crate) struct StillCompressedDb {
     pub container: Container,
-    pub wanted: Wanted,
+    pub scan_needs: CompressedScanNeeds,
     /// The meta page of the snapshot.
     pub meta: Meta,
-    pub shape: Shape,
+    pub tree_summary: PageTreeSummary,
     /// The length of its own database, before any log was applied.
     len_bytes: usize,
     /// The digest that follows the snapshot's database.
     digest: Option<Digest>,
     /// The SHA-256 of the whole snapshot, if it was computed. Then `digest` is right.
-    pub hashed: Option<Hashed>,
+    pub file_hasher: Option<Sha256Hasher>,
     /// How to read the snapshot if it must be unpacked after all.
     pub access: Access,
     /// Where the pages go if they are unpacked later.
     pub plaintext: archive::Plaintext,
     /// The beginning of a restored db.
-    pub ahead: Option<Ahead>,
+    pub prewritten_leaves: Option<PrewrittenLeaves>,
 }
 
-impl Outline {
+impl StillCompressedDb {
     /// Reads `archive` once, and returns the database of its outline. Returns `None` unless it is a compressed snapshot
     /// in which everything is right that is `wanted` to be confirmed. A restore of the live records names the `directory` for its db.
     ///
@@ -62,7 +62,7 @@ impl Outline {
     pub fn read(
         archive: &Archive,
         access: Access,
-        wanted: Wanted,
+        wanted: CompressedScanNeeds,
         directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<Option<(Source, Self)>, archive::Error> {
@@ -74,7 +74,7 @@ impl Outline {
         container: Container,
         archive: &Archive,
         access: Access,
-        wanted: Wanted,
+        wanted: CompressedScanNeeds,
         directory: Option<&Path>,
         progress: &dyn Progress,
     ) -> Result<(Source, Self), Stop> {
@@ -85,28 +85,32 @@ impl Outline {
         let (page_size, size_bytes) = (facts.page_size as usize, facts.total_size);
         let mut summaries = Collecting::new(buffer());
         let scan = Scan { container: &container, page_size, size_bytes, wanted, progress };
-        let (scanned, ahead) = Ahead::during(&container, facts.page_size, directory, |filling| {
-            scan.run(&mut summaries, filling)
-        })?;
+        let (scanned, ahead) =
+            PrewrittenLeaves::during(&container, facts.page_size, directory, |filling| {
+                scan.run(&mut summaries, filling)
+            })?;
         let (meta, (digest, hashed)) = (meta(&scanned.metas, facts)?, digests(scanned)?);
         let summaries = summaries.finish(label, access)?;
         let (written, shape) = write(summaries, meta, wanted, buffer(), progress)?;
-        Stop::unless((shape.sum.crc.value(), shape.sum.entries) == (facts.hash, facts.entries))?;
+        Stop::unless(
+            (shape.status_hash.crc.value(), shape.status_hash.entries)
+                == (facts.hash, facts.entries),
+        )?;
         let (source, _) = written.into_source(label, access)?;
         let len_bytes = source.len();
         Ok((
             source,
             Self {
                 container,
-                wanted,
+                scan_needs: wanted,
                 meta,
-                shape,
+                tree_summary: shape,
                 len_bytes,
                 digest,
-                hashed,
+                file_hasher: hashed,
                 access,
                 plaintext,
-                ahead,
+                prewritten_leaves: ahead,
             },
         ))
     }
@@ -118,30 +122,34 @@ impl Outline {
 
     /// Size of the snapshot's used pages in bytes.
     pub fn used_bytes(&self) -> u64 {
-        self.meta.size_bytes() - self.shape.totals.pages.free * u64::from(self.meta.page_size)
+        self.meta.size_bytes()
+            - self.tree_summary.totals.pages.free * u64::from(self.meta.page_size)
     }
 
     /// How many bytes a log has added to its `database`.
-    pub fn added_bytes(&self, database: &[u8]) -> u64 {
+    pub fn bytes_added_by_wal(&self, database: &[u8]) -> u64 {
         database.len().saturating_sub(self.len_bytes) as u64
     }
 
     /// Whether a log was applied to its `database`.
-    pub fn is_continued(&self, database: &[u8]) -> bool {
-        self.added_bytes(database) > 0
+    pub fn has_applied_wal(&self, database: &[u8]) -> bool {
+        self.bytes_added_by_wal(database) > 0
     }
 
     /// What its `database` stands for. A digest counts only if it was confirmed, and no log was applied since.
-    pub fn original(&self, database: &[u8]) -> Original<'_> {
-        let (mut meta, added) = (self.meta, self.added_bytes(database));
+    pub fn full_snapshot_facts(&self, database: &[u8]) -> FullSnapshotFacts<'_> {
+        let (mut meta, added) = (self.meta, self.bytes_added_by_wal(database));
         meta.high_water_mark.0 += added / u64::from(meta.page_size);
-        let file_digest =
-            self.hashed.as_ref().map(Hashed::digest).filter(|_| !self.is_continued(database));
-        Original {
+        let file_digest = self
+            .file_hasher
+            .as_ref()
+            .map(Sha256Hasher::digest)
+            .filter(|_| !self.has_applied_wal(database));
+        FullSnapshotFacts {
             meta,
             digest: file_digest.and(self.digest),
             file_digest,
-            buckets: &self.shape.buckets,
+            buckets: &self.tree_summary.buckets,
         }
     }
 }
@@ -163,7 +171,7 @@ fn meta(pages: &[u8], facts: &Facts) -> Result<Meta, Stop> {
 }
 
 /// The digest after the database, and the SHA-256 of both.
-fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Hashed>), Stop> {
+fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Sha256Hasher>), Stop> {
     let digest = scanned.trailer.first_chunk().copied().map(Digest);
     let Some(mut hashed) = scanned.hashed else { return Ok((digest, None)) };
     Stop::unless(digest.is_none_or(|digest| digest == hashed.digest()))?;
@@ -174,10 +182,10 @@ fn digests(scanned: Scanned) -> Result<(Option<Digest>, Option<Hashed>), Stop> {
 fn write(
     summaries: Summaries,
     meta: Meta,
-    wanted: Wanted,
+    wanted: CompressedScanNeeds,
     buffer: Buffer,
     progress: &dyn Progress,
-) -> Result<(Buffer, Shape), Stop> {
+) -> Result<(Buffer, PageTreeSummary), Stop> {
     let options = Options {
         page_size: PageSize::new(meta.page_size)?,
         root_sequence: meta.sequence,

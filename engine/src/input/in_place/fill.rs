@@ -1,7 +1,7 @@
 //! Copies the records of a compressed snapshot to the db of a restore.
 //!
 //! Only the outline shows which records stay, and in which order. But the usual restore keeps the live ones, and the index
-//! lists these. So the first pass copies them [`Ahead`], and a second one is only needed if the outline gives another layout.
+//! lists these. So the first pass copies them [`PrewrittenLeaves`], and a second one is only needed if the outline gives another layout.
 
 use std::{
     fs::File,
@@ -11,7 +11,7 @@ use std::{
     thread::{self, JoinHandle},
 };
 
-use super::Outline;
+use super::StillCompressedDb;
 use crate::{
     base::{
         os,
@@ -19,32 +19,32 @@ use crate::{
         staging::{Filesystem, Space},
     },
     input::{archive, container::Container},
-    keyspace::rewrite::{Filling, Layout},
+    keyspace::rewrite::{Layout, LeafPageFiller},
 };
 
 /// An unnamed file with the leaves that the index has predicted.
 #[derive(Debug)]
-pub(crate) struct Ahead {
+pub(crate) struct PrewrittenLeaves {
     pub file: File,
     fingerprint: u64,
     /// The sync is slow, so it runs while the job builds and verifies the outline.
     sync: Mutex<Option<JoinHandle<io::Result<()>>>>,
 }
 
-impl Ahead {
+impl PrewrittenLeaves {
     /// Lets `pass` fill a file in `directory`. This needs a predicted layout, free space, and support for unnamed files.
     pub(super) fn during<T, E: From<io::Error>>(
         container: &Container,
         page_size: u32,
         directory: Option<&Path>,
-        pass: impl FnOnce(Option<&Filling<'_>>) -> Result<T, E>,
+        pass: impl FnOnce(Option<&LeafPageFiller<'_>>) -> Result<T, E>,
     ) -> Result<(T, Option<Self>), E> {
         if let Some(directory) = directory
             && let Some(live) = container.live_records()?
             && let Some(layout) = Layout::predict(page_size, live)
             && has_room(directory, layout.size_bytes)
             && let Ok(file) = os::unnamed_file(directory)
-            && let Some(filling) = Filling::new(&layout, &file)
+            && let Some(filling) = LeafPageFiller::new(&layout, &file)
         {
             let result = pass(Some(&filling))?;
             let written = filling.finish().and_then(|()| file.try_clone());
@@ -54,8 +54,8 @@ impl Ahead {
         Ok((pass(None)?, None))
     }
 
-    /// Whether the file has all that `layout` takes from the snapshot, unless [`Ahead::wait`] fails.
-    pub fn has(&self, layout: &Layout) -> bool {
+    /// Whether the file has all that `layout` takes from the snapshot, unless [`PrewrittenLeaves::wait`] fails.
+    pub fn matches_layout(&self, layout: &Layout) -> bool {
         self.fingerprint == layout.fingerprint()
     }
 
@@ -63,7 +63,7 @@ impl Ahead {
     ///
     /// # Errors
     /// If a write or the sync has failed. The system reports that only once, so a later sync would succeed.
-    pub fn wait(&self) -> io::Result<()> {
+    pub fn wait_until_synced(&self) -> io::Result<()> {
         let sync = self.sync.lock().unwrap_or_else(PoisonError::into_inner).take();
         sync.map_or(Ok(()), |it| it.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
     }
@@ -73,11 +73,11 @@ fn has_room(directory: &Path, bytes: u64) -> bool {
     Space::of([(&Filesystem::of(&directory.join("db")), bytes)]).iter().all(|it| it.check().is_ok())
 }
 
-impl Outline {
+impl StillCompressedDb {
     /// Reads the chunks that `filling` needs once more.
-    pub fn fill(
+    pub fn copy_records_into(
         &self,
-        filling: &Filling<'_>,
+        filling: &LeafPageFiller<'_>,
         progress: &dyn Progress,
     ) -> Result<(), archive::Error> {
         progress.begin("unpack", self.container.plain_bytes());

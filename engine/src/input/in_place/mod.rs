@@ -4,11 +4,11 @@
 //! This module decompresses each chunk once instead (`scan`), and keeps a `summary` of each page. It then follows and checks
 //! the `tree` in the summaries. The result is the *outline*: a database with the same buckets and records, in which each value of
 //! the key space is replaced by its place in the snapshot (`mvcc::abridged`). The modules above read it like any other
-//! database, and pass the records whose values they need to [`Values`].
+//! database, and pass the records whose values they need to [`ValueReader`].
 //!
 //! This module describes no damage. A file that gives any reason for doubt has no outline, and the caller unpacks it.
 //!
-//! Start at [`Outline::read`].
+//! Start at [`StillCompressedDb::read`].
 
 mod buffer;
 mod build;
@@ -21,6 +21,6 @@ mod tree;
 mod values;
 mod wanted;
 
-pub(crate) use build::Outline;
-pub(crate) use values::Values;
-pub(crate) use wanted::{Confirm, Note, Wanted};
+pub(crate) use build::StillCompressedDb;
+pub(crate) use values::ValueReader;
+pub(crate) use wanted::{CompressedScanNeeds, IntegrityLevel, ValueAnnotator};

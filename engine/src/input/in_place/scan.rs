@@ -4,17 +4,17 @@
 //! have been reused since. So a page with another header inside is left out, and no byte is summarised twice.
 
 use super::{
-    Confirm, Wanted,
+    CompressedScanNeeds, IntegrityLevel,
     stop::Stop,
     summaries::{Collecting, Run},
     summary::Summariser,
 };
 use crate::{
     base::progress::Progress,
-    base::sha256::{Chain, Hashed, States},
+    base::sha256::{PrehashedSpans, Sha256Checkpoints, Sha256Hasher},
     formats::bolt::{PageId, page::Page},
     input::container::Container,
-    keyspace::rewrite::Filling,
+    keyspace::rewrite::LeafPageFiller,
 };
 
 /// No longer page is read into memory. With etcd's default limit for requests, a leaf has less than 8 MiB.
@@ -25,7 +25,7 @@ pub(super) struct Scan<'s> {
     pub container: &'s Container,
     pub page_size: usize,
     pub size_bytes: u64,
-    pub wanted: Wanted,
+    pub wanted: CompressedScanNeeds,
     pub progress: &'s dyn Progress,
 }
 
@@ -37,7 +37,7 @@ pub(super) struct Scanned {
     /// What follows the database.
     pub trailer: Vec<u8>,
     /// The SHA-256 of the database, if it is wanted.
-    pub hashed: Option<Hashed>,
+    pub hashed: Option<Sha256Hasher>,
 }
 
 /// The pages of one chunk.
@@ -60,14 +60,15 @@ impl Scan<'_> {
     pub fn run(
         &self,
         summaries: &mut Collecting,
-        filling: Option<&Filling<'_>>,
+        filling: Option<&LeafPageFiller<'_>>,
     ) -> Result<Scanned, Stop> {
         self.progress.begin("read", self.container.plain_bytes());
-        let hashed = (self.wanted.confirm >= Confirm::Digest).then(Hashed::default);
-        let hints = if hashed.is_some() { self.container.states()? } else { None };
-        let hints = hints.as_ref().unwrap_or(States::NONE);
+        let hashed = (self.wanted.integrity_level >= IntegrityLevel::TreeAndDigest)
+            .then(Sha256Hasher::default);
+        let hints = if hashed.is_some() { self.container.sha256_checkpoints()? } else { None };
+        let hints = hints.as_ref().unwrap_or(Sha256Checkpoints::NONE);
         let (mut scanned, mut cut) = (Scanned { hashed, ..Scanned::default() }, None);
-        let in_order = |start, bytes: &[u8], (mut pages, chain): (Pages, Chain)| {
+        let in_order = |start, bytes: &[u8], (mut pages, chain): (Pages, PrehashedSpans)| {
             let (database, trailer) = self.split(start, bytes);
             scanned.hashed.iter_mut().for_each(|hashed| hashed.add_chained(database, &chain));
             scanned.metas.extend(database.iter().take(2 * self.page_size - scanned.metas.len()));
@@ -94,7 +95,7 @@ impl Scan<'_> {
     fn pages(&self, start: u64, bytes: &[u8]) -> Result<Pages, Stop> {
         let page_size = self.page_size as u64;
         Stop::unless(start.is_multiple_of(page_size))?;
-        if self.wanted.confirm >= Confirm::PageSums {
+        if self.wanted.integrity_level >= IntegrityLevel::TreeDigestAndPageChecksums {
             Stop::unless(self.container.has_sums_at(start, bytes)?)?;
         }
         let (bytes, _) = self.split(start, bytes);

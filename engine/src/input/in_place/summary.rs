@@ -5,7 +5,7 @@
 
 use prost::encoding::{decode_varint, encode_varint};
 
-use super::{Wanted, stop::Stop};
+use super::{CompressedScanNeeds, stop::Stop};
 use crate::{
     base::crc32c::{Crc32c, crc32c},
     formats::bolt::{
@@ -26,13 +26,13 @@ pub(super) const UNRANKED: i64 = i64::MAX;
 
 /// Writes summaries.
 pub(super) struct Summariser {
-    wanted: Wanted,
+    wanted: CompressedScanNeeds,
     record: Vec<u8>,
     note: Vec<u8>,
 }
 
 impl Summariser {
-    pub fn new(wanted: Wanted) -> Self {
+    pub fn new(wanted: CompressedScanNeeds) -> Self {
         Self { wanted, record: Vec::new(), note: Vec::new() }
     }
 
@@ -71,12 +71,13 @@ impl Summariser {
             encode_varint(key.revision.main.cast_unsigned(), out);
             encode_varint(key.revision.sub.cast_unsigned() << 1 | u64::from(key.tombstone), out);
             self.note.clear();
-            self.wanted.note.unwrap_or(super::wanted::note_encryption)(
+            self.wanted.value_annotator.unwrap_or(super::wanted::note_encryption)(
                 kv.key,
                 kv.value,
                 &mut self.note,
             );
-            let note = (self.wanted.sums || !self.note.is_empty()).then_some(self.note.as_slice());
+            let note = (self.wanted.needs_value_checksums || !self.note.is_empty())
+                .then_some(self.note.as_slice());
             let offset = offset + start_of(item.value, page) as u64;
             self.record.clear();
             abridged::abridge((item.value, &kv), offset, note, &mut self.record)?;

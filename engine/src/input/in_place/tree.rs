@@ -4,7 +4,7 @@
 //! keys that are out of order, and so the keys of the branches are in order too.
 
 use super::{
-    Wanted,
+    CompressedScanNeeds,
     buffer::Buffer,
     stop::Stop,
     summaries::Summaries,
@@ -29,10 +29,10 @@ use crate::{
 
 /// What the trees of a snapshot show, and those of its outline do not.
 #[derive(Debug, Default)]
-pub(crate) struct Shape {
+pub(crate) struct PageTreeSummary {
     pub totals: Totals,
     /// The status hash.
-    pub sum: Sum,
+    pub status_hash: Sum,
     /// The elements that define the buckets, in order.
     pub buckets: Vec<Place>,
 }
@@ -40,10 +40,10 @@ pub(crate) struct Shape {
 pub(super) struct Trees<'s> {
     summaries: &'s Summaries,
     meta: Meta,
-    wanted: Wanted,
+    wanted: CompressedScanNeeds,
     /// The pages that something refers to. Each is read only once, so a hostile tree ends.
     used: PageSet,
-    shape: Shape,
+    shape: PageTreeSummary,
     progress: &'s dyn Progress,
 }
 
@@ -71,15 +71,15 @@ impl<'s> Trees<'s> {
     pub fn new(
         summaries: &'s Summaries,
         meta: Meta,
-        wanted: Wanted,
+        wanted: CompressedScanNeeds,
         progress: &'s dyn Progress,
     ) -> Self {
         let used = PageSet::new(meta.high_water_mark.0);
-        Self { summaries, meta, wanted, used, shape: Shape::default(), progress }
+        Self { summaries, meta, wanted, used, shape: PageTreeSummary::default(), progress }
     }
 
     /// Writes all buckets.
-    pub fn write(mut self, writer: &mut Writer<Buffer>) -> Result<Shape, Stop> {
+    pub fn write(mut self, writer: &mut Writer<Buffer>) -> Result<PageTreeSummary, Stop> {
         let mut walk = Walk::from(self.meta.root);
         while let Some(content) = self.next(&mut walk)? {
             let Content::Leaf(leaf, page) = content else { return Err(Stop::Doubt) };
@@ -99,7 +99,7 @@ impl<'s> Trees<'s> {
         let ((root, sequence), is_key) = (root_of(item)?, item.key == bucket::KEY.as_bytes());
         let out = &mut writer.bucket(item.key, BucketOptions { fill: Fill::FULL, sequence })?;
         self.shape.buckets.push(Place::Element { page: item.page.0, index: item.index });
-        self.shape.sum.crc.update(item.key);
+        self.shape.status_hash.crc.update(item.key);
         let mut walk = match root {
             Root::Inline(leaf) => return self.put(Content::Leaf(leaf, page), is_key, out),
             Root::Page(root) => Walk::from(root),
@@ -119,7 +119,7 @@ impl<'s> Trees<'s> {
         match content {
             Content::Records(mut records) => {
                 Stop::unless(is_key)?;
-                self.shape.sum.join(&records.sum);
+                self.shape.status_hash.join(&records.sum);
                 (0..records.sum.entries).try_for_each(|_| {
                     let (key, record) = records.take()?;
                     Ok(key.with_bytes(|key| out.put(key, record))?)
@@ -138,7 +138,7 @@ impl<'s> Trees<'s> {
             }
             Content::Leaf(leaf, _) => {
                 Stop::unless(leaf.unpacked().is_none())?;
-                self.shape.sum.add_leaf(&leaf)?;
+                self.shape.status_hash.add_leaf(&leaf)?;
                 leaf.items().try_for_each(|item| {
                     let item = item?;
                     Stop::unless(item.flags == 0)?;

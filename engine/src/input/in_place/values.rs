@@ -2,7 +2,7 @@
 
 use std::{borrow::Cow, io, iter::successors};
 
-use super::Outline;
+use super::StillCompressedDb;
 use crate::{
     base::os::FlattenedError,
     base::progress::{Progress, Silent},
@@ -22,14 +22,14 @@ const RECORD_BYTES: usize = 400;
 /// Turns the field `value` of records into their values. Records that are not from an outline already have theirs, and
 /// may be mixed with the others.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Values<'o> {
+pub(crate) struct ValueReader<'o> {
     /// The compressed snapshot, and the database of its outline.
     outlined: Option<(&'o Container, &'o [u8])>,
 }
 
-impl<'o> Values<'o> {
+impl<'o> ValueReader<'o> {
     /// The values of the records in `database`, which may be that of an `outline`.
-    pub fn new(outline: Option<&'o Outline>, database: &'o [u8]) -> Self {
+    pub fn new(outline: Option<&'o StillCompressedDb>, database: &'o [u8]) -> Self {
         Self { outlined: outline.map(|outline| (&outline.container, database)) }
     }
 
@@ -53,7 +53,7 @@ impl<'o> Values<'o> {
         self.value(field).len_bytes()
     }
 
-    /// Divides `items` into batches for [`Values::map`]. The caller keeps about `kept_bytes` of each item's value.
+    /// Divides `items` into batches for [`ValueReader::map`]. The caller keeps about `kept_bytes` of each item's value.
     /// No item is taken before its batch is requested.
     pub fn batches<I, E>(
         self,
@@ -110,8 +110,8 @@ impl<'o> Values<'o> {
     /// Calls `each` with every one of `records`, completed with its value.
     ///
     /// # Errors
-    /// Those of [`Values::map`].
-    pub fn records<T: Send>(
+    /// Those of [`ValueReader::map`].
+    pub fn map_records_with_values<T: Send>(
         self,
         records: &[KeyValueRef<'_>],
         progress: &dyn Progress,
@@ -120,10 +120,10 @@ impl<'o> Values<'o> {
         self.map(records, |kv| kv.value, progress, |kv, value| each(KeyValueRef { value, ..*kv }))
     }
 
-    /// Returns one value. [`Values::map`] is much faster for many.
+    /// Returns one value. [`ValueReader::map`] is much faster for many.
     ///
     /// # Errors
-    /// Those of [`Values::map`].
+    /// Those of [`ValueReader::map`].
     pub fn get(self, field: &[u8]) -> Result<Cow<'_, [u8]>, Error> {
         if let Value::Bytes(value) = self.value(field) {
             return Ok(value.into());
@@ -135,8 +135,8 @@ impl<'o> Values<'o> {
     /// Completes an encoded `record` of the database, or a changed copy of one.
     ///
     /// # Errors
-    /// Those of [`Values::map`].
-    pub fn complete(self, record: &[u8]) -> Result<Vec<u8>, Error> {
+    /// Those of [`ValueReader::map`].
+    pub fn record_with_value(self, record: &[u8]) -> Result<Vec<u8>, Error> {
         let Some((container, _)) = self.outlined else { return Ok(record.to_vec()) };
         abridged::expand(record, |place| {
             let values = container.visit([place.start].into_iter(), |_, window| {
@@ -149,7 +149,7 @@ impl<'o> Values<'o> {
     /// Encodes one record with its value.
     ///
     /// # Errors
-    /// Those of [`Values::map`].
+    /// Those of [`ValueReader::map`].
     pub fn encode(self, kv: KeyValueRef<'_>) -> Result<Vec<u8>, Error> {
         Ok(KeyValueRef { value: &self.get(kv.value)?, ..kv }.encode())
     }

@@ -1,7 +1,7 @@
 //! What a job wants to learn in the pass that makes an outline.
 
 /// Appends what a job will need to know about the value of a key.
-pub(crate) type Note = fn(key: &[u8], value: &[u8], out: &mut Vec<u8>);
+pub(crate) type ValueAnnotator = fn(key: &[u8], value: &[u8], out: &mut Vec<u8>);
 
 /// The note if a job wants no other: `k8s:enc:PROVIDER:VERSION:KEY:` of a value that an API server has encrypted.
 pub(super) fn note_encryption(_key: &[u8], value: &[u8], out: &mut Vec<u8>) {
@@ -13,42 +13,49 @@ pub(super) fn note_encryption(_key: &[u8], value: &[u8], out: &mut Vec<u8>) {
 
 /// The default is only the keys and revisions, and the lengths of the values.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Wanted {
+pub(crate) struct CompressedScanNeeds {
     /// Whether the job reads values later. An object in a store is then downloaded first.
-    pub values: bool,
+    pub reads_values: bool,
     /// Whether each locator has the checksums of its value.
-    pub sums: bool,
+    pub needs_value_checksums: bool,
     /// What such a locator has besides.
-    pub note: Option<Note>,
-    pub confirm: Confirm,
+    pub value_annotator: Option<ValueAnnotator>,
+    pub integrity_level: IntegrityLevel,
 }
 
 /// What must be right for a snapshot to get an outline. Each includes those before it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Confirm {
+pub(crate) enum IntegrityLevel {
     /// The checksums of the frames, the page tree, and the status hash.
     #[default]
-    Tree,
+    PageTree,
     /// The digest, if there is one.
-    Digest,
+    TreeAndDigest,
     /// The checksum of each page.
-    PageSums,
+    TreeDigestAndPageChecksums,
 }
 
-impl Wanted {
+impl CompressedScanNeeds {
     /// What this job and the `other` want together.
-    pub fn and(self, other: Self) -> Self {
+    pub fn combined_with(self, other: Self) -> Self {
         Self {
-            values: self.values || other.values,
-            sums: self.sums || other.sums,
-            note: self.note.or(other.note),
-            confirm: self.confirm.max(other.confirm),
+            reads_values: self.reads_values || other.reads_values,
+            needs_value_checksums: self.needs_value_checksums || other.needs_value_checksums,
+            value_annotator: self.value_annotator.or(other.value_annotator),
+            integrity_level: self.integrity_level.max(other.integrity_level),
         }
     }
 
     /// Whether an outline for this job also serves the `other`.
     pub fn covers(self, other: Self) -> bool {
-        let parts = |it: Self| (it.values, it.sums, it.note.is_some(), it.confirm);
-        parts(self) == parts(self.and(other))
+        let parts = |it: Self| {
+            (
+                it.reads_values,
+                it.needs_value_checksums,
+                it.value_annotator.is_some(),
+                it.integrity_level,
+            )
+        };
+        parts(self) == parts(self.combined_with(other))
     }
 }

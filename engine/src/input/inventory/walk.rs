@@ -15,8 +15,8 @@ use crate::{
     base::os::FlattenedError,
     base::progress::{Interrupted, Progress},
     formats::{snapfile::SnapfileName, wal::SegmentName},
-    input::archive::{Error, Folder, Holds, Stored, Unpacking, is_local, real_path},
-    input::continuous::Run,
+    input::archive::{Error, FolderListing, Holds, Stored, Unpacking, is_local, real_path},
+    input::continuous::ArchiveRun,
     input::datadir::MemberFiles,
     input::shelf::{NameHint, is_node_files},
 };
@@ -29,7 +29,7 @@ pub(crate) struct Inventory<'i> {
     unpacking: &'i Unpacking,
     progress: &'i dyn Progress,
     is_wanted: &'i dyn Fn(&Path) -> bool,
-    sift: Option<&'i mut dyn FnMut(&mut Folder)>,
+    sift: Option<&'i mut dyn FnMut(&mut FolderListing)>,
     with_folders: bool,
     /// The folders and links so far.
     entries: Vec<Entry>,
@@ -72,7 +72,7 @@ impl<'i> Inventory<'i> {
     /// Sets a callback, `sift`, that may remove files and subfolders from each listing before they are opened. The limit on the number of
     /// folders then no longer applies, so it must limit the depth itself. `with_folders` says whether to ask an object store for
     /// subfolders.
-    pub fn sifted(self, sift: &'i mut dyn FnMut(&mut Folder), with_folders: bool) -> Self {
+    pub fn sifted(self, sift: &'i mut dyn FnMut(&mut FolderListing), with_folders: bool) -> Self {
         Self { sift: Some(sift), with_folders, ..self }
     }
 
@@ -82,7 +82,7 @@ impl<'i> Inventory<'i> {
     /// If `dir` itself cannot be listed, or the work was interrupted.
     pub fn below(mut self, dir: &Path) -> Result<Vec<Entry>, Error> {
         self.visited.insert(real_path(dir));
-        self.visit_folder(self.unpacking.folder(dir, self.with_folders)?)?;
+        self.visit_folder(self.unpacking.list_folder(dir, self.with_folders)?)?;
         Ok(self.visit_pending(dir)?)
     }
 
@@ -129,15 +129,15 @@ impl<'i> Inventory<'i> {
     }
 
     /// Lists `dir`. A local disk gets a second try, because it may fail only once. An object store has retried already.
-    fn list_folder(&self, dir: &Path) -> Result<Folder, Error> {
-        match self.unpacking.folder(dir, true) {
-            Err(_) if is_local(dir) => self.unpacking.folder(dir, true),
+    fn list_folder(&self, dir: &Path) -> Result<FolderListing, Error> {
+        match self.unpacking.list_folder(dir, true) {
+            Err(_) if is_local(dir) => self.unpacking.list_folder(dir, true),
             listed => listed,
         }
     }
 
     /// Reads the wanted files of `folder`, and notes its subfolders and links for later.
-    fn visit_folder(&mut self, mut folder: Folder) -> Result<(), Interrupted> {
+    fn visit_folder(&mut self, mut folder: FolderListing) -> Result<(), Interrupted> {
         let is_listed = |path: &Path| !self.is_own_file_of_member(path) && (self.is_wanted)(path);
         folder.files.retain(|file| is_listed(&file.path));
         folder.folders.retain(|path| is_listed(path));
@@ -176,7 +176,7 @@ impl<'i> Inventory<'i> {
         }
         let kind = if is_set_aside(&dir) {
             EntryKind::SetAside
-        } else if Run::format_of(&dir).is_some() {
+        } else if ArchiveRun::format_of(&dir).is_some() {
             // One stretch of history without a gap: snapshots, and the WAL entries that were archived with them.
             EntryKind::Run
         } else if self.sift.is_none() && self.visited.len() > FOLDERS {
@@ -227,7 +227,7 @@ impl<'i> Inventory<'i> {
                 self.add_unread_folder(path, &error);
             }
             Ok(found) if !is_listed && found.is_dir() => self.add_subfolder(path),
-            Ok(_) if !is_listed => match self.unpacking.stored(&path) {
+            Ok(_) if !is_listed => match self.unpacking.file_metadata(&path) {
                 Ok(Some(file)) => {
                     self.visited.insert(target);
                     self.read_file(file);

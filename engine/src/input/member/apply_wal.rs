@@ -11,7 +11,7 @@ use super::{
     db_check::{DbCheck, check_db, check_pages_before_replay, parse_member_db},
     db_file::{open_db_file, patch_in_memory, prefer_file_changed_error},
     foreign_files::find_foreign_files,
-    new_wal::began_beside_db,
+    new_wal::was_wal_recreated_for_existing_db,
     on_disk::BaseFile,
     origin::StateOrigin,
     wal_state::{ReplayOutcome, WalState},
@@ -20,7 +20,7 @@ use crate::{
     base::{finding::Finding, limits::Limits, parallel, progress::Progress, source::Source},
     formats::{bolt, wal::Log},
     input::datadir::{Located, MemberFiles},
-    input::in_place::Outline,
+    input::in_place::StillCompressedDb,
     input::replay::{self, Base, Boot, BootError, RaftFiles, ReadSnapfile, Until, empty_db},
     keyspace::schema::{MetaRecords, Store, members::members, meta::ConfState},
     keyspace::snapshot::Image,
@@ -30,7 +30,7 @@ pub(super) struct DbAndWal {
     pub located: Located,
     pub db_file: Option<Source>,
     /// Set if `db_file` is only the outline of a compressed snapshot.
-    pub outline: Option<Arc<Outline>>,
+    pub still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub member_files: MemberFiles,
     /// Whether the db does not belong to the WAL's member. If so, the contents must show that the
     /// WAL continues from it.
@@ -42,7 +42,8 @@ pub(super) fn apply_wal(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Opened, Error> {
-    let DbAndWal { located, db_file, outline, member_files, is_db_foreign } = input;
+    let DbAndWal { located, db_file, still_compressed_db: outline, member_files, is_db_foreign } =
+        input;
 
     let (raft_files, page_findings) = parallel::join(
         || options.open_raft_files(&member_files),
@@ -59,9 +60,9 @@ pub(super) fn apply_wal(
     let mut facts = describe_wal(&member_files, db_file.as_ref(), &raft_files, &raft_snapshots);
     if !is_db_foreign
         && let Some(Ok(db)) = db_file.as_ref().map(parse_member_db)
-        && began_beside_db(&member_files, wal, &db)
+        && was_wal_recreated_for_existing_db(&member_files, wal, &db)
     {
-        facts.began_beside_db = true;
+        facts.was_recreated_for_existing_db = true;
         // A server ignores the raft snapshots of the lost WAL.
         let is_raft_snapshot = |path: &Path| path.extension() == Some("snap".as_ref());
         facts.foreign_files.retain(|path| !is_raft_snapshot(path));
@@ -75,7 +76,7 @@ pub(super) fn apply_wal(
         wal_facts: &facts,
         raft_snapshots,
         is_db_foreign,
-        outline: outline.as_deref(),
+        still_compressed_db: outline.as_deref(),
         options,
         progress,
     };
@@ -115,7 +116,7 @@ fn describe_wal(
         foreign_files: find_foreign_files(member_files, raft_files, raft_snapshots),
         oversized: wal.oversized,
         summary: (db_file.is_none() && has_segments).then(|| wal.summary()),
-        began_beside_db: false,
+        was_recreated_for_existing_db: false,
     }
 }
 
@@ -199,7 +200,7 @@ impl SelectedDb {
         self,
         located: Located,
         base_file: Option<BaseFile>,
-        outline: Option<Arc<Outline>>,
+        outline: Option<Arc<StillCompressedDb>>,
     ) -> Opened {
         let mut opened =
             Opened { origin: self.origin, ..Opened::without_wal(located, self.source) };
@@ -211,7 +212,7 @@ impl SelectedDb {
         opened.base_file = base_file.map(|file| BaseFile { sha256: None, ..file });
         let is_based_on_given_db = opened.origin.replaced_db().is_none();
         if is_based_on_given_db {
-            opened.outline = outline;
+            opened.still_compressed_db = outline;
         }
         opened
     }
@@ -223,7 +224,7 @@ struct StateBuilder<'b, 'wal> {
     wal_facts: &'b WalFacts,
     raft_snapshots: Vec<ReadSnapfile>,
     is_db_foreign: bool,
-    outline: Option<&'b Outline>,
+    still_compressed_db: Option<&'b StillCompressedDb>,
     options: &'b Options,
     progress: &'b dyn Progress,
 }
@@ -286,7 +287,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
                 // newest state.
                 return Err(BootError::LogBehind { committed: db_index, last: last_wal_index });
             }
-            if wal_facts.began_beside_db {
+            if wal_facts.was_recreated_for_existing_db {
                 return Err(BootError::NewLog);
             }
         }
@@ -340,10 +341,10 @@ impl<'wal> StateBuilder<'_, 'wal> {
         db_file: &'db Source,
     ) -> Result<bolt::Db<'db>, Error> {
         let bytes = db_file.bytes();
-        let image = match self.outline {
+        let image = match self.still_compressed_db {
             Some(compressed_snapshot) if base == Base::Db => {
-                let snapshot_metadata = compressed_snapshot.original(bytes);
-                Image::abridged(bytes, snapshot_metadata)
+                let snapshot_metadata = compressed_snapshot.full_snapshot_facts(bytes);
+                Image::with_values_left_compressed(bytes, snapshot_metadata)
             }
             _ => Image::of_member(bytes),
         };
@@ -361,7 +362,7 @@ impl<'wal> StateBuilder<'_, 'wal> {
         let until = Until { commit: self.options.commit, to: self.options.to };
         let starts_from_db_file = boot.base == Base::Db;
 
-        if starts_from_db_file && self.wal_facts.began_beside_db {
+        if starts_from_db_file && self.wal_facts.was_recreated_for_existing_db {
             let (meta, _) = MetaRecords::read(&Store::new(*db))?;
             let db_index = meta.consistent_index.unwrap_or_default();
             let target = boot.target(self.wal, db_index, until)?;

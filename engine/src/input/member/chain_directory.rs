@@ -6,7 +6,7 @@ use std::{
 };
 
 use crate::input::{
-    archive::{self, Stored, Unapplied, Unpacking},
+    archive::{self, Stored, UnappliedSource, Unpacking},
     shelf::{ChainFileName, DeltaChain, GroupedChainFiles, group_into_chains},
 };
 
@@ -38,11 +38,11 @@ impl ChainDirectory {
 
         while let Some(dir) = pending_dirs.pop() {
             let with_subdirs = true;
-            let Ok(listing) = unpacking.folder(&dir.path, with_subdirs) else { continue };
+            let Ok(listing) = unpacking.list_folder(&dir.path, with_subdirs) else { continue };
             files.extend(listing.files);
             let linked_snapshots =
                 listing.others.iter().filter(|path| ChainFileName::parse(path).is_some());
-            files.extend(linked_snapshots.filter_map(|path| unpacking.stored(path).ok()?));
+            files.extend(linked_snapshots.filter_map(|path| unpacking.file_metadata(path).ok()?));
 
             for subdir in listing.folders {
                 let name = subdir.file_name().unwrap_or_default().as_encoded_bytes();
@@ -67,7 +67,7 @@ impl ChainDirectory {
         &self,
         opened_chain: &DeltaChain,
         reached_revision: i64,
-    ) -> Vec<Unapplied> {
+    ) -> Vec<UnappliedSource> {
         let mut unapplied = Vec::new();
         for chain in &self.chains {
             let reason = match chain.timeline.cmp(&opened_chain.timeline) {
@@ -79,7 +79,11 @@ impl ChainDirectory {
                     "belongs to a later timeline, which began when the cluster's revision went backwards; to read that timeline, specify its newest snapshot file"
                 }
             };
-            unapplied.extend(chain.files().map(|file| Unapplied::unknown(&file.path, reason)));
+            unapplied.extend(
+                chain
+                    .files()
+                    .map(|file| UnappliedSource::with_unknown_revisions(&file.path, reason)),
+            );
         }
 
         // Deltas outlive their full snapshot when old files are removed.
@@ -89,7 +93,7 @@ impl ChainDirectory {
         for delta in &self.orphaned_deltas {
             if !ChainFileName::parse(&delta.path).is_some_and(is_superseded) {
                 let reason = "a delta whose full snapshot is missing";
-                unapplied.push(Unapplied::unknown(&delta.path, reason));
+                unapplied.push(UnappliedSource::with_unknown_revisions(&delta.path, reason));
             }
         }
 
@@ -98,7 +102,10 @@ impl ChainDirectory {
             let last_revision = ChainFileName::parse_chunk_dir(dir).map(|name| name.last_revision);
             if last_revision > Some(covered_revision) {
                 let reason = "the chunks of an upload that was not finished";
-                unapplied.push(Unapplied { last_revision, ..Unapplied::unknown(dir, reason) });
+                unapplied.push(UnappliedSource {
+                    last_revision,
+                    ..UnappliedSource::with_unknown_revisions(dir, reason)
+                });
             }
         }
         unapplied
@@ -110,7 +117,7 @@ pub(super) fn list_chains(
     unpacking: &Unpacking,
 ) -> Result<Vec<DeltaChain>, archive::Error> {
     let with_subdirs = false;
-    Ok(group_into_chains(&unpacking.folder(dir, with_subdirs)?.files).chains)
+    Ok(group_into_chains(&unpacking.list_folder(dir, with_subdirs)?.files).chains)
 }
 
 pub(super) fn chain_ending_with_delta(

@@ -33,7 +33,13 @@ pub(super) fn open_member(
     };
 
     let db_file = db_file.map(|file| replace_values(file, &options.replaced_values)).transpose()?;
-    let input = DbAndWal { located, db_file, outline: None, member_files, is_db_foreign: false };
+    let input = DbAndWal {
+        located,
+        db_file,
+        still_compressed_db: None,
+        member_files,
+        is_db_foreign: false,
+    };
     apply_wal(input, options, progress)
 }
 
@@ -48,7 +54,7 @@ pub(super) fn open_packed_member(
 }
 
 fn open_db_if_present(located: &Located, options: &Options) -> Result<Option<Source>, Error> {
-    if !options.unpacking.has(&located.db)? {
+    if !options.unpacking.file_exists(&located.db)? {
         return Ok(None);
     }
 

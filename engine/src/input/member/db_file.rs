@@ -5,7 +5,7 @@ use std::path::Path;
 use super::{Error, Options};
 use crate::{
     base::limits::Limits,
-    base::sha256::States,
+    base::sha256::Sha256Checkpoints,
     base::source::{self, Source},
     formats::bolt::patch::Patched,
     input::{archive::Unpacked, datadir::is_tar},
@@ -53,9 +53,10 @@ pub(super) fn verify_and_strip_checksum(
     snapshot: Source,
     unpacked: Option<&Unpacked>,
 ) -> Result<Source, Error> {
-    let no_checkpoints = States::NONE;
-    let sha256_checkpoints = unpacked.map_or(no_checkpoints, |unpacked| &unpacked.hints);
-    let image = Image::split(snapshot.bytes()).with_hints(sha256_checkpoints);
+    let no_checkpoints = Sha256Checkpoints::NONE;
+    let sha256_checkpoints =
+        unpacked.map_or(no_checkpoints, |unpacked| &unpacked.sha256_checkpoints);
+    let image = Image::split(snapshot.bytes()).with_sha256_checkpoints(sha256_checkpoints);
     if let Trailer::Present(stored_checksum) = image.trailer()
         && image.digest() != stored_checksum
     {

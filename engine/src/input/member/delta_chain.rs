@@ -14,9 +14,9 @@ use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::limits::Limits,
     base::{progress::Progress, time::Time},
-    input::archive::{Stored, Unapplied, Unpacked, Unpacking, is_url},
+    input::archive::{Stored, UnappliedSource, Unpacked, Unpacking, is_url},
     input::datadir::Located,
-    input::replay::Deltas,
+    input::replay::DeltaApplier,
     input::shelf::{ChainFileName, DeltaChain, last_revision_by_name},
     keyspace::snapshot::Image,
 };
@@ -91,8 +91,8 @@ fn open_full_snapshot(
 ) -> Result<Opened, Error> {
     let will_patch_pages = !chain.deltas.is_empty();
     let no_output_dir = None;
-    let needed_content = match options.needed_content.sufficient_outline() {
-        Some(wanted) if !will_patch_pages => NeededContent::Outline(wanted, no_output_dir),
+    let needed_content = match options.needed_content.sufficient_compressed_scan() {
+        Some(wanted) if !will_patch_pages => NeededContent::CompressedScan(wanted, no_output_dir),
         _ => NeededContent::Pages(no_output_dir),
     };
 
@@ -113,7 +113,7 @@ fn apply_deltas(
 
     let replay_error =
         |source| Error::Deltas { path: chain.full_snapshot.path.clone(), source: Box::new(source) };
-    let mut replay = Deltas::new(db).map_err(replay_error)?;
+    let mut replay = DeltaApplier::new(db).map_err(replay_error)?;
     let applied = replay_until_target_or_damage(&mut replay, chain, options, progress)?;
     let (patch, new_lease_count) = replay.finish().map_err(replay_error)?;
     let patched_db = patch_in_memory(db_file, &patch)?;
@@ -162,7 +162,7 @@ impl AppliedDeltas {
 }
 
 fn replay_until_target_or_damage(
-    replay: &mut Deltas<'_>,
+    replay: &mut DeltaApplier<'_>,
     chain: &DeltaChain,
     options: &Options,
     progress: &dyn Progress,
@@ -225,7 +225,7 @@ fn revision_times_from_names(chain: &DeltaChain) -> impl Iterator<Item = Revisio
 fn exclude_tag_warning(path: &Path, chain: &DeltaChain, unpacking: &Unpacking) -> Option<Finding> {
     let is_in_object_store = is_url(&chain.full_snapshot.path)
         && !path.starts_with("file://")
-        && unpacking.series_in(path).is_none();
+        && unpacking.cached_multi_file_backup(path).is_none();
     let message =
         "the x-etcd-snapshot-exclude tag was not read, so objects with this tag are not excluded";
     is_in_object_store.then(|| Finding::warning(Code::TagsUnread, Place::File, message))
@@ -256,7 +256,7 @@ fn report_missed_target(opened: &mut Opened, chain: &DeltaChain, options: &Optio
     }
 }
 
-fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied> {
+fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<UnappliedSource> {
     let reason = "some revisions are in both this delta snapshot and the previous one, and the two copies were not compared";
 
     let mut overlapping = Vec::new();
@@ -266,7 +266,7 @@ fn overlapping_deltas(chain: &DeltaChain, target_revision: i64) -> Vec<Unapplied
             && name != previous_name
             && name.first_revision <= previous_name.last_revision.min(target_revision)
         {
-            overlapping.push(Unapplied::unknown(&delta.path, reason));
+            overlapping.push(UnappliedSource::with_unknown_revisions(&delta.path, reason));
         }
     }
     overlapping
@@ -313,9 +313,12 @@ pub(super) fn report_later_deltas(opened: &mut Opened, path: &Path, unpacking: &
     opened.unapplied.extend(later_deltas.into_iter().map(|delta| unapplied_delta(delta, reason)));
 }
 
-fn unapplied_delta(delta: &Stored, reason: &str) -> Unapplied {
+fn unapplied_delta(delta: &Stored, reason: &str) -> UnappliedSource {
     let last_revision = Some(last_revision_by_name(delta));
-    Unapplied { last_revision, ..Unapplied::unknown(&delta.path, reason) }
+    UnappliedSource {
+        last_revision,
+        ..UnappliedSource::with_unknown_revisions(&delta.path, reason)
+    }
 }
 
 fn file_name(file: &Stored) -> String {

@@ -8,7 +8,7 @@ use std::{
 use super::{Error, Opened, Options, open};
 use crate::{
     base::{memory_watch::MemoryWatch, progress::Progress},
-    input::{archive, in_place::Wanted},
+    input::{archive, in_place::CompressedScanNeeds},
     keyspace::snapshot::Depth,
 };
 
@@ -80,7 +80,7 @@ pub(crate) fn open_shared_by<E>(
 ) -> Result<Arc<Opened>, E> {
     let Some(kept_inputs) = &options.kept_inputs else { return open(options).map(Arc::new) };
     let key = InputKey::new(path, options);
-    let needed_snapshot_parts = options.needed_content.sufficient_outline();
+    let needed_snapshot_parts = options.needed_content.sufficient_compressed_scan();
 
     let mut widened_options = None;
     if let Some(kept) = kept_inputs.find(&key, options.depth) {
@@ -89,10 +89,10 @@ pub(crate) fn open_shared_by<E>(
         }
         // A new outline must still serve the earlier questions.
         if let Some(needed) = needed_snapshot_parts
-            && let Some(kept_snapshot) = kept.outline()
+            && let Some(kept_snapshot) = kept.still_compressed_db()
         {
-            let parts_for_both_jobs = needed.and(kept_snapshot.wanted);
-            widened_options = Some(options.needing_outline(parts_for_both_jobs));
+            let parts_for_both_jobs = needed.combined_with(kept_snapshot.scan_needs);
+            widened_options = Some(options.leaving_db_compressed(parts_for_both_jobs));
         }
     }
 
@@ -108,9 +108,9 @@ pub(crate) fn open_shared_by<E>(
     Ok(opened)
 }
 
-fn has_needed_content(opened: &Opened, needed_snapshot_parts: Option<Wanted>) -> bool {
-    let Some(partly_read_snapshot) = opened.outline() else { return true };
-    needed_snapshot_parts.is_some_and(|needed| partly_read_snapshot.wanted.covers(needed))
+fn has_needed_content(opened: &Opened, needed_snapshot_parts: Option<CompressedScanNeeds>) -> bool {
+    let Some(partly_read_snapshot) = opened.still_compressed_db() else { return true };
+    needed_snapshot_parts.is_some_and(|needed| partly_read_snapshot.scan_needs.covers(needed))
 }
 
 fn is_up_to_date(opened: &Opened) -> bool {
@@ -124,11 +124,11 @@ fn is_up_to_date(opened: &Opened) -> bool {
 
 impl Options {
     /// Whether an earlier job has left the intact compressed snapshot at `path` open.
-    pub(crate) fn has_open_outline(&self, path: &Path) -> bool {
+    pub(crate) fn is_open_and_still_compressed(&self, path: &Path) -> bool {
         let Some(kept_inputs) = &self.kept_inputs else { return false };
         let inputs = kept_inputs.lock();
-        inputs
-            .iter()
-            .any(|input| input.opened.located.path == path && input.opened.outline.is_some())
+        inputs.iter().any(|input| {
+            input.opened.located.path == path && input.opened.still_compressed_db.is_some()
+        })
     }
 }

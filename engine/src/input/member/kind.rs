@@ -62,10 +62,10 @@ impl InputKind {
             return Ok(Self::Chain(Arc::new(chain)));
         }
 
-        if let Some(member) = unpacking.member_in(path) {
+        if let Some(member) = unpacking.cached_packed_member(path) {
             return Ok(Self::PackedMember(member));
         }
-        let is_series_in_tar_or_zip = unpacking.series_in(path).is_some();
+        let is_series_in_tar_or_zip = unpacking.cached_multi_file_backup(path).is_some();
         if is_series_in_tar_or_zip {
             return Self::detect_packed_series(path, unpacking);
         }
@@ -113,7 +113,7 @@ impl InputKind {
 }
 
 fn is_url_without_object(path: &Path, unpacking: &Unpacking) -> bool {
-    is_url(path) && matches!(unpacking.stored(path), Ok(None))
+    is_url(path) && matches!(unpacking.file_metadata(path), Ok(None))
 }
 
 /// How strong the claim of an input to the options about a log is, among several inputs.

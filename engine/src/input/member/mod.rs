@@ -69,7 +69,7 @@ pub use error::{Error, Lacking, NotReplayed};
 pub(crate) use kept_open::{open_shared, open_shared_by};
 pub(crate) use kind::{InputKind, WalOptionsPriority};
 #[cfg(feature = "kube")]
-pub(crate) use new_wal::began_beside_db;
+pub(crate) use new_wal::was_wal_recreated_for_existing_db;
 pub use on_disk::Rebuilt;
 pub(crate) use on_disk::{DbOnDisk, WalComparison};
 pub use open::open;
@@ -81,7 +81,7 @@ pub use retry::with;
 pub(crate) use retry::{ask_until_unchanged, retry_while_files_change};
 pub use salvaged::Losses;
 pub(crate) use salvaged::SalvagedDb;
-pub(crate) use unapplied::may_be_continued;
+pub(crate) use unapplied::may_have_deltas_or_wal_chunks;
 pub(crate) use unused_files::db_lacks_writes_of_wal;
 pub use unused_files::{Stray, StrayKind};
 pub use wal_state::WalFacts;

@@ -25,11 +25,15 @@ const MAX_FIRST_START_DURATION: Duration = Duration::from_secs(2);
 const MAX_WAL_RENAME_DELAY: Duration = Duration::from_secs(5);
 
 /// Whether etcd began `wal` beside `db`, which already had data.
-pub(crate) fn began_beside_db(files: &MemberFiles, wal: &Log<'_>, db: &Db<'_>) -> bool {
+pub(crate) fn was_wal_recreated_for_existing_db(
+    files: &MemberFiles,
+    wal: &Log<'_>,
+    db: &Db<'_>,
+) -> bool {
     let is_wal_in_member_dir = || parent(&files.wal_dir) == files.member;
     begins_with_single_member_bootstrap(wal)
         && was_db_in_place_before_wal(files) == Some(true)
-        && kin::has_older_record(db, wal)
+        && kin::has_record_predating_wal(db, wal)
         && (is_wal_in_member_dir() || was_db_in_use_for_first_write(wal, db))
 }
 

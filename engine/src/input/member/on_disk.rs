@@ -100,7 +100,7 @@ impl Opened {
             Base::Empty => vec![files.wal_dir.clone()],
             Base::Received(_) => vec![self.located.db.clone(), files.wal_dir.clone()],
         };
-        self.rebuilt_from(source_paths, self.applied_entries())
+        self.rebuilt_from(source_paths, self.applied_index_range())
     }
 
     /// Says that this member's data was rebuilt from other files, or returns `None` if its db file
@@ -120,7 +120,7 @@ impl Opened {
     }
 
     /// Raft indexes of the first and the last WAL entry that were applied, if any.
-    pub(crate) fn applied_entries(&self) -> Option<(u64, u64)> {
+    pub(crate) fn applied_index_range(&self) -> Option<(u64, u64)> {
         let wal_replay = self.report().filter(|wal_replay| wal_replay.applied > 0)?;
         let first_applied_index = wal_replay.consistent_index.saturating_add(1);
         Some((first_applied_index, wal_replay.applied_to()))

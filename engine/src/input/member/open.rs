@@ -31,9 +31,9 @@ pub fn open(path: &Path, options: &Options, progress: &dyn Progress) -> Result<O
     let unpacking = &options.unpacking;
 
     // The kind of a packed series only lasts as long as something holds it.
-    let _keeps_series_unpacked = unpacking.series_in(path);
+    let _keeps_series_unpacked = unpacking.cached_multi_file_backup(path);
     let enclosing_packed_dir = unpacking
-        .tree_around(path, progress)
+        .unpack_tree_containing(path, progress)
         .map_err(|error| Error::from_archive_error(path, error))?;
 
     let kind = InputKind::detect_without_probing_url(path, options)
@@ -133,11 +133,11 @@ fn report_files_outside_series(
     let mut unapplied_files =
         unapplied::find_other_backups(directory, series_paths, unpacking, progress)?;
 
-    opened.packed_series = unpacking.series_in(directory);
+    opened.packed_series = unpacking.cached_multi_file_backup(directory);
     if let Some(series) = &opened.packed_series {
         let at_front = 0..0;
-        opened.remarks.splice(at_front, series.remarks.iter().cloned());
-        unapplied_files.extend_from_slice(&series.unapplied);
+        opened.remarks.splice(at_front, series.unpack_findings.iter().cloned());
+        unapplied_files.extend_from_slice(&series.unapplied_sources);
     }
 
     opened.report_unapplied(unapplied_files);

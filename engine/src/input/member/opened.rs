@@ -13,12 +13,14 @@ use super::{
 use crate::{
     base::finding::Finding,
     base::limits::Limits,
-    base::sha256::States,
+    base::sha256::Sha256Checkpoints,
     base::source::{self, Access, Source},
     formats::bolt::{self, Db, patch::Patched},
-    input::archive::{PackedMember, PackedSeries, PackedTree, Unapplied, Unpacked, Unpacking},
+    input::archive::{
+        PackedMember, PackedMultiFileBackup, PackedTree, UnappliedSource, Unpacked, Unpacking,
+    },
     input::datadir::{Kind, Located, size_bytes},
-    input::in_place::Outline,
+    input::in_place::StillCompressedDb,
     input::replay::Base,
     keyspace::snapshot::Image,
 };
@@ -38,7 +40,7 @@ pub struct Opened {
     /// The archive that held the file, if any.
     pub(super) unpacked: Option<Unpacked>,
     /// Set if `source` is only the outline of a compressed snapshot, perhaps with a log applied.
-    pub(super) outline: Option<Arc<Outline>>,
+    pub(super) still_compressed_db: Option<Arc<StillCompressedDb>>,
     pub(super) cached_revisions: OnceLock<Option<RevisionBounds>>,
     pub(crate) read_cache: ReadCache,
     /// What was chosen, undone or applied to get the state.
@@ -50,9 +52,9 @@ pub struct Opened {
     /// The parts of the input that may hold data, and were not read or not applied. Sidecar files
     /// are not among them, nor what the caller's point in time leaves out, nor the runs of a
     /// continuous archive.
-    pub(crate) unapplied: Vec<Unapplied>,
+    pub(crate) unapplied: Vec<UnappliedSource>,
     /// Keeps the files of a series in a tar or zip archive readable.
-    pub(super) packed_series: Option<Arc<PackedSeries>>,
+    pub(super) packed_series: Option<Arc<PackedMultiFileBackup>>,
     /// The folder in a tar or zip archive that has its files.
     pub(super) packed_tree: Option<Arc<PackedTree>>,
     /// Opens the files around it.
@@ -78,7 +80,7 @@ impl Opened {
             wal_comparison: OnceLock::new(),
             wal_state: None,
             unpacked: None,
-            outline: None,
+            still_compressed_db: None,
             cached_revisions: OnceLock::new(),
             read_cache: ReadCache::default(),
             remarks: Vec::new(),
@@ -93,8 +95,8 @@ impl Opened {
     }
 
     pub(super) fn unpacked_from(mut self, mut unpacked: Unpacked) -> Self {
-        self.remarks = mem::take(&mut unpacked.remarks);
-        self.report_unapplied(mem::take(&mut unpacked.unapplied));
+        self.remarks = mem::take(&mut unpacked.unpack_findings);
+        self.report_unapplied(mem::take(&mut unpacked.unapplied_sources));
         self.unpacked = Some(unpacked);
         self
     }
@@ -149,7 +151,7 @@ impl Opened {
 
     /// The size of a file or folder of the member in bytes, or `None` if that is unknown.
     pub(crate) fn size_of(&self, path: &Path) -> Option<u64> {
-        match self.unpacking.stored(path).ok()? {
+        match self.unpacking.file_metadata(path).ok()? {
             Some(file) => Some(file.bytes),
             None => path.is_dir().then(|| size_bytes(path)),
         }
@@ -173,9 +175,9 @@ impl Opened {
 
     /// Whether the path is a snapshot, or an archive that holds one.
     pub fn is_snapshot(&self) -> bool {
-        match self.outline() {
+        match self.still_compressed_db() {
             Some(compressed_snapshot) => {
-                let has_applied_wal = compressed_snapshot.is_continued(self.bytes());
+                let has_applied_wal = compressed_snapshot.has_applied_wal(self.bytes());
                 compressed_snapshot.has_digest() && !has_applied_wal
             }
             None => !self.has_member_dir() && self.image().is_snapshot(),
@@ -193,14 +195,15 @@ impl Opened {
         if self.has_member_dir() {
             return Image::of_member(bytes);
         }
-        if let Some(compressed_snapshot) = self.outline() {
-            let snapshot_metadata = compressed_snapshot.original(bytes);
-            return Image::abridged(bytes, snapshot_metadata);
+        if let Some(compressed_snapshot) = self.still_compressed_db() {
+            let snapshot_metadata = compressed_snapshot.full_snapshot_facts(bytes);
+            return Image::with_values_left_compressed(bytes, snapshot_metadata);
         }
 
-        let no_checkpoints = States::NONE;
-        let sha256_checkpoints = self.unpacked().map_or(no_checkpoints, |unpacked| &unpacked.hints);
-        Image::split(bytes).with_hints(sha256_checkpoints)
+        let no_checkpoints = Sha256Checkpoints::NONE;
+        let sha256_checkpoints =
+            self.unpacked().map_or(no_checkpoints, |unpacked| &unpacked.sha256_checkpoints);
+        Image::split(bytes).with_sha256_checkpoints(sha256_checkpoints)
     }
 
     /// All bytes of the file, including those after the database. If the log was applied, they
@@ -252,7 +255,7 @@ impl Opened {
     pub(crate) fn copy_as_backup(&self, path: &Path) -> Result<Self, Error> {
         let copy = self.clone_source()?;
         Ok(Self {
-            outline: self.outline.clone(),
+            still_compressed_db: self.still_compressed_db.clone(),
             base_file: self.base_file(),
             ..Self::without_wal(Located::file(path), copy)
         })

@@ -11,7 +11,7 @@ use crate::{
     base::source::{self, Access},
     input::archive::Unpacking,
     input::datadir::MemberFiles,
-    input::in_place::Wanted,
+    input::in_place::CompressedScanNeeds,
     input::replay::{Commit, RaftFiles},
     input::shelf::DeltaChain,
     keyspace::snapshot::Depth,
@@ -57,7 +57,7 @@ pub struct Options {
     /// For a continuous archive: the changes that the job lists.
     pub(crate) changes: Option<WantedChanges>,
     /// Whether the job searches the WAL for changes that the db no longer has.
-    pub(crate) searches_past: bool,
+    pub(crate) searches_wal_history: bool,
     /// What the job needs of a compressed or packed backup.
     pub(crate) needed_content: NeededContent,
     /// The records of a member's db that get another value.
@@ -67,7 +67,7 @@ pub struct Options {
     /// The inputs that stay open between jobs.
     pub(crate) kept_inputs: Option<Arc<KeptInputs>>,
     /// Whether the first query about keys builds the index for all later ones.
-    pub(crate) indexes_at_once: bool,
+    pub(crate) builds_key_index_eagerly: bool,
 }
 
 /// What a job needs of a compressed or packed backup.
@@ -80,23 +80,25 @@ pub(crate) enum NeededContent {
     Records,
     /// This outline of a sound compressed snapshot, and the pages of any other archive. The pages,
     /// or the live records, go to this directory.
-    Outline(Wanted, Option<PathBuf>),
+    CompressedScan(CompressedScanNeeds, Option<PathBuf>),
 }
 
 impl NeededContent {
     const PAGES_IN_TEMP_DIR: Self = Self::Pages(None);
 
-    pub(super) fn sufficient_outline(&self) -> Option<Wanted> {
+    pub(super) fn sufficient_compressed_scan(&self) -> Option<CompressedScanNeeds> {
         match self {
             Self::Pages(_) => None,
-            Self::Records => Some(Wanted { values: true, ..Wanted::default() }),
-            Self::Outline(wanted_parts, _) => Some(*wanted_parts),
+            Self::Records => {
+                Some(CompressedScanNeeds { reads_values: true, ..CompressedScanNeeds::default() })
+            }
+            Self::CompressedScan(wanted_parts, _) => Some(*wanted_parts),
         }
     }
 
     pub(super) fn output_directory(&self) -> Option<&Path> {
         match self {
-            Self::Pages(output_dir) | Self::Outline(_, output_dir) => output_dir.as_deref(),
+            Self::Pages(output_dir) | Self::CompressedScan(_, output_dir) => output_dir.as_deref(),
             Self::Records => None,
         }
     }
@@ -126,12 +128,12 @@ impl Options {
             moment: None,
             time_warnings: Vec::new(),
             changes: None,
-            searches_past: false,
+            searches_wal_history: false,
             needed_content: NeededContent::PAGES_IN_TEMP_DIR,
             replaced_values: ReplacedValues::new(),
             chain: None,
             kept_inputs: None,
-            indexes_at_once: false,
+            builds_key_index_eagerly: false,
         }
     }
 
@@ -152,7 +154,7 @@ impl Options {
     pub(crate) fn for_writing_job(&self) -> Self {
         let mut options = self.without_salvage();
         let will_input_be_reused = self.kept_inputs.is_some();
-        if let NeededContent::Pages(output_dir) | NeededContent::Outline(_, output_dir) =
+        if let NeededContent::Pages(output_dir) | NeededContent::CompressedScan(_, output_dir) =
             &mut options.needed_content
             && will_input_be_reused
         {
@@ -162,13 +164,13 @@ impl Options {
     }
 
     /// The same access to files, without the options about a member's log.
-    pub(crate) fn for_file(&self) -> Self {
+    pub(crate) fn with_only_file_access_options(&self) -> Self {
         Self { unpacking: self.unpacking.clone(), salvage: self.salvage, ..Self::new(self.access) }
     }
 
     /// The same for a job that needs this of an archive. A log is only applied to pages, and
     /// changes them.
-    pub(crate) fn needing(&self, requested: NeededContent) -> Self {
+    pub(crate) fn with_needed_content(&self, requested: NeededContent) -> Self {
         let will_patch_pages = self.requires_wal();
         let needed_content =
             if will_patch_pages { NeededContent::PAGES_IN_TEMP_DIR } else { requested };
@@ -176,9 +178,9 @@ impl Options {
     }
 
     /// The same for a job that needs only this outline of a compressed snapshot.
-    pub(crate) fn needing_outline(&self, wanted_parts: Wanted) -> Self {
+    pub(crate) fn leaving_db_compressed(&self, wanted_parts: CompressedScanNeeds) -> Self {
         let no_output_dir = None;
-        self.needing(NeededContent::Outline(wanted_parts, no_output_dir))
+        self.with_needed_content(NeededContent::CompressedScan(wanted_parts, no_output_dir))
     }
 
     /// The same for a job that reads `revision`, where 0 is the latest.
@@ -188,8 +190,8 @@ impl Options {
         Self { moment: self.moment.or(requested), ..self.clone() }
     }
 
-    pub(crate) fn searching_past_if(self, searches_past: bool) -> Self {
-        Self { searches_past: self.searches_past || searches_past, ..self }
+    pub(crate) fn searching_wal_history_if(self, searches_past: bool) -> Self {
+        Self { searches_wal_history: self.searches_wal_history || searches_past, ..self }
     }
 
     /// The same for a job that lists changes, also those that a compaction has removed from the

@@ -26,7 +26,7 @@ pub(super) fn apply_foreign_wal(
     let input = DbAndWal {
         located,
         db_file: Some(db_file),
-        outline: None,
+        still_compressed_db: None,
         member_files,
         is_db_foreign: true,
     };
@@ -51,9 +51,11 @@ pub(super) fn retry_as_restored_backup(
     let Ok(db) = backup.database() else { return Ok(backup) };
     let unknown_revision_bump = None;
     let inferred_restore =
-        restored::origin(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
+        restored::infer_restore(&[db], wal.raft_files.as_log(), unknown_revision_bump, progress);
     let start_revision = match inferred_restore {
-        Ok(Ok(restore)) if restore.bump.is_some() && restore.is_usual => restore.start,
+        Ok(Ok(restore)) if restore.bump.is_some() && restore.is_bump_zero_or_round => {
+            restore.start_revision
+        }
         Err(replay::Error::Interrupted(interrupted)) => return Err(interrupted.into()),
         _ => return Ok(backup),
     };
@@ -109,7 +111,7 @@ impl Opened {
             member_files: options.unpacking.log_files(&self.located.db, wal_dir)?,
             located: Located { member: None, ..self.located.clone() },
             db_file: Some(self.clone_source()?),
-            outline: self.outline.clone(),
+            still_compressed_db: self.still_compressed_db.clone(),
             is_db_foreign: true,
         };
 
@@ -129,7 +131,7 @@ impl Opened {
         let member_files = options.unpacking.log_files(&self.located.db, wal_dir)?;
         let raft_files = options.open_raft_files(&member_files).map_err(Error::Wal)?;
         let Ok(restore_patch) =
-            restored::image(&self.database()?, raft_files.as_log(), start_revision)
+            restored::patch_as_restored(&self.database()?, raft_files.as_log(), start_revision)
         else {
             return Ok(None);
         };
@@ -137,7 +139,7 @@ impl Opened {
         let input = DbAndWal {
             located: Located { member: None, ..self.located.clone() },
             db_file: Some(self.patched_copy(&restore_patch)?),
-            outline: self.outline.clone(),
+            still_compressed_db: self.still_compressed_db.clone(),
             member_files,
             is_db_foreign: false,
         };

@@ -2,28 +2,28 @@
 
 use super::{Error, Opened, read_cache::ReadCache};
 use crate::{
-    base::{progress::Progress, sha256::States},
+    base::{progress::Progress, sha256::Sha256Checkpoints},
     input::archive,
-    input::in_place::{Outline, Values},
+    input::in_place::{StillCompressedDb, ValueReader},
 };
 
 impl Opened {
     /// Describes the compressed snapshot if the database is only its outline.
-    pub(crate) fn outline(&self) -> Option<&Outline> {
-        self.outline.as_deref()
+    pub(crate) fn still_compressed_db(&self) -> Option<&StillCompressedDb> {
+        self.still_compressed_db.as_deref()
     }
 
     /// The values of the key space.
-    pub(crate) fn values(&self) -> Values<'_> {
-        Values::new(self.outline(), self.bytes())
+    pub(crate) fn values(&self) -> ValueReader<'_> {
+        ValueReader::new(self.still_compressed_db(), self.bytes())
     }
 
     /// The size in bytes of what [`Opened::bytes`] has, or would have if it were no outline.
     pub(crate) fn uncompressed_size(&self) -> u64 {
-        match self.outline() {
+        match self.still_compressed_db() {
             Some(compressed_snapshot) => {
                 let snapshot_size = compressed_snapshot.container.plain_bytes();
-                let bytes_added_by_wal = compressed_snapshot.added_bytes(self.bytes());
+                let bytes_added_by_wal = compressed_snapshot.bytes_added_by_wal(self.bytes());
                 snapshot_size + bytes_added_by_wal
             }
             None => self.bytes().len() as u64,
@@ -31,27 +31,27 @@ impl Opened {
     }
 
     /// Decompresses the snapshot if the database is only its outline.
-    pub(crate) fn decompress_if_outline(
+    pub(crate) fn decompress_if_still_compressed(
         &self,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let Some(compressed_snapshot) = self.outline() else { return Ok(None) };
+        let Some(compressed_snapshot) = self.still_compressed_db() else { return Ok(None) };
         let decompressed = self.decompress_snapshot(compressed_snapshot, progress);
         decompressed.map(Some).map_err(|error| Error::from_archive_error(&self.located.db, error))
     }
 
     fn decompress_snapshot(
         &self,
-        compressed_snapshot: &Outline,
+        compressed_snapshot: &StillCompressedDb,
         progress: &dyn Progress,
     ) -> Result<Self, archive::Error> {
-        let has_applied_wal = compressed_snapshot.is_continued(self.bytes());
+        let has_applied_wal = compressed_snapshot.has_applied_wal(self.bytes());
         if has_applied_wal {
             let message = "cannot decompress the snapshot after WAL entries have been applied to it, because those changes would be lost";
             return Err(archive::Error::Undecodable(message.into()));
         }
 
-        let no_sha256_checkpoints = States::NONE;
+        let no_sha256_checkpoints = Sha256Checkpoints::NONE;
         let no_output_dir = None;
         let (temp_file, verification, _sha256) = archive::decompress(
             &compressed_snapshot.container,
@@ -69,11 +69,11 @@ impl Opened {
     }
 
     /// Replaces an outline with the pages of its snapshot.
-    pub(crate) fn replace_outline_with_pages(
+    pub(crate) fn replace_with_decompressed_db(
         &mut self,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        let Some(compressed_snapshot) = &self.outline else { return Ok(()) };
+        let Some(compressed_snapshot) = &self.still_compressed_db else { return Ok(()) };
         let archive_error = |error| Error::from_archive_error(&self.located.db, error);
         let decompressed =
             self.decompress_snapshot(compressed_snapshot, progress).map_err(archive_error);
@@ -81,15 +81,15 @@ impl Opened {
         if let Some(unpacked) = &mut self.unpacked {
             let sha256_checkpoints = compressed_snapshot
                 .container
-                .states()
+                .sha256_checkpoints()
                 .map_err(|error| archive_error(error.into()))?;
-            unpacked.hints = sha256_checkpoints.unwrap_or_default();
+            unpacked.sha256_checkpoints = sha256_checkpoints.unwrap_or_default();
         }
 
         // What was verified must be what was decompressed.
         self.check_state()?;
         self.source = decompressed?.source;
-        self.outline = None;
+        self.still_compressed_db = None;
         self.read_cache = ReadCache::default();
         Ok(())
     }

@@ -4,7 +4,7 @@
 use super::{DbState, Opened, wal_scan::WalScan};
 use crate::keyspace::schema::{
     MetaRecords, Store,
-    servers::{Obstacle, Server, newer_release},
+    servers::{Obstacle, Server, untested_newer_release},
 };
 
 impl Opened {
@@ -47,7 +47,7 @@ impl Opened {
     }
 
     /// Index of the raft snapshot from which `server` starts, or 0 for none.
-    pub(crate) fn start_index(&self, server: Server) -> u64 {
+    pub(crate) fn startup_raft_snapshot_index(&self, server: Server) -> u64 {
         const NO_RAFT_SNAPSHOT: u64 = 0;
         self.wal_state
             .as_ref()
@@ -56,11 +56,11 @@ impl Opened {
 
     /// The release that wrote the data, such as `3.8`, if that is newer than all tested ones.
     pub(crate) fn newer_release(&self) -> Option<String> {
-        if let Some(release) = self.meta_on_disk().and_then(newer_release) {
+        if let Some(release) = self.meta_on_disk().and_then(untested_newer_release) {
             return Some(release);
         }
 
         let (meta_after_replay, _) = MetaRecords::read(&Store::new(self.database().ok()?)).ok()?;
-        newer_release(&meta_after_replay)
+        untested_newer_release(&meta_after_replay)
     }
 }

@@ -98,7 +98,7 @@ impl Opened {
             source,
             origin: StateOrigin::Salvaged { damaged_db, losses: Box::new(losses) },
             base_file: None,
-            outline: None,
+            still_compressed_db: None,
             cached_revisions: OnceLock::new(),
             read_cache: Default::default(),
             ..self

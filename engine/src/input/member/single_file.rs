@@ -13,7 +13,7 @@ use crate::{
     base::progress::Progress,
     input::archive::{self, Archive, Unpacked},
     input::datadir::Located,
-    input::in_place::Outline,
+    input::in_place::StillCompressedDb,
 };
 
 /// Opens a file, either alone or with a WAL that continues from it.
@@ -76,21 +76,24 @@ fn unpack_if_packed(
     progress: &dyn Progress,
 ) -> Result<Option<Opened>, archive::Error> {
     let output_dir = options.needed_content.output_directory();
-    let unpacking = &options.unpacking.keeping(&located.db, output_dir, progress)?;
+    let unpacking = &options.unpacking.spooling_stdin_to(&located.db, output_dir, progress)?;
     let Some(mut archive) = Archive::open(&located.db, unpacking, progress)? else {
         return Ok(None);
     };
 
-    if let Some(wanted_parts) = options.needed_content.sufficient_outline() {
-        if wanted_parts.values {
+    if let Some(wanted_parts) = options.needed_content.sufficient_compressed_scan() {
+        if wanted_parts.reads_values {
             archive = archive.downloaded(unpacking, progress)?;
         }
         if let Some((source, compressed_snapshot)) =
-            Outline::read(&archive, options.access, wanted_parts, output_dir, progress)?
+            StillCompressedDb::read(&archive, options.access, wanted_parts, output_dir, progress)?
         {
-            let unpacked = Unpacked::in_place(archive, &compressed_snapshot.container);
+            let unpacked = Unpacked::left_compressed(archive, &compressed_snapshot.container);
             let opened = Opened::without_wal(located.clone(), source).unpacked_from(unpacked);
-            return Ok(Some(Opened { outline: Some(compressed_snapshot.into()), ..opened }));
+            return Ok(Some(Opened {
+                still_compressed_db: Some(compressed_snapshot.into()),
+                ..opened
+            }));
         }
     }
 

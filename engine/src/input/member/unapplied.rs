@@ -8,10 +8,10 @@ use std::{
 use super::{Error, Opened};
 use crate::{
     base::collections::SharedSort,
-    base::finding::{Code, Finding, Place, listed},
+    base::finding::{Code, Finding, Place, comma_list_up_to},
     base::progress::Progress,
-    input::archive::{self, Unapplied, Unpacking},
-    input::continuous::{Base, Run, pieces},
+    input::archive::{self, UnappliedSource, Unpacking},
+    input::continuous::{ArchiveRun, BaseSnapshot, list_archived_log_files},
     input::datadir::{self, Near},
     input::inventory::{Entry, EntryKind, Inventory},
     input::shelf::ChainFileName,
@@ -20,22 +20,24 @@ use crate::{
 const MAX_PATHS_IN_MESSAGE: usize = 3;
 
 impl Opened {
-    pub(super) fn report_unapplied(&mut self, files: Vec<Unapplied>) {
+    pub(super) fn report_unapplied(&mut self, files: Vec<UnappliedSource>) {
         self.remarks.extend(one_warning_per_reason(&files));
         self.unapplied.extend(files);
     }
 }
 
-fn one_warning_per_reason(unapplied_files: &[Unapplied]) -> Vec<Finding> {
+fn one_warning_per_reason(unapplied_files: &[UnappliedSource]) -> Vec<Finding> {
     let mut sorted_files = Vec::from_iter(unapplied_files);
-    sorted_files.shared_sort_by_key(|file| &file.why);
+    sorted_files.shared_sort_by_key(|file| &file.reason);
 
     let mut warnings = Vec::new();
-    for group in sorted_files.chunk_by(|file, next| file.why == next.why) {
+    for group in sorted_files.chunk_by(|file, next| file.reason == next.reason) {
         let Some(first_file) = group.first() else { continue };
-        let paths =
-            listed(group.iter().rev().map(|file| file.path.display()), MAX_PATHS_IN_MESSAGE);
-        let message = format!("not applied: {paths}: {}", first_file.why);
+        let paths = comma_list_up_to(
+            group.iter().rev().map(|file| file.path.display()),
+            MAX_PATHS_IN_MESSAGE,
+        );
+        let message = format!("not applied: {paths}: {}", first_file.reason);
         warnings.push(Finding::warning(Code::PartLeftOut, Place::File, message));
     }
     warnings
@@ -47,7 +49,7 @@ pub(super) fn find_other_backups(
     series_paths: &BTreeSet<PathBuf>,
     unpacking: &Unpacking,
     progress: &dyn Progress,
-) -> Result<Vec<Unapplied>, Error> {
+) -> Result<Vec<UnappliedSource>, Error> {
     if series_paths.contains(dir) {
         return Ok(Vec::new());
     }
@@ -67,7 +69,7 @@ pub(super) fn find_other_backups(
     Ok(entries.into_iter().filter(may_hold_data).map(describe_other_backup).collect())
 }
 
-fn describe_other_backup(entry: Entry) -> Unapplied {
+fn describe_other_backup(entry: Entry) -> UnappliedSource {
     let description = match entry.kind {
         EntryKind::Run => "an archiver run from a continuous archive".to_owned(),
         EntryKind::Member | EntryKind::SetAside => "a member".to_owned(),
@@ -76,12 +78,15 @@ fn describe_other_backup(entry: Entry) -> Unapplied {
         }
         _ => "another backup".to_owned(),
     };
-    Unapplied::unknown(entry.path, format!("{description} in the same directory (possibly newer)"))
+    UnappliedSource::with_unknown_revisions(
+        entry.path,
+        format!("{description} in the same directory (possibly newer)"),
+    )
 }
 
-pub(super) fn unlistable_directory(dir: &Path, error: &archive::Error) -> Unapplied {
+pub(super) fn unlistable_directory(dir: &Path, error: &archive::Error) -> UnappliedSource {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
-    Unapplied::unknown(
+    UnappliedSource::with_unknown_revisions(
         dir,
         format!("cannot search the directory for newer deltas or backups ({error})"),
     )
@@ -89,31 +94,31 @@ pub(super) fn unlistable_directory(dir: &Path, error: &archive::Error) -> Unappl
 
 /// If the file at `path` is a base of a continuous archive: the directories beside it that have
 /// later entries.
-pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<Unapplied> {
-    let Some(base) = Base::parse(path) else { return Vec::new() };
+pub(super) fn wal_chunks_after_base(path: &Path, unpacking: &Unpacking) -> Vec<UnappliedSource> {
+    let Some(base) = BaseSnapshot::parse(path) else { return Vec::new() };
     let Some(run_dir) = path.parent() else { return Vec::new() };
 
-    let may_have_later_entries = |dir: &PathBuf| match pieces(dir, unpacking) {
+    let may_have_later_entries = |dir: &PathBuf| match list_archived_log_files(dir, unpacking) {
         Ok(wal_chunks) => wal_chunks.iter().any(|chunk| chunk.end.index > base.index),
         Err(_) => true,
     };
     let with_subdirs = true;
-    let later_dirs = match unpacking.folder(run_dir, with_subdirs) {
+    let later_dirs = match unpacking.list_folder(run_dir, with_subdirs) {
         Ok(listing) => {
             let chunk_dirs =
-                listing.folders.into_iter().filter(|dir| Run::parse_folder(dir).is_some());
+                listing.folders.into_iter().filter(|dir| ArchiveRun::parse_folder(dir).is_some());
             chunk_dirs.filter(may_have_later_entries).collect()
         }
         Err(_) => vec![run_dir.to_owned()],
     };
 
     let reason = "WAL entries newer than this base snapshot; to apply them, specify the continuous archive directory";
-    later_dirs.into_iter().map(|dir| Unapplied::unknown(dir, reason)).collect()
+    later_dirs.into_iter().map(|dir| UnappliedSource::with_unknown_revisions(dir, reason)).collect()
 }
 
 /// Whether files beside `path` may continue it, so that its manifest alone is no answer.
-pub(crate) fn may_be_continued(path: &Path) -> bool {
-    let is_base_of_continuous_archive = Base::parse(path).is_some();
+pub(crate) fn may_have_deltas_or_wal_chunks(path: &Path) -> bool {
+    let is_base_of_continuous_archive = BaseSnapshot::parse(path).is_some();
     is_base_of_continuous_archive || ChainFileName::parse(path).is_some()
 }
 
@@ -130,7 +135,8 @@ pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
     }
 
     nearby.found.retain(|(path, _)| enclosing_archive(path).is_none());
-    let archive_list = listed(archives.iter().map(|path| path.display()), MAX_PATHS_IN_MESSAGE);
+    let archive_list =
+        comma_list_up_to(archives.iter().map(|path| path.display()), MAX_PATHS_IN_MESSAGE);
     let other_files = if nearby.is_empty() { String::new() } else { format!("; {nearby}") };
     let message =
         format!("the directory contains a continuous archive in {archive_list}{other_files}");
@@ -146,6 +152,6 @@ pub(super) fn mention_continuous_archives(mut error: Error) -> Error {
 }
 
 fn enclosing_archive(path: &Path) -> Option<PathBuf> {
-    let run_dir = path.ancestors().find(|dir| Run::format_of(dir).is_some())?;
+    let run_dir = path.ancestors().find(|dir| ArchiveRun::format_of(dir).is_some())?;
     run_dir.parent().map(Path::to_owned)
 }

@@ -49,7 +49,7 @@ impl Opened {
 
     /// An outline still reads its values from the compressed snapshot.
     fn check_compressed_snapshot_unchanged(&self) -> Result<(), Error> {
-        let still_reads_compressed_file = self.outline.is_some();
+        let still_reads_compressed_file = self.still_compressed_db.is_some();
         if !still_reads_compressed_file {
             return Ok(());
         }

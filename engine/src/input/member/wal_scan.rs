@@ -30,7 +30,7 @@ impl Opened {
 
         let membership_obstacles = match (&wal.db_check.members, self.report()) {
             (Some(members), Some(wal_replay)) if wal_replay.base == Base::Db => {
-                members.obstacles(log, &raft_snapshots, wal_replay.consistent_index)
+                members.startup_obstacles(log, &raft_snapshots, wal_replay.consistent_index)
             }
             _ => Vec::new(),
         };

@@ -57,14 +57,14 @@ pub struct WalFacts {
     /// The kinds of entries in the log. Only computed if there is no db.
     pub summary: Option<Summary>,
     /// Whether etcd lost its WAL, and began this one beside its old db.
-    pub(crate) began_beside_db: bool,
+    pub(crate) was_recreated_for_existing_db: bool,
 }
 
 impl WalFacts {
     /// Whether the log can replace a db: it has all entries since the first, and began with an
     /// empty db.
     pub fn is_complete(&self) -> bool {
-        self.begins_at_first && self.restored.is_none() && !self.began_beside_db
+        self.begins_at_first && self.restored.is_none() && !self.was_recreated_for_existing_db
     }
 }
 
@@ -94,7 +94,7 @@ impl Opened {
     }
 
     /// How many entries of a WAL or of a continuous archive were applied; `None` without either.
-    pub(crate) fn entries_applied(&self) -> Option<u64> {
+    pub(crate) fn applied_entry_count(&self) -> Option<u64> {
         self.report()
             .map(|report| report.applied)
             .or(self.archived().map(|archived| archived.applied_entries))

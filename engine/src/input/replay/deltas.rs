@@ -11,7 +11,7 @@ use serde::Deserialize;
 
 use super::{
     Error,
-    image::{Content, patch_with},
+    image::{DbContentChanges, patch_with},
     kv::Written,
 };
 use crate::{
@@ -53,7 +53,7 @@ struct Fields {
 }
 
 /// A db, and the records that its deltas add.
-pub(crate) struct Deltas<'a> {
+pub(crate) struct DeltaApplier<'a> {
     db: Db<'a>,
     /// The revision so far.
     pub revision: i64,
@@ -63,7 +63,7 @@ pub(crate) struct Deltas<'a> {
     attached: BTreeMap<Vec<u8>, i64>,
 }
 
-impl<'a> Deltas<'a> {
+impl<'a> DeltaApplier<'a> {
     pub fn new(db: Db<'a>) -> Result<Self, Error> {
         let store = Store::new(db);
         let leases =
@@ -145,7 +145,10 @@ impl<'a> Deltas<'a> {
         let added = (leases.len() - known) as u64;
         let buckets = Vec::from_iter((added > 0).then_some((bucket::LEASE, leases)));
         Ok((
-            patch_with(&self.db, Content { meta: Vec::new(), buckets, written: self.written })?,
+            patch_with(
+                &self.db,
+                DbContentChanges { meta: Vec::new(), buckets, new_key_records: self.written },
+            )?,
             added,
         ))
     }

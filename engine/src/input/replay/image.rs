@@ -15,13 +15,13 @@ use crate::{
 
 /// The new content of a db.
 #[derive(Debug, Default)]
-pub(crate) struct Content {
+pub(crate) struct DbContentChanges {
     /// New and changed records of bucket `meta`.
     pub meta: Vec<(&'static str, Vec<u8>)>,
     /// All records of the other small buckets that changed.
     pub buckets: Vec<(&'static str, Records)>,
     /// The new records of bucket `key`, in revision order.
-    pub written: Vec<Written>,
+    pub new_key_records: Vec<Written>,
 }
 
 /// Creates the pages that turn a copy of `db` into the db that the member would have after committing all of `state`.
@@ -33,15 +33,15 @@ pub fn patch(db: &Db<'_>, state: State<'_>) -> Result<Patched, Error> {
     if let Some(version) = first_storage_version(&state) {
         meta.push((meta::STORAGE_VERSION, version.into_bytes()));
     }
-    let buckets = state.small_buckets();
-    patch_with(db, Content { meta, buckets, written: state.into_written() })
+    let buckets = state.changed_small_buckets();
+    patch_with(db, DbContentChanges { meta, buckets, new_key_records: state.into_written() })
 }
 
 /// Creates the pages that turn a copy of `db` into one with this content.
 ///
 /// # Errors
 /// If a page of the db is damaged.
-pub(crate) fn patch_with(db: &Db<'_>, content: Content) -> Result<Patched, Error> {
+pub(crate) fn patch_with(db: &Db<'_>, content: DbContentChanges) -> Result<Patched, Error> {
     let store = Store::new(*db);
     let mut patch = Patch::new(db)?;
     let mut meta_records: BTreeMap<Vec<u8>, Vec<u8>> = BTreeMap::new();
@@ -64,7 +64,7 @@ pub(crate) fn patch_with(db: &Db<'_>, content: Content) -> Result<Patched, Error
             patch.replace_bucket(name.as_bytes(), BucketOptions::default(), none)?;
         }
     }
-    for written in content.written {
+    for written in content.new_key_records {
         let record = ValueForm::of(db).stored(written.value);
         patch.append(bucket::KEY.as_bytes(), &written.key.encode(), &record)?;
     }
@@ -83,6 +83,6 @@ fn first_storage_version(state: &State<'_>) -> Option<String> {
 }
 
 /// A compaction mark as stored in bucket `meta`.
-pub(crate) fn mark(revision: i64) -> (&'static str, Vec<u8>) {
+pub(crate) fn compaction_meta_record(revision: i64) -> (&'static str, Vec<u8>) {
     (meta::SCHEDULED_COMPACT, Revision { main: revision, sub: 0 }.encode().to_vec())
 }

@@ -35,7 +35,7 @@ impl DbMembers {
     }
 
     /// The releases that do not start with these members. `contained` is the db's last entry.
-    pub fn obstacles(
+    pub fn startup_obstacles(
         &self,
         log: &Log<'_>,
         snapfiles: &[ReadSnapfile],

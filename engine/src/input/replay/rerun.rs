@@ -11,10 +11,10 @@ use crate::{
 
 /// An older db, and the entries that follow it.
 #[derive(Clone, Copy)]
-pub(crate) struct Rerun<'r> {
+pub(crate) struct InMemoryReplay<'r> {
     pub base: &'r Store<'r>,
     /// If a restore of `base` began the log: the revision that it began with.
-    pub restored_at: Option<i64>,
+    pub restored_start_revision: Option<i64>,
     pub entries: &'r [EntryRef<'r>],
     /// The log that shows when the member was restarted, and the release line of its last server.
     pub log: &'r Log<'r>,
@@ -24,31 +24,31 @@ pub(crate) struct Rerun<'r> {
 }
 
 /// A request that some servers of a cluster accept, and others refuse.
-pub(crate) struct Ambiguous<'r> {
+pub(crate) struct ServerDependentRequest<'r> {
     pub index: u64,
     pub request: &'r InternalRaftRequest,
     /// The revision before it.
     pub revision: i64,
     /// Whether the member of the log accepts it while it runs.
-    pub while_running: bool,
+    pub is_accepted_while_running: bool,
     /// Whether that member accepts it if it applies the entry again after a crash.
-    pub after_crash: bool,
+    pub is_accepted_after_crash: bool,
 }
 
-impl<'r> Rerun<'r> {
+impl<'r> InMemoryReplay<'r> {
     /// Applies the requests. `accepts` decides each one on which servers disagree.
     pub fn run(
         &self,
-        accepts: &mut dyn FnMut(&Ambiguous<'_>) -> bool,
+        accepts: &mut dyn FnMut(&ServerDependentRequest<'_>) -> bool,
         progress: &dyn Progress,
     ) -> Result<State<'r>, Error> {
         let mut keys = KeyValues::open(&KeySpace::open(self.base)?, progress)?;
-        if let Some(start) = self.restored_at.filter(|start| *start > keys.revision()) {
+        if let Some(start) = self.restored_start_revision.filter(|start| *start > keys.revision()) {
             keys = keys.restarted(start, start);
         }
         let keys = if self.with_values { keys } else { keys.without_values() };
         let mut state = State::on(self.base, self.line, keys)?;
-        if self.restored_at.is_some() && !keeps_alarms(self.log) {
+        if self.restored_start_revision.is_some() && !keeps_alarms(self.log) {
             state.clear_alarms();
         }
         let mut starts = self.line.starts(self.log).into_iter().peekable();
@@ -73,7 +73,13 @@ impl<'r> Rerun<'r> {
                 let is_own = receiver == self.log.metadata.map(|it| it.node_id() & 0xffff);
                 let while_running = if is_own { it.by_receiver } else { it.by_others };
                 let (request, after_crash) = (&request, it.after_crash);
-                accepts(&Ambiguous { index, request, revision, while_running, after_crash })
+                accepts(&ServerDependentRequest {
+                    index,
+                    request,
+                    revision,
+                    is_accepted_while_running: while_running,
+                    is_accepted_after_crash: after_crash,
+                })
             })?;
         }
         Ok(state)

@@ -8,7 +8,7 @@ use super::{
     image,
     matching::kin,
     password,
-    state::{Divergent, Undecided},
+    state::{DivergentTransaction, Undecided},
 };
 use crate::{
     base::{ids::MemberId, progress::Progress},
@@ -97,9 +97,9 @@ pub struct Report {
     /// The first entries that are not known to be committed and change more than keys.
     pub notable: Vec<Notable>,
     /// The first applied transactions that change keys on some members only.
-    pub(crate) divergent: Vec<Divergent>,
+    pub(crate) divergent_transactions: Vec<DivergentTransaction>,
     /// The first applied request on which two servers of this member disagree.
-    pub(crate) undecided: Option<Undecided>,
+    pub(crate) first_server_dependent_request: Option<Undecided>,
 }
 
 /// The result of a replay.
@@ -163,8 +163,8 @@ pub(crate) fn replay_to(
         keys: None,
         revision_committed: revision,
         notable: Vec::new(),
-        divergent: Vec::new(),
-        undecided: None,
+        divergent_transactions: Vec::new(),
+        first_server_dependent_request: None,
     };
     if report.target.index <= consistent_index && boot.base != Base::Empty {
         return Ok(Replayed { patched: None, report });
@@ -221,8 +221,8 @@ pub(crate) fn replay_to(
     report.keys = Some(state.keys().readable_keys()?);
     report.resalted = state.auth().resalted();
     report.password_cost = password::cost(report.resalted.len());
-    report.divergent = state.divergent().to_vec();
-    report.undecided = state.undecided();
+    report.divergent_transactions = state.divergent().to_vec();
+    report.first_server_dependent_request = state.undecided();
     let patched = image::patch(db, state)?;
     Ok(Replayed { patched: Some(patched), report })
 }
@@ -356,7 +356,7 @@ impl Report {
     }
 
     /// Whether the state has every entry that the member wrote.
-    pub(crate) fn is_at_end(&self) -> bool {
+    pub(crate) fn has_applied_whole_wal(&self) -> bool {
         self.left_out() == 0 && self.broken.is_none() && self.unsynced == 0
     }
 

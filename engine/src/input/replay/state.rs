@@ -43,7 +43,7 @@ pub struct State<'a> {
     consistent_index: u64,
     term: u64,
     compacted: bool,
-    divergent: Vec<Divergent>,
+    divergent: Vec<DivergentTransaction>,
     /// While the requests of an earlier server are applied: its line, and that of the next one.
     earlier: Option<(Line, Line)>,
     undecided: Option<Undecided>,
@@ -61,7 +61,7 @@ pub(crate) struct Undecided {
 
 /// A transaction that changes keys on some members only. See [`Reads`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Divergent {
+pub(crate) struct DivergentTransaction {
     /// Raft index of its entry.
     pub index: u64,
     /// The revision before it.
@@ -365,13 +365,17 @@ impl<'a> State<'a> {
             Ok(denied || txn::check_all(&self.keys, &self.leases, txn, reads)?.is_err())
         };
         if is_refused(Reads::Checked)? && !is_refused(Reads::Dropped)? {
-            self.divergent.push(Divergent { index, revision: self.keys.revision(), keys });
+            self.divergent.push(DivergentTransaction {
+                index,
+                revision: self.keys.revision(),
+                keys,
+            });
         }
         Ok(())
     }
 
     /// The transactions so far that change keys on some members only, in order.
-    pub(super) fn divergent(&self) -> &[Divergent] {
+    pub(super) fn divergent(&self) -> &[DivergentTransaction] {
         &self.divergent
     }
 
@@ -427,13 +431,13 @@ impl<'a> State<'a> {
             records.push((meta::CONF_STATE, conf_state));
         }
         if self.compacted {
-            records.push(image::mark(self.keys.compact_revision()));
+            records.push(image::compaction_meta_record(self.keys.compact_revision()));
         }
         records
     }
 
     /// The content of the other small buckets that the entries changed.
-    pub(crate) fn small_buckets(&self) -> Vec<(&'static str, Records)> {
+    pub(crate) fn changed_small_buckets(&self) -> Vec<(&'static str, Records)> {
         let mut buckets = Vec::new();
         if let Some(leases) = self.leases.records() {
             buckets.push((bucket::LEASE, leases.map(|(id, lease)| (id.to_vec(), lease)).collect()));

@@ -10,14 +10,14 @@ use siphasher::sip::SipHasher13;
 
 use super::{
     ChainFileName, GeneratedName, dates::is_month_or_weekday, mask_varying_parts,
-    path_before_keeping,
+    original_path_of_displaced_backup,
 };
 use crate::input::archive::has_packed_extension;
 
 /// The folder of a backup with the pattern of its name. A number in a folder tells clusters apart,
 /// unless it is a part of a date.
 pub(crate) fn series_pattern(path: &Path) -> PathBuf {
-    if let Some(original) = path_before_keeping(path) {
+    if let Some(original) = original_path_of_displaced_backup(path) {
         return series_pattern(&original);
     }
 

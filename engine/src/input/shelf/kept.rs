@@ -6,7 +6,7 @@ const KEPT_INFIX: &str = ".kept-r";
 
 /// Turns `last.db.zst` into `last.kept-r4711.db.zst`, and on the second `attempt` into
 /// `last.kept-r4711-2.db.zst`.
-pub(crate) fn kept_path(backup: &Path, revision: i64, attempt: u32) -> PathBuf {
+pub(crate) fn path_for_displaced_backup(backup: &Path, revision: i64, attempt: u32) -> PathBuf {
     let name = backup.file_name().unwrap_or_default().to_string_lossy();
     let extension_start = name.rfind(".db.").or(name.rfind('.')).filter(|start| *start > 0);
     let (stem, extension) = name.split_at(extension_start.unwrap_or(name.len()));
@@ -16,7 +16,7 @@ pub(crate) fn kept_path(backup: &Path, revision: i64, attempt: u32) -> PathBuf {
 }
 
 /// The earlier path of a kept backup, or `None` for any other file.
-pub(crate) fn path_before_keeping(kept: &Path) -> Option<PathBuf> {
+pub(crate) fn original_path_of_displaced_backup(kept: &Path) -> Option<PathBuf> {
     let (stem, rest) = kept.file_name()?.to_str()?.rsplit_once(KEPT_INFIX)?;
     let (revision_and_counter, extension) = rest.split_at(rest.find('.').unwrap_or(rest.len()));
 

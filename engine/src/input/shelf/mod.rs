@@ -25,7 +25,7 @@ pub(crate) use generated_name::GeneratedName;
 pub use generated_name::Suspect;
 pub use job::Shard;
 pub(crate) use job::series_pattern;
-pub(crate) use kept::{kept_path, path_before_keeping};
+pub(crate) use kept::{original_path_of_displaced_backup, path_for_displaced_backup};
 pub(crate) use names::{
     NameHint, has_non_backup_extension, is_named_like_credentials, is_unfinished,
     may_name_failed_backup,

@@ -6,7 +6,7 @@ use std::path::Path;
 use super::day_in_file_name;
 use crate::{
     base::staging::final_name,
-    input::archive::{has_packed_extension, inner_extension, promises_backup},
+    input::archive::{has_backup_extension, has_packed_extension, inner_extension},
 };
 
 /// What the name of a file promises, from the least to the most.
@@ -77,7 +77,7 @@ impl NameHint {
             && has_date(path)
             && (extension.is_empty() || BACKUP_EXTENSIONS.contains(&extension));
 
-        let has_db_extension = promises_backup(&name);
+        let has_db_extension = has_backup_extension(&name);
         let is_hidden = name.starts_with('.');
         if has_db_extension {
             Self::Backup

@@ -155,7 +155,7 @@ impl<'a> WalChanges<'a> {
             Commitment::Uncertain => request.outcome = Outcome::PossiblyUncommitted,
             Commitment::Replaced(outcome) => return Some(replaced(request, *outcome)),
         }
-        request.written = self.written(entry.index);
+        request.written = self.write_time_bounds(entry.index);
         Some(request)
     }
 
@@ -166,7 +166,7 @@ impl<'a> WalChanges<'a> {
     }
 
     /// When the entry `index` was written.
-    pub(crate) fn written(&self, index: u64) -> Bounds {
+    pub(crate) fn write_time_bounds(&self, index: u64) -> Bounds {
         self.times.written(index)
     }
 

@@ -130,7 +130,7 @@ impl WalExtent {
         let at_end = revisions.gap(GapCause::LostEntries, last.saturating_add(1), u64::MAX);
         Some(Self {
             entries: CoveredRange { first, last },
-            first_written: wal.written(first),
+            first_written: wal.write_time_bounds(first),
             proven_revisions: revisions.range(),
             gaps,
             possible_gap_at_end: HistoryGap { last_entry: None, ..at_end },

@@ -72,7 +72,7 @@ pub(super) fn prove<'a>(
         };
         let decoded = parallel::map(batch, decode);
         for (position, (entry, decoded)) in batch.iter().zip(&decoded) {
-            let known = server.keys().written().len();
+            let known = server.keys().new_records().len();
             let Ok(Some(executed)) = server.apply(entry, decoded) else {
                 replayed = Replayed::Partly;
                 break 'run;
@@ -94,7 +94,7 @@ pub(super) fn prove<'a>(
                 }
                 None => {}
             }
-            let records = server.keys().written().get(known..).unwrap_or_default();
+            let records = server.keys().new_records().get(known..).unwrap_or_default();
             let parsed = Parsed::of(entry);
             match parsed.kind {
                 Kind::RaiseAlarm => alarms += 1,

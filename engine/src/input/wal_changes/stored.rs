@@ -48,7 +48,8 @@ impl<'a> StoredState<'a> {
             return Some(Self { store, index, revisions: None, report: None });
         };
         // A state from the WAL alone lacks restored keys, and only guesses where servers disagree.
-        let is_guess = report.undecided.is_some() || !report.divergent.is_empty();
+        let is_guess = report.first_server_dependent_request.is_some()
+            || !report.divergent_transactions.is_empty();
         if report.base == Base::Empty && (is_guess || opened.wal()?.restored.is_some()) {
             return None;
         }

@@ -7,12 +7,12 @@ use crate::{
     base::{progress::Progress, time::Time},
     error::{Cause, Error},
     input::{
-        container::{Contents, Known},
+        container::{Contents, KnownSha256},
         member,
     },
     jobs::{
         Input,
-        writing::{Packing, manifest_facts::Origin, scratch, sources, verified},
+        writing::{Packing, manifest_facts::SnapshotProvenance, scratch, sources, verified},
     },
     keyspace::snapshot::{self, Digest, Image, Trailer, Verification},
 };
@@ -51,22 +51,26 @@ pub fn convert(
         return no_file();
     }
     let Options { reading, packing, dry_run } = options.clone();
-    let options =
-        save::Options { reading: reading.for_file(), packing, dry_run, ..save::Options::default() };
+    let options = save::Options {
+        reading: reading.with_only_file_access_options(),
+        packing,
+        dry_run,
+        ..save::Options::default()
+    };
     let order = SaveJob::new(&sources(path, &options.reading), out, &options, progress)?;
-    let modified = || reading.unpacking.stored(path).ok()?.map(|file| file.modified);
+    let modified = || reading.unpacking.file_metadata(path).ok()?.map(|file| file.modified);
     let created: Option<Time> = options.packing.created.or_else(modified);
     Input::open_and_run_once(path, &options.reading, progress, |input| {
         if input.located().db != path {
             return no_file();
         }
-        let origin = || Origin::of(input, &options.reading, created, progress);
+        let origin = || SnapshotProvenance::of(input, &options.reading, created, progress);
         order.write_keeping_backup_with_higher_revision(input, None, || {
             if let Some((written, verification)) = compress_unhashed(&order, input, &origin)? {
                 return order.finish(input, &written, verification);
             }
             let verification = verified(input, &input.image(), scratch(None).as_ref(), progress)?;
-            let written = copy(&order, input, verification.hashed.as_ref().into(), &origin)?;
+            let written = copy(&order, input, verification.file_hasher.as_ref().into(), &origin)?;
             order.finish(input, &written, verification)
         })
     })
@@ -90,7 +94,10 @@ pub(super) fn compress_unhashed(
     };
     let verify = |image| verified(input, &image, scratch(None).as_ref(), order.progress);
     let done = verify(Image::without_trailer(image.database())).and_then(|verification| {
-        Ok(Some((copy(order, input, Known::Trailer(trailer), origin)?, verification)))
+        Ok(Some((
+            copy(order, input, KnownSha256::UncheckedTrailer(trailer), origin)?,
+            verification,
+        )))
     });
     // Only the whole verification describes all damage.
     done.map_err(|error| verify(image).err().unwrap_or(error))
@@ -100,7 +107,7 @@ pub(super) fn compress_unhashed(
 pub(crate) fn copy(
     order: &SaveJob<'_>,
     input: &Input,
-    known: Known<'_>,
+    known: KnownSha256<'_>,
     origin: FindOrigin<'_>,
 ) -> Result<WrittenSnapshot, Error> {
     let (SaveJob { outlet, options, .. }, progress) = (order, order.progress);
@@ -125,8 +132,10 @@ pub(crate) fn copy(
             });
             let bytes = written?.1;
             match known {
-                Known::Hashed(hashed) => (bytes, Some(hashed.digest())),
-                Known::Nothing | Known::Trailer(_) => (bytes, Some(Digest::of(input.bytes()))),
+                KnownSha256::Hashed(hashed) => (bytes, Some(hashed.digest())),
+                KnownSha256::Nothing | KnownSha256::UncheckedTrailer(_) => {
+                    (bytes, Some(Digest::of(input.bytes())))
+                }
             }
         }
     };

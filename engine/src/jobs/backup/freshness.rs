@@ -110,6 +110,6 @@ fn taken(verified: &Verified, reading: &member::Options) -> Option<(Time, &'stat
         .or_else(|| Some(GeneratedName::of(path)?.time));
     named.map(|time| (time, "name")).or_else(|| {
         let file = if path.is_dir() { locate(path).ok()?.db } else { path.clone() };
-        Some((reading.unpacking.stored(&file).ok()??.modified, "file"))
+        Some((reading.unpacking.file_metadata(&file).ok()??.modified, "file"))
     })
 }

@@ -120,7 +120,7 @@ pub fn shelf(dir: &Path, options: &Options, progress: &dyn Progress) -> Result<L
         if !is_url(dir)
             && reading
                 .unpacking
-                .stored(&file.path)
+                .file_metadata(&file.path)
                 .is_ok_and(|now| now.is_some_and(|now| now != *file))
         {
             let (path, change) = (file.path.clone(), source::Change::Written);

@@ -52,7 +52,7 @@ pub(super) struct Listing(BTreeMap<PathBuf, Stored>);
 
 impl Listing {
     pub fn of(dir: &Path, unpacking: &Unpacking) -> Result<Self, Error> {
-        let files = unpacking.folder(dir, false).map_err(archive_error_at(dir))?.files;
+        let files = unpacking.list_folder(dir, false).map_err(archive_error_at(dir))?.files;
         Ok(Self(files.into_iter().map(|file| (file.path.clone(), file)).collect_map()))
     }
 

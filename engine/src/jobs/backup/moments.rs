@@ -13,7 +13,9 @@ use crate::{
     error::{Error, ErrorKind},
     input::archive,
     input::continuous::{
-        Base, Clocks, FORMAT, Made, Piece, Run, disorder, missing, pieces, runs, uncovered,
+        ArchiveRun, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, ClockCorrections, FORMAT,
+        describe_misordered_runs, group_by_covering_file, list_archive_runs,
+        list_archived_log_files, missing_entries_message,
     },
     input::member::{Options, ReplayGoal, ReplayStart},
     jobs::{
@@ -100,14 +102,14 @@ impl Moments {
 pub fn moments(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Moments, Error> {
     let unpacking = &reading.unpacking;
     let series = match crate::input::member::is_continuous(path, unpacking) {
-        true => unpacking.series_in(path),
+        true => unpacking.cached_multi_file_backup(path),
         false => match unpacking.unpack_series(path, reading.access, progress) {
             Err(error) if error.is_missing() => None,
             series => series.map_err(archive_error_at(path))?,
         },
     };
     let mut moments = Survey { reading, reads: false, progress }.of(path)?;
-    let of_packing = series.iter().flat_map(|series| &series.remarks);
+    let of_packing = series.iter().flat_map(|series| &series.unpack_findings);
     moments.findings.extend(of_packing.filter(|it| it.severity == Severity::Damage).cloned());
     Ok(moments)
 }
@@ -133,9 +135,10 @@ pub(super) fn verify(
         return Ok(verification);
     }
     let (mut states, mut failed) = (Some(0), Vec::new());
-    let runs = runs(path, &reading.unpacking).map_err(archive_error_at(path))?;
-    let clocks =
-        Arc::new(Clocks::read(&runs, true, &reading.unpacking).map_err(archive_error_at(path))?);
+    let runs = list_archive_runs(path, &reading.unpacking).map_err(archive_error_at(path))?;
+    let clocks = Arc::new(
+        ClockCorrections::read(&runs, true, &reading.unpacking).map_err(archive_error_at(path))?,
+    );
     for run in &runs {
         let starts = ReplayStart::list_for_run(run, reading)
             .map_err(|error| explain_open_error(path, error))?;
@@ -156,7 +159,7 @@ pub(super) fn verify(
             };
             // The writer may have removed an old base meanwhile.
             if matches!(why, Ok(None))
-                || !matches!(reading.unpacking.stored(&start.base.path(run)), Ok(None))
+                || !matches!(reading.unpacking.file_metadata(&start.base.path(run)), Ok(None))
             {
                 failed.extend(why?.map(lost));
                 states = states.map(|states| states + 1);
@@ -176,7 +179,7 @@ pub(super) fn verify(
 /// Says why the entries from `start` do not lead to the `next` base.
 fn replay(
     start: &ReplayStart,
-    next: Option<&Base>,
+    next: Option<&BaseSnapshot>,
     warnings: &mut Vec<Finding>,
     reading: &Options,
     progress: &dyn Progress,
@@ -188,9 +191,11 @@ fn replay(
     warnings.extend(reached.backwards_clock_warning.clone().map(doubtful));
     let state = Input::from(opened);
     verified(&state, &state.image(), scratch_for(&state).as_ref(), progress)?;
-    let other =
-        next.filter(|next| next.revision != reached.revision && next.made != Made::Mismatch);
-    let differs = |next: &Base| {
+    let other = next.filter(|next| {
+        next.revision != reached.revision
+            && next.origin != BaseSnapshotOrigin::SentAfterHashMismatch
+    });
+    let differs = |next: &BaseSnapshot| {
         format!(
             "replaying the WAL entries before {} produces revision {}, which does not match that base snapshot",
             next.path(&start.run).display(),
@@ -231,12 +236,15 @@ impl Survey<'_> {
 
     fn once(&self, path: &Path) -> Result<Moments, Error> {
         let mut found = Moments { path: path.to_owned(), format: FORMAT, ..Moments::default() };
-        let runs = runs(path, &self.reading.unpacking).map_err(archive_error_at(path))?;
+        let runs =
+            list_archive_runs(path, &self.reading.unpacking).map_err(archive_error_at(path))?;
         runs.iter()
             .try_for_each(|run| self.run(run, &mut found).map_err(archive_error_at(&run.path)))?;
-        let clocks =
-            Clocks::read(&runs, true, &self.reading.unpacking).map_err(archive_error_at(path))?;
-        found.findings.extend(clocks.doubts(None).chain(disorder(&runs)).map(doubtful));
+        let clocks = ClockCorrections::read(&runs, true, &self.reading.unpacking)
+            .map_err(archive_error_at(path))?;
+        found.findings.extend(
+            clocks.describe_clock_jumps(None).chain(describe_misordered_runs(&runs)).map(doubtful),
+        );
         for (one, next) in found.spans.iter().zip(found.spans.iter().skip(1)) {
             let why = match () {
                 () if one.history != next.history => "the cluster was restored or replaced",
@@ -256,12 +264,12 @@ impl Survey<'_> {
         Ok(found)
     }
 
-    fn run(&self, run: &Run, found: &mut Moments) -> Result<(), archive::Error> {
+    fn run(&self, run: &ArchiveRun, found: &mut Moments) -> Result<(), archive::Error> {
         let unpacking = &self.reading.unpacking;
         let contents = run.contents(unpacking)?;
         let mut all = Vec::new();
-        for after in &contents.folders {
-            all.extend(self.folder(&run.folder(*after))?);
+        for after in &contents.log_folder_indexes {
+            all.extend(self.folder(&run.log_folder_after(*after))?);
         }
         found.pieces += all.len() as u64;
         found.bytes = all
@@ -269,11 +277,15 @@ impl Survey<'_> {
             .fold(found.bytes + contents.bytes, |sum, (piece, _)| sum.saturating_add(piece.bytes));
         let (sound, damaged): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|(_, is_sound)| *is_sound);
-        found.findings.extend(damaged.iter().map(|(piece, _)| lost(piece.damaged())));
-        let sound = uncovered(sound.into_iter().map(|(piece, _)| piece).collect());
+        found.findings.extend(damaged.iter().map(|(piece, _)| lost(piece.damage_message())));
+        let sound = group_by_covering_file(sound.into_iter().map(|(piece, _)| piece).collect());
+        let promised = contents
+            .bases
+            .iter()
+            .map(|base| base.index)
+            .chain(contents.log_folder_indexes.iter().copied());
         let promised =
-            contents.bases.iter().map(|base| base.index).chain(contents.folders.iter().copied());
-        let promised = Vec::from_iter(promised.chain(sound.iter().map(|(piece, _)| piece.after)));
+            Vec::from_iter(promised.chain(sound.iter().map(|(piece, _)| piece.preceding_index)));
         for (place, base) in contents.bases.iter().enumerate() {
             (found.bases, found.encrypted) = (found.bases + 1, base.is_encrypted);
             match if self.reads { base.is_sound(run, unpacking, self.progress) } else { Ok(true) } {
@@ -284,8 +296,8 @@ impl Survey<'_> {
                     continue;
                 }
             }
-            if let (Made::Mismatch, Some(before)) =
-                (base.made, contents.bases.get(place.wrapping_sub(1)))
+            if let (BaseSnapshotOrigin::SentAfterHashMismatch, Some(before)) =
+                (base.origin, contents.bases.get(place.wrapping_sub(1)))
             {
                 let message = format!(
                     "the data from {} to {} may be wrong: replaying the WAL chunks produced keys that do not match the member's keys",
@@ -301,28 +313,30 @@ impl Survey<'_> {
                 continue;
             }
             let span = span(run, base, sound.iter().map(|(piece, _)| piece));
-            let is_named = damaged
-                .iter()
-                .any(|(piece, _)| (piece.after..piece.end.index).contains(&span.last_index));
+            let is_named = damaged.iter().any(|(piece, _)| {
+                (piece.preceding_index..piece.end.index).contains(&span.last_index)
+            });
             let next = promised.iter().filter(|index| **index > span.last_index && !is_named).min();
-            found.findings.extend(next.map(|next| lost(missing(run, span.last_index, *next))));
+            found.findings.extend(
+                next.map(|next| lost(missing_entries_message(run, span.last_index, *next))),
+            );
             found.spans.push(span);
         }
         Ok(())
     }
 
     /// The pieces, and whether each is sound. If the writer merges one away, its successor is listed.
-    fn folder(&self, folder: &Path) -> Result<Vec<(Piece, bool)>, archive::Error> {
+    fn folder(&self, folder: &Path) -> Result<Vec<(ArchivedLogFile, bool)>, archive::Error> {
         let (unpacking, mut known) = (&self.reading.unpacking, std::collections::HashMap::new());
         let mut listings = 0..5;
         'listing: loop {
             let mut all = Vec::new();
-            for piece in pieces(folder, unpacking)? {
+            for piece in list_archived_log_files(folder, unpacking)? {
                 self.progress.go_on()?;
                 let is_sound = match known.get(&piece.path) {
-                    _ if !self.reads => piece.has_its_length,
+                    _ if !self.reads => piece.has_expected_length,
                     Some(is_sound) => *is_sound,
-                    None => match piece.read_sound(unpacking) {
+                    None => match piece.read_if_intact(unpacking) {
                         Err(error) if error.is_gone() && listings.next().is_some() => {
                             continue 'listing;
                         }
@@ -338,13 +352,17 @@ impl Survey<'_> {
 }
 
 /// How far `pieces` lead from `base`.
-fn span<'p>(run: &Run, base: &Base, pieces: impl Iterator<Item = &'p Piece>) -> Span {
+fn span<'p>(
+    run: &ArchiveRun,
+    base: &BaseSnapshot,
+    pieces: impl Iterator<Item = &'p ArchivedLogFile>,
+) -> Span {
     let (last_index, to) = pieces.fold((base.index, base.time), |reached, piece| {
-        if piece.after <= reached.0 { reached.max(piece.end.reach()) } else { reached }
+        if piece.preceding_index <= reached.0 { reached.max(piece.end.reach()) } else { reached }
     });
     Span {
         run: run.path.clone(),
-        history: run.history,
+        history: run.history_number,
         cluster_id: run.cluster,
         from: base.time,
         to: to.max(base.time),

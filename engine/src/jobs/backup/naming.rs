@@ -53,7 +53,8 @@ impl SaveJob<'_> {
         for _ in 1..NAMES {
             let path = self.outlet.output.path.join(name.to_string());
             let is_in_store = || {
-                is_url(&path) && matches!(self.options.reading.unpacking.stored(&path), Ok(Some(_)))
+                is_url(&path)
+                    && matches!(self.options.reading.unpacking.file_metadata(&path), Ok(Some(_)))
             };
             match self.with_file_name(name) {
                 Ok(order) if order.outlet.output.replaced => {}

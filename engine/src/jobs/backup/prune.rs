@@ -22,7 +22,7 @@ use crate::{
     base::collections::SharedSort,
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::staging::{IoError, sync_directory},
     base::time::Time,
     error::{Cause, Error},
@@ -30,7 +30,7 @@ use crate::{
     input::container::Facts,
     input::member,
     input::member::{BackupFacts, SeriesGrouping, group_into_series},
-    input::shelf::path_before_keeping,
+    input::shelf::original_path_of_displaced_backup,
     input::shelf::{
         CONCURRENT_BACKUP_WINDOW, GeneratedName, Policy, RetentionCandidate, RetentionPlan,
         Suspect, backup_of, is_node_files,
@@ -296,7 +296,7 @@ fn matches_written_digest(
     const STEP: u64 = 4 << 20;
     let path = &saved.output.path;
     let file = reading.unpacking.bytes(path, progress).map_err(archive_error_at(path))?;
-    let (mut hashed, mut bytes) = (Hashed::default(), Vec::new());
+    let (mut hashed, mut bytes) = (Sha256Hasher::default(), Vec::new());
     progress.begin("verify", file.size());
     while hashed.len_bytes() < file.size() {
         progress.go_on()?;
@@ -324,7 +324,7 @@ fn delete_marked_backups<'l>(
         let is_read = backup.problem.is_none() && !backup.damaged && backup.revision.is_some();
         is_read
             || GeneratedName::of(&backup.path).is_none()
-            || !matches!(reading.unpacking.stored(&backup.path), Ok(None))
+            || !matches!(reading.unpacking.file_metadata(&backup.path), Ok(None))
     });
     let backups_to_delete = || judged_backups.iter().filter(|one| one.removed);
     leftovers.extend(backups_to_delete().filter_map(|one| listing.node_files(&one.backup.path)));
@@ -512,7 +512,7 @@ impl<'i> Judged<'i> {
     /// set and the file cannot be decrypted, or if it is not set and the file is encrypted in ASCII armour.
     fn new(item: &'i Item, options: &Options, progress: &dyn Progress) -> Result<Self, Error> {
         let (path, reading) = (&item.file.path, &options.reading);
-        let head = || reading.unpacking.head(path, 64, progress).unwrap_or_default();
+        let head = || reading.unpacking.read_first_bytes(path, 64, progress).unwrap_or_default();
         let lacks_key = || {
             let opened = archive::Archive::open(path, &reading.unpacking, progress);
             // Nobody may be there to type a passphrase.
@@ -564,9 +564,11 @@ impl<'i> Judged<'i> {
             stored_at: self.item.file.modified,
             revision: *revision,
             member: facts.as_ref().and_then(|facts| facts.member_id),
-            exclusion_reason: Suspect::of(path)
-                .map(Suspect::as_str)
-                .or(path_before_keeping(path).map(|_| "replaced by a lower revision")),
+            exclusion_reason:
+                Suspect::of(path)
+                    .map(Suspect::as_str)
+                    .or(original_path_of_displaced_backup(path)
+                        .map(|_| "replaced by a lower revision")),
             has_node_files: listing.node_files(path).is_some_and(|tar| tar.bytes > 0),
             is_new: self.is_new,
         }
@@ -629,7 +631,7 @@ fn delete_file(file: &Stored, reading: &member::Options) -> Result<(), Error> {
     if !has_generated_name
         && reading
             .unpacking
-            .stored(path)
+            .file_metadata(path)
             .map_err(archive_error_at(path))?
             .is_some_and(|now| now != *file)
     {

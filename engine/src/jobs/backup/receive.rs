@@ -16,20 +16,21 @@ use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::ids::{ClusterId, MemberId},
     base::progress::Progress,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::source::{Source, begin_writeback},
     base::staging::{IoError, Stage},
     base::time::Time,
     error::{Cause, Error, ErrorKind},
     input::archive::Spool,
-    input::container::Known,
+    input::container::KnownSha256,
     input::shelf::Suspect,
     jobs::{
         Input,
         inspect::status::status,
         reading::input::archive_error_at,
         writing::{
-            Output, Planned, manifest_facts::Origin, scratch, verified, write_while_verifying,
+            Output, Planned, manifest_facts::SnapshotProvenance, scratch, verified,
+            write_while_verifying,
         },
     },
     keyspace::mvcc::KeySpace,
@@ -209,7 +210,7 @@ impl<'r> Receiver<'r> {
             sender,
             peers: PeerFacts::default(),
             file,
-            hasher: Hashed::default(),
+            hasher: Sha256Hasher::default(),
             last: Vec::new(),
             bytes: 0,
         })
@@ -247,7 +248,7 @@ pub struct Transfer<'t> {
     time: Time,
     file: Landing,
     /// Has all bytes but `last`.
-    hasher: Hashed,
+    hasher: Sha256Hasher,
     /// The last 32 bytes, which are the digest if nothing follows.
     last: Vec<u8>,
     bytes: u64,
@@ -320,16 +321,16 @@ impl Transfer<'_> {
             Landing::Temporary(spool) => spool.source(label, access)?,
         };
         let input = Input::from_source(label, source);
-        let (trailer, sha256) = hasher.seal();
+        let (trailer, sha256) = hasher.append_own_digest();
         refuse_worse(order, &sender, &peers, &input)?;
         let structure = Image::without_trailer(input.image().database());
         let verify = || verified(&input, &structure, scratch(None).as_ref(), progress);
         let origin = |time| {
-            Ok(Origin {
+            Ok(SnapshotProvenance {
                 cluster_id: Some(sender.cluster_id),
                 member_id: Some(sender.member_id),
                 etcd_version: Some(sender.etcd_version.clone()),
-                ..Origin::of(&input, &options.reading, Some(time), progress)?
+                ..SnapshotProvenance::of(&input, &options.reading, Some(time), progress)?
             })
         };
         let write = |order: &SaveJob<'_>, time: Time| {
@@ -340,7 +341,7 @@ impl Transfer<'_> {
             let verification = verify()?;
             order.finish(
                 &input,
-                &copy(order, &input, Known::Hashed(&hasher), &origin)?,
+                &copy(order, &input, KnownSha256::Hashed(&hasher), &origin)?,
                 verification,
             )
         };

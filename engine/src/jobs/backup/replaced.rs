@@ -22,7 +22,8 @@ use crate::{
     input::{
         member,
         shelf::{
-            RetentionCandidate, has_revision_dropped, kept_path, node_files_of, path_before_keeping,
+            RetentionCandidate, has_revision_dropped, node_files_of,
+            original_path_of_displaced_backup, path_for_displaced_backup,
         },
     },
     jobs::{Input, Output, ask_without_decompressing, reading::json},
@@ -40,7 +41,9 @@ pub struct KeptBackup {
 }
 
 pub(super) fn refuse_replacing_kept_backup(output: &Output) -> Result<(), Error> {
-    if output.replaced && output.file.as_deref().and_then(path_before_keeping).is_some() {
+    if output.replaced
+        && output.file.as_deref().and_then(original_path_of_displaced_backup).is_some()
+    {
         let message = "this backup was kept when a lower revision replaced it: choose another name";
         return Err(Error::new(Cause::Option(message.into())).at(&output.path));
     }
@@ -109,7 +112,13 @@ impl SaveJob<'_> {
         let facts = facts.ok()?.map(|facts| facts.answer);
         let revision = match &facts {
             Some(facts) => facts.revision,
-            None => Input::open(file, &reading.for_file(), &Silent).ok()?.revisions().ok()?.current,
+            None => {
+                Input::open(file, &reading.with_only_file_access_options(), &Silent)
+                    .ok()?
+                    .revisions()
+                    .ok()?
+                    .current
+            }
         };
 
         let stored = Time::from(FileStamp::of(file)?.modified);
@@ -143,7 +152,7 @@ impl FileStamp {
 fn unused_kept_path(file: &Path, revision: i64) -> PathBuf {
     let mut attempt = 1;
     loop {
-        let path = kept_path(file, revision, attempt);
+        let path = path_for_displaced_backup(file, revision, attempt);
         if [&path, &node_files_of(&path)].iter().all(|it| it.symlink_metadata().is_err()) {
             return path;
         }

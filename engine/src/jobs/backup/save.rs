@@ -23,7 +23,9 @@ use crate::{
     input::v2store::Summary,
     jobs::{
         Input, Output, Planned, StateRead,
-        writing::{Outlet, Packed, Packing, SharedWriter, manifest_facts::Origin, sources},
+        writing::{
+            Outlet, Packed, Packing, SharedWriter, manifest_facts::SnapshotProvenance, sources,
+        },
     },
     keyspace::snapshot::Digest,
 };
@@ -157,7 +159,8 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
 fn save_under_given_name(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let SaveJob { options, progress, .. } = *job;
     let member_id = input.raft_identity(&options.reading).map(|identity| identity.member);
-    let find_origin = || Origin::of(input, &options.reading, options.packing.created, progress);
+    let find_origin =
+        || SnapshotProvenance::of(input, &options.reading, options.packing.created, progress);
 
     job.write_keeping_backup_with_higher_revision(input, member_id, || {
         job.verify_and_write(input, &find_origin)
@@ -198,7 +201,7 @@ fn save_under_generated_name(
 
     let write = |named_job: &SaveJob<'_>, created| {
         named_job.verify_and_write(input, &|| {
-            Origin::of(input, &options.reading, Some(created), progress)
+            SnapshotProvenance::of(input, &options.reading, Some(created), progress)
         })
     };
     let must_keep_creation_time = copied_metadata.is_some();

@@ -17,7 +17,7 @@ use crate::{
     base::finding::{self, Code, Finding, Severity},
     base::progress::Progress,
     error::Error,
-    input::in_place::{Confirm, Wanted},
+    input::in_place::{CompressedScanNeeds, IntegrityLevel},
     input::member::{self, Opened},
     jobs::{Answered, Input, ask, reading::json, require_enough_memory},
     keyspace::snapshot::{Check, CheckStatus, Statuses, Verification},
@@ -132,9 +132,12 @@ pub fn verify(
             return Ok(Answered::unread(path, Verified::new(path, verification)));
         }
 
-        let verify_all_checksums = Confirm::PageSums;
-        let in_place_read = Wanted { confirm: verify_all_checksums, ..Wanted::default() };
-        let reading = options.reading.needing_outline(in_place_read).without_salvage();
+        let verify_all_checksums = IntegrityLevel::TreeDigestAndPageChecksums;
+        let in_place_read = CompressedScanNeeds {
+            integrity_level: verify_all_checksums,
+            ..CompressedScanNeeds::default()
+        };
+        let reading = options.reading.leaving_db_compressed(in_place_read).without_salvage();
         let mut answered = ask(path, &reading, progress, |input| {
             verify_opened_input(path, input, options, progress)
         })?;
@@ -159,8 +162,8 @@ fn verify_bundle_or_continuous_archive(
         return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
     }
 
-    let is_continuous_archive =
-        unpacking.series_in(path).is_none() && member::is_continuous(path, unpacking);
+    let is_continuous_archive = unpacking.cached_multi_file_backup(path).is_none()
+        && member::is_continuous(path, unpacking);
     if is_continuous_archive {
         return moments::verify(path, reading, progress).map(Some);
     }
@@ -220,7 +223,8 @@ pub(in crate::jobs) fn run_checks_after_db(
 
     let read_error = verifier.check_unused_files(&mut verification)?;
     if read_error.is_some() {
-        verification.skip("strays", "not checked: a file in the data dir cannot be read");
+        verification
+            .add_skipped_check("strays", "not checked: a file in the data dir cannot be read");
     }
 
     add_findings_from_opening(input, &mut verification);

@@ -197,7 +197,7 @@ impl<'s> StateFile<'s> {
     /// Fails if the file cannot be looked up. Without its checkpoint, a part of a backup that is
     /// known to be damaged would be called intact.
     fn checkpoint_for(&mut self, backup: &Path) -> Result<Option<&mut Note>, Error> {
-        let file = self.unpacking.stored(backup).map_err(archive_error_at(backup))?;
+        let file = self.unpacking.file_metadata(backup).map_err(archive_error_at(backup))?;
         Ok(file.map(|file| self.checkpoints.note(&file)))
     }
 
@@ -205,7 +205,7 @@ impl<'s> StateFile<'s> {
         let Self { target, mut checkpoints, input_paths, unpacking } = self;
 
         let input_paths = set_of(input_paths);
-        let is_deleted = |path: &Path| matches!(unpacking.stored(path), Ok(None));
+        let is_deleted = |path: &Path| matches!(unpacking.file_metadata(path), Ok(None));
         checkpoints.forget(|path| !input_paths.contains(path) && is_deleted(path));
 
         let json = serde_json::to_vec_pretty(&checkpoints).unwrap_or_default();

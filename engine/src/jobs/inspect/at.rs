@@ -66,8 +66,10 @@ pub fn at(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    let reading =
-        Options { moment: Some(Moment::At(time)), ..reading.needing(NeededContent::Records) };
+    let reading = Options {
+        moment: Some(Moment::At(time)),
+        ..reading.with_needed_content(NeededContent::Records)
+    };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Possible, progress))
 }
 
@@ -82,8 +84,10 @@ pub fn before(
     time: Time,
     progress: &dyn Progress,
 ) -> Result<Answered<At>, Error> {
-    let reading =
-        Options { moment: Some(Moment::Before(time)), ..reading.needing(NeededContent::Records) };
+    let reading = Options {
+        moment: Some(Moment::Before(time)),
+        ..reading.with_needed_content(NeededContent::Records)
+    };
     ask(path, &reading, progress, |input| choose(input, time, Wanted::Certain, progress))
 }
 

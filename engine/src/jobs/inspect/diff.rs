@@ -75,8 +75,9 @@ impl Options {
             let message = "cannot use a separate WAL dir in this comparison because the WAL could belong to either data dir";
             return Err(Cause::Option(message.into()).into());
         }
-        Ok([one < other, other < one]
-            .map(|yields| if yields { self.reading.for_file() } else { self.reading.clone() }))
+        Ok([one < other, other < one].map(|yields| {
+            if yields { self.reading.with_only_file_access_options() } else { self.reading.clone() }
+        }))
     }
 }
 

@@ -8,7 +8,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     formats::bolt::Passes,
-    input::{in_place::Wanted, member},
+    input::{in_place::CompressedScanNeeds, member},
     jobs::{Answered, ask, require_non_negative_revision},
     keyspace::mvcc::{KeySpace, hash_kv},
     keyspace::schema::Store,
@@ -47,7 +47,10 @@ pub fn hashkv(
     progress: &dyn Progress,
 ) -> Result<Answered<HashKv>, Error> {
     require_non_negative_revision(options.revision)?;
-    let reading = options.reading.needing_outline(Wanted { sums: true, ..Wanted::default() });
+    let reading = options.reading.leaving_db_compressed(CompressedScanNeeds {
+        needs_value_checksums: true,
+        ..CompressedScanNeeds::default()
+    });
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let hash = input.scan_with_page_check(Passes::One, progress, |db| {
             hash_kv(&KeySpace::open(&Store::new(*db))?, Some(options.revision), progress)

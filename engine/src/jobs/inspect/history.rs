@@ -99,8 +99,11 @@ pub fn history(
     let key = options.key.clone();
     let wanted =
         WantedChanges { since: options.since, ..WantedChanges::of_keys(move |one| one == key) };
-    let reading =
-        options.reading.at_revision(revision).with_changes(wanted).searching_past_if(options.past);
+    let reading = options
+        .reading
+        .at_revision(revision)
+        .with_changes(wanted)
+        .searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let in_db = revision_to_read_from_db(input, &space, revision, options.past)?;
@@ -140,7 +143,7 @@ pub fn history(
         }
         let order = all.iter().map(Change::has_revision).collect();
         let (changes, unproven) = all.into_iter().partition(Change::has_revision);
-        let searched = SearchedRevisions::of(input, &space, revision, in_db);
+        let searched = SearchedRevisions::for_request(input, &space, revision, in_db);
         let history = History {
             key: KeyName(options.key.clone()),
             revision: searched.revision,

@@ -180,7 +180,13 @@ pub fn info(
         gathered.first_damage.map_or(Ok(gathered.readable.info), Err)
     };
     let reading = super::at::exactly(path, reading, progress)?;
-    ask_about_few(path, &reading.needing(NeededContent::Records), progress, question, |_| false)
+    ask_about_few(
+        path,
+        &reading.with_needed_content(NeededContent::Records),
+        progress,
+        question,
+        |_| false,
+    )
 }
 
 /// Describes as much of an input as its damage allows.
@@ -197,7 +203,7 @@ pub fn readable_info(
     let reading = super::at::exactly(path, reading, progress)?;
     ask_about_few(
         path,
-        &reading.needing(NeededContent::Records),
+        &reading.with_needed_content(NeededContent::Records),
         progress,
         question,
         has_met_damage,

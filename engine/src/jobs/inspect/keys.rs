@@ -111,7 +111,7 @@ pub fn keys<T, S: Sink<T>>(
 ) -> Result<Answered<Long<Head, S>>, Error> {
     require_non_negative_revision(options.revision)?;
     // A `Reader` would have to open and decrypt the file again for this shortcut.
-    let indexed = match options.reading.has_open_outline(path) || options.past {
+    let indexed = match options.reading.is_open_and_still_compressed(path) || options.past {
         true => None,
         false => {
             ask_without_decompressing(path, &options.reading, progress, |container, facts, _| {
@@ -131,7 +131,8 @@ pub fn keys<T, S: Sink<T>>(
         })?;
         Ok(Long { sink: sink.unwrap_or_else(|| begin(&head)), head })
     };
-    let reading = options.reading.at_revision(options.revision).needing(NeededContent::Records);
+    let reading =
+        options.reading.at_revision(options.revision).with_needed_content(NeededContent::Records);
     match options.which {
         Which::Prefix(_) if options.past => Err(Cause::Option(
             "past versions can only be read for one key, not for a prefix".into(),
@@ -144,7 +145,7 @@ pub fn keys<T, S: Sink<T>>(
         }
         _ => ask(
             path,
-            &reading.searching_past_if(options.past && options.revision != 0),
+            &reading.searching_wal_history_if(options.past && options.revision != 0),
             progress,
             question,
         ),

@@ -94,7 +94,7 @@ pub fn log<T: Send, S: Sink<T>>(
         .reading
         .at_revision(to.unwrap_or_default())
         .with_changes(wanted)
-        .searching_past_if(options.past);
+        .searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| {
         let space = input.key_space(progress)?;
         let has_key = |key: &[u8]| has_prefix(key, &options.prefix);
@@ -107,7 +107,8 @@ pub fn log<T: Send, S: Sink<T>>(
         let clock = Clock::read(input, progress)?;
         let (committed, mut sink) = (input.committed(), begin());
         let since = Since::with_past(options.since, input, &space, &clock, &past);
-        let state = StateRead { doubts: reading.time_warnings.clone(), ..StateRead::of(input) };
+        let state =
+            StateRead { time_warnings: reading.time_warnings.clone(), ..StateRead::of(input) };
         let findings = [state.findings(), since.findings.clone()].concat();
         // The later of two beginnings counts, and an archive was only read from there.
         let from = from.filter(|from| options.since.is_none() || *from >= since.first);

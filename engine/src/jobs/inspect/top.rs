@@ -15,7 +15,7 @@ use crate::{
         Db, Passes,
         map::{PageCounts, PageMap},
     },
-    input::{in_place::Wanted, member},
+    input::{in_place::CompressedScanNeeds, member},
     jobs::{Answered, Input, KeyName, ask, require_non_negative_revision},
     keyspace::mvcc::stats::{self, Account, Grouping, KeyUse, Tally, usage},
     keyspace::schema::Store,
@@ -247,7 +247,7 @@ pub fn top(
         compaction: options.compaction,
         most: options.limit,
     };
-    let reading = options.reading.needing_outline(Wanted::default());
+    let reading = options.reading.leaving_db_compressed(CompressedScanNeeds::default());
     ask(path, &reading.at_revision(options.revision), progress, |input| {
         let summarize = |usage: &stats::Usage<'_>| Top::of(usage, options.limit);
         let (top, bytes, pages) = measure(input, &wanted, progress, summarize)?;
@@ -281,7 +281,7 @@ pub(crate) fn measure<T>(
             (job(&db), PageMap::read(&db, progress)?.totals())
         }
     };
-    let totals = input.outline().map_or(totals, |outline| outline.shape.totals);
+    let totals = input.still_compressed_db().map_or(totals, |outline| outline.tree_summary.totals);
     let ((summary, tally), size) = (result?, input.db()?.page_size());
     Ok((summary, Account::new(&tally, &totals, size), Pages::of(totals.pages, size)))
 }

@@ -224,7 +224,7 @@ pub fn history<T: Send, S: Sink<T>>(
         let Background { compared_with_wal, changed_values: changed, past, clock } =
             Background::read(store, &reading, options.past, &is_wanted, progress)?;
         let last = options.objects.revision;
-        let searched = SearchedRevisions::of(input, space, last, view.revision());
+        let searched = SearchedRevisions::for_request(input, space, last, view.revision());
         let head = Head {
             revision: searched.revision,
             compact_revision: searched.compact_revision,

@@ -272,7 +272,7 @@ pub(super) fn ask_past_store<T>(
     question: impl Fn(&Store<'_>) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     require_non_negative_revision(options.revision)?;
-    let reading = reading.at_revision(options.revision).searching_past_if(past);
+    let reading = reading.at_revision(options.revision).searching_wal_history_if(past);
     let answered = ask(path, &reading, progress, |input: &Input| {
         let mut options = options.clone();
         if options.revision != 0 && input.wal().is_some() {

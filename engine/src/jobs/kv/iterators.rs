@@ -76,7 +76,9 @@ impl KvQuery {
     fn positions_in(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
         match self {
             Self::Range(range) => range.positions_in_index(keys),
-            Self::History { key } if mvcc::is_readable(key) => keys.version_positions(key),
+            Self::History { key } if mvcc::is_readable_by_clients(key) => {
+                keys.version_positions(key)
+            }
             Self::History { .. } => Ok(0..0),
         }
     }

@@ -30,24 +30,28 @@ pub(super) struct IndexedInput {
 
 impl IndexedInput {
     pub fn open(path: &Path, reading: &Options, progress: &dyn Progress) -> Result<Self, Error> {
-        let answered = ask(path, &reading.needing(NeededContent::Records), progress, |input| {
-            let index = input.complete_index(progress)?;
-            let may_lack_writes = match require_all_writes(input, reading) {
-                Err(error) if !reading.salvage => return Err(error),
-                result => result.is_err(),
-            };
+        let answered =
+            ask(path, &reading.with_needed_content(NeededContent::Records), progress, |input| {
+                let index = input.complete_index(progress)?;
+                let may_lack_writes = match require_all_writes(input, reading) {
+                    Err(error) if !reading.salvage => return Err(error),
+                    result => result.is_err(),
+                };
 
-            let state = StateRead { doubts: reading.time_warnings.clone(), ..StateRead::of(input) };
-            Ok(Self {
-                input: Input(Arc::clone(&input.0)),
-                index,
-                may_lack_records: may_lack_writes
-                    || input.has_holes()
-                    || state.without_restored.is_some(),
-                state,
-                committed: input.committed(),
-            })
-        });
+                let state = StateRead {
+                    time_warnings: reading.time_warnings.clone(),
+                    ..StateRead::of(input)
+                };
+                Ok(Self {
+                    input: Input(Arc::clone(&input.0)),
+                    index,
+                    may_lack_records: may_lack_writes
+                        || input.has_holes()
+                        || state.without_restored.is_some(),
+                    state,
+                    committed: input.committed(),
+                })
+            });
         Ok(answered.map_err(with_first_finding)?.answer)
     }
 

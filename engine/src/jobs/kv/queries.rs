@@ -147,7 +147,7 @@ impl Kv {
     }
 
     fn get_bytes(&self, key: &[u8]) -> Result<Option<KeyValue>, Error> {
-        if !mvcc::is_readable(key) {
+        if !mvcc::is_readable_by_clients(key) {
             return Ok(None);
         }
 

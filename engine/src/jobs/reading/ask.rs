@@ -21,8 +21,8 @@ use crate::{
     input::container::{Container, Facts},
     input::datadir::Kind,
     input::member::{
-        Committed, Lacking, Losses, Options, Rebuilt, ask_until_unchanged, may_be_continued,
-        open_shared, open_shared_by, retry_while_files_change,
+        Committed, Lacking, Losses, Options, Rebuilt, ask_until_unchanged,
+        may_have_deltas_or_wal_chunks, open_shared, open_shared_by, retry_while_files_change,
     },
     input::replay::{self, Base},
     jobs::Input,
@@ -78,7 +78,7 @@ pub struct StateRead {
     /// Which entry of an archive was read, what was undone, and which deltas were applied or lost.
     pub remarks: Vec<Finding>,
     pub(crate) applied_entry_count: Option<u64>,
-    pub(crate) doubts: Vec<Finding>,
+    pub(crate) time_warnings: Vec<Finding>,
     pub(crate) wal_findings: Vec<Finding>,
     pub(crate) is_continuous_archive: bool,
     /// Which Kubernetes objects were read. Only the jobs about such objects fill it in.
@@ -114,8 +114,8 @@ impl StateRead {
                 .map(|unpacked| unpacked.checked.findings.clone())
                 .unwrap_or_default(),
             remarks: input.remarks().to_vec(),
-            applied_entry_count: input.entries_applied(),
-            doubts: input.time_warnings.clone(),
+            applied_entry_count: input.applied_entry_count(),
+            time_warnings: input.time_warnings.clone(),
             wal_findings: wal_findings(input),
             is_continuous_archive: input.is_continuous_archive(),
         }
@@ -141,7 +141,7 @@ impl StateRead {
     }
 
     pub(crate) fn non_wal_findings(&self) -> Vec<Finding> {
-        let findings = self.archive_damage.iter().chain(&self.remarks).chain(&self.doubts);
+        let findings = self.archive_damage.iter().chain(&self.remarks).chain(&self.time_warnings);
         findings.filter(|finding| finding.severity != Severity::Note).cloned().collect()
     }
 
@@ -389,7 +389,7 @@ fn needs_full_open(path: &Path, options: &Options) -> bool {
 
     match &options.chain {
         Some(delta_chain) => !delta_chain.deltas.is_empty(),
-        None => may_be_continued(path),
+        None => may_have_deltas_or_wal_chunks(path),
     }
 }
 
@@ -403,7 +403,7 @@ fn attach_input_state<T>(
 
     let mut answered = Answered::of(input, answer);
     // An input that stays open has the doubts of an earlier question.
-    answered.state.doubts.clone_from(&options.time_warnings);
+    answered.state.time_warnings.clone_from(&options.time_warnings);
     Ok(answered)
 }
 

@@ -42,13 +42,16 @@ impl HistoryCoverage {
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         // A continuous archive has no compacted history, and reports its gaps as findings.
-        let is_requested = reading.searches_past || reading.salvage;
+        let is_requested = reading.searches_wal_history || reading.salvage;
         if !is_requested || opened.is_continuous_archive() {
             return Ok(None);
         }
 
-        let wal =
-            if reading.searches_past { WalChanges::extent_of(opened, progress)? } else { None };
+        let wal = if reading.searches_wal_history {
+            WalChanges::extent_of(opened, progress)?
+        } else {
+            None
+        };
         let mut coverage = match wal {
             Some(wal) => Self::from_wal(opened, wal),
             None => Self::from_db(opened),

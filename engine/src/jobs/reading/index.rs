@@ -49,7 +49,7 @@ impl Input {
     ) -> Result<Arc<Versions>, Error> {
         let earlier_queries = self.read_cache.count_key_query();
         let expects_more_queries =
-            reading.indexes_at_once || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
+            reading.builds_key_index_eagerly || earlier_queries >= QUERIES_BEFORE_COMPLETE_INDEX;
         if expects_more_queries {
             match self.complete_index(progress) {
                 // The damaged record may be later than the revision of this query.
@@ -92,8 +92,11 @@ impl KeyRange {
     /// The places of these keys in the index, without the empty key that a revision bump writes.
     pub fn positions_in_index(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
         const LOWEST_NON_EMPTY_KEY: &[u8] = &[0];
-        let start: &[u8] =
-            if mvcc::is_readable(&self.start) { &self.start } else { LOWEST_NON_EMPTY_KEY };
+        let start: &[u8] = if mvcc::is_readable_by_clients(&self.start) {
+            &self.start
+        } else {
+            LOWEST_NON_EMPTY_KEY
+        };
         keys.places(start, self.end.as_deref())
     }
 }

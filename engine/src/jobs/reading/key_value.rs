@@ -6,7 +6,7 @@ use super::json::base64;
 use crate::{
     base::progress::Progress,
     formats::pb::wire::KeyValueRef,
-    input::in_place::Values,
+    input::in_place::ValueReader,
     keyspace::mvcc::{Error, Record},
 };
 
@@ -60,7 +60,7 @@ impl KeyValue {
 /// Returns `None` if there are no more.
 pub(crate) fn copy_batch<'a>(
     records: &mut dyn Iterator<Item = Result<Record<'a>, Error>>,
-    values: Values<'_>,
+    values: ValueReader<'_>,
     progress: &dyn Progress,
 ) -> Result<Option<Vec<KeyValue>>, Error> {
     let key_values = records.map(|record| record.map(key_value_with_mod_revision));
@@ -68,7 +68,9 @@ pub(crate) fn copy_batch<'a>(
     let Some(batch) = batches.next().transpose()? else { return Ok(None) };
 
     let includes_value = true;
-    values.records(&batch, progress, |kv| KeyValue::copy_from(&kv, includes_value)).map(Some)
+    values
+        .map_records_with_values(&batch, progress, |kv| KeyValue::copy_from(&kv, includes_value))
+        .map(Some)
 }
 
 /// A tombstone stores only its key.

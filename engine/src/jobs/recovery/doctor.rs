@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use super::{
     doctor_launch::launch,
-    several_inputs::{Examiner, Known},
+    several_inputs::{Examiner, UserStatedFacts},
 };
 use crate::{
     base::{finding::counted, progress::Progress, shell},
@@ -48,9 +48,9 @@ pub struct Options {
 }
 
 impl Options {
-    pub(super) fn known(&self) -> Known {
+    pub(super) fn known(&self) -> UserStatedFacts {
         let Self { restored_with_bump, quota_bytes, salvage, .. } = *self;
-        Known { restored_with_bump, quota_bytes, salvage }
+        UserStatedFacts { restored_with_bump, quota_bytes, salvage }
     }
 
     /// Unless it has WAL dirs, takes them from the `manifests` whose data dirs are among `paths`.

@@ -21,14 +21,14 @@ use crate::{
     base::progress::Progress,
     base::staging::Owner,
     error::Error,
-    input::in_place::{Confirm, Wanted},
+    input::in_place::{CompressedScanNeeds, IntegrityLevel},
     input::member::{self, Committed, NeededContent},
     input::v2store::Summary,
     jobs::{
         Input, Planned, Removed, StateRead,
         reading::json,
         recovery::several_inputs::name_newest,
-        writing::{existing_above, findings_on_disk, restore_plan, sources},
+        writing::{findings_on_disk, nearest_existing_ancestor, restore_plan, sources},
     },
     keyspace::mvcc::{LeaseOrphans, Orphan},
     keyspace::schema::{Store, members},
@@ -193,11 +193,13 @@ pub(super) fn restore_with_adjusted_plan(
 fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
-    let filters_keys_or_revisions = plan.selects();
+    let filters_keys_or_revisions = plan.filters_keys_or_revisions();
     let may_unpack_beside_db =
         !filters_keys_or_revisions && !plan.contents.compact && !options.dry_run;
     let unpack_dir = match plan.first_db() {
-        Some(db_path) if may_unpack_beside_db => Some(existing_above(&db_path).to_path_buf()),
+        Some(db_path) if may_unpack_beside_db => {
+            Some(nearest_existing_ancestor(&db_path).to_path_buf())
+        }
         _ => None,
     };
 
@@ -205,17 +207,21 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     let needed_content = if copies_whole_db {
         NeededContent::Pages(unpack_dir)
     } else {
-        let verify_without_sha256 = Confirm::Tree;
-        let verify_with_sha256 = Confirm::Digest;
+        let verify_without_sha256 = IntegrityLevel::PageTree;
+        let verify_with_sha256 = IntegrityLevel::TreeAndDigest;
         let confirm =
             if options.skip_hash_check { verify_without_sha256 } else { verify_with_sha256 };
         let reads_values = !options.dry_run;
-        let in_place_read = Wanted { values: reads_values, confirm, ..Wanted::default() };
-        NeededContent::Outline(in_place_read, unpack_dir)
+        let in_place_read = CompressedScanNeeds {
+            reads_values,
+            integrity_level: confirm,
+            ..CompressedScanNeeds::default()
+        };
+        NeededContent::CompressedScan(in_place_read, unpack_dir)
     };
 
     let revision_or_latest = plan.contents.revision.unwrap_or_default();
-    options.reading.at_revision(revision_or_latest).needing(needed_content)
+    options.reading.at_revision(revision_or_latest).with_needed_content(needed_content)
 }
 
 fn add_input_findings(

@@ -7,7 +7,7 @@ use std::{
 
 use crate::{
     base::parallel,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::{progress::Progress, source::Pieces},
     error::Error,
     input::{archive::is_local, container::ReadAt, datadir::is_there, member::Opened},
@@ -54,7 +54,7 @@ fn hashed(path: &Path, file: &dyn ReadAt, progress: &dyn Progress) -> Result<Fil
     let metadata =
         is_local(path).then(|| path.metadata()).transpose().map_err(archive_error_at(path))?;
     let modified = metadata.and_then(|file| file.modified().ok());
-    let mut hasher = Hashed::default();
+    let mut hasher = Sha256Hasher::default();
     for offset in (0..file.size()).step_by(STEP as usize) {
         progress.go_on()?;
         let step = file.read(offset..offset + STEP).map_err(archive_error_at(path))?;

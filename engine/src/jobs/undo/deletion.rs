@@ -94,7 +94,8 @@ pub fn deletion(
     reading: &Options,
     progress: &dyn Progress,
 ) -> Result<Option<Deletion>, Error> {
-    let reading = Options { depth: Depth::Small, ..reading.needing(NeededContent::Records) };
+    let reading =
+        Options { depth: Depth::Small, ..reading.with_needed_content(NeededContent::Records) };
     let found = ask(path, &reading, progress, |input| {
         let Some(report) = input.report() else { return Ok(None) };
         if !wal_may_put(input, which) {
@@ -121,7 +122,7 @@ pub fn deletion(
         let is_replayable = input.wal().is_some_and(WalFacts::is_complete);
         Ok(Some(Deletion {
             index,
-            written: wal.written(index),
+            written: wal.write_time_bounds(index),
             keys: prefix.unwrap_or_else(|| which.clone()),
             is_replayable,
             is_put_again: deleted.is_put_again,

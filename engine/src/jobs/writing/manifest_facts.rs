@@ -10,22 +10,22 @@ use crate::{
     base::ids::{ClusterId, MemberId},
     base::parallel,
     base::progress::Progress,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::time::Time,
     error::Error,
     formats::bolt::Db,
     input::clock::Clock,
     input::container::{Container, Entry, Facts},
-    input::{in_place::Confirm, member},
+    input::{in_place::IntegrityLevel, member},
     jobs::{Input, reading::input::archive_error_at, writing::scratch_for},
-    keyspace::mvcc::{KeySpace, ValueForm, abridged, is_readable, sum_live},
+    keyspace::mvcc::{KeySpace, ValueForm, abridged, is_readable_by_clients, sum_live},
     keyspace::schema::{MetaRecords, Store, members},
     keyspace::snapshot,
 };
 
 /// The facts of a manifest that do not follow from the database alone.
 #[derive(Clone, Debug)]
-pub(crate) struct Origin {
+pub(crate) struct SnapshotProvenance {
     pub created: Time,
     pub cluster_id: Option<ClusterId>,
     pub member_id: Option<MemberId>,
@@ -33,7 +33,7 @@ pub(crate) struct Origin {
     pub last_write: Option<Time>,
 }
 
-impl Origin {
+impl SnapshotProvenance {
     /// Describes a sound input. A copy of a compressed snapshot keeps its origin. Anything else was `created` then, or now.
     pub fn of(
         input: &Input,
@@ -65,7 +65,7 @@ impl Origin {
 /// Computes the facts and the index of a sound database.
 pub(crate) fn describe<'a>(
     db: &Db<'a>,
-    origin: Origin,
+    origin: SnapshotProvenance,
     progress: &dyn Progress,
 ) -> Result<(Facts, Vec<Entry<'a>>), Error> {
     let (status, index) = snapshot::status_and_index(db, progress)?;
@@ -77,14 +77,14 @@ pub(crate) fn describe<'a>(
 fn entry<'a>(db: &Db<'_>, key: &'a [u8], record: &[u8]) -> Option<Entry<'a>> {
     let record = match ValueForm::of(db) {
         ValueForm::Bytes => db.offset_of(record).map(|start| start..start + record.len() as u64),
-        ValueForm::Locator => abridged::place(record),
+        ValueForm::Locator => abridged::byte_range_in_snapshot(record),
     };
-    record.filter(|_| is_readable(key)).map(|record| Entry { key, record })
+    record.filter(|_| is_readable_by_clients(key)).map(|record| Entry { key, record })
 }
 
 fn facts(
     db: &Db<'_>,
-    origin: Origin,
+    origin: SnapshotProvenance,
     (hash, entries): (u32, u64),
     live_keys: u64,
 ) -> Result<Facts, Error> {
@@ -114,7 +114,7 @@ fn facts(
 /// may have `hashed` the decompressed file.
 pub(crate) fn compare(
     input: &Input,
-    hashed: Option<&Hashed>,
+    hashed: Option<&Sha256Hasher>,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
     let (Some(unpacked), Some(manifest), None) = (input.unpacked(), input.manifest(), input.wal())
@@ -136,21 +136,26 @@ pub(crate) fn compare(
         || sum_live(space.bucket(), scratch_for(input).as_ref(), progress, of_record),
     );
     let (live_keys, live) = live?;
-    let status = match input.outline() {
-        Some(outline) => (outline.shape.sum.crc.value(), outline.shape.sum.entries),
+    let status = match input.still_compressed_db() {
+        Some(outline) => {
+            (outline.tree_summary.status_hash.crc.value(), outline.tree_summary.status_hash.entries)
+        }
         None => snapshot::status_hash(&db, progress).map_err(|error| input.explain(error))?,
     };
-    let facts = facts(&db, Origin::stated(&manifest.facts), status, live_keys)?;
-    let (has_sums, hashed) = match input.outline() {
-        Some(it) => (it.wanted.confirm >= Confirm::PageSums, it.hashed.as_ref()),
+    let facts = facts(&db, SnapshotProvenance::stated(&manifest.facts), status, live_keys)?;
+    let (has_sums, hashed) = match input.still_compressed_db() {
+        Some(it) => (
+            it.scan_needs.integrity_level >= IntegrityLevel::TreeDigestAndPageChecksums,
+            it.file_hasher.as_ref(),
+        ),
         None => (container.has_sums_of(input.bytes()).map_err(archive_error_at(path))?, hashed),
     };
-    let states = container.states().map_err(archive_error_at(path))?;
+    let states = container.sha256_checkpoints().map_err(archive_error_at(path))?;
     unpacked.archive.check().map_err(archive_error_at(path))?;
     let has_index = listed.map_err(archive_error_at(path))? == Some(live);
     let hashed = hashed.cloned().unwrap_or_else(|| {
-        let mut hashed = Hashed::default();
-        hashed.add_hinted(input.bytes(), &unpacked.hints);
+        let mut hashed = Sha256Hasher::default();
+        hashed.add_using_checkpoints(input.bytes(), &unpacked.sha256_checkpoints);
         hashed
     });
     let sha256 = hashed.digest().to_string();

@@ -28,7 +28,7 @@ pub use packing::{Packed, Packing};
 pub use planned::Planned;
 pub use removed::Removed;
 pub use restoring::{restore_error, restore_plan};
-pub(super) use scratch::{existing_above, scratch_for};
+pub(super) use scratch::{nearest_existing_ancestor, scratch_for};
 pub use scratch::{scratch, unnamed};
 pub(crate) use source::verified_with;
 pub use source::{findings, findings_on_disk, sources, verified};

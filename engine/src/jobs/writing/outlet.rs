@@ -12,7 +12,7 @@ use super::{Output, Planned, new_object, refuse_dry_stream, target};
 use crate::{
     base::large_file::ReadBack,
     base::progress::Progress,
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::staging::{Filesystem, Space, Target},
     error::Error,
     input::archive::{Stores, Unpacking},
@@ -155,7 +155,7 @@ pub struct Counted<'c> {
     out: &'c mut (dyn Write + Send),
     bytes: u64,
     /// Hashes them too, if it is set.
-    pub(super) hashed: Option<Hashed>,
+    pub(super) hashed: Option<Sha256Hasher>,
 }
 
 impl Write for Counted<'_> {

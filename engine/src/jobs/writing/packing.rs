@@ -6,14 +6,14 @@ use serde::Serialize;
 
 use super::Outlet;
 use crate::{
-    base::{progress::Progress, sha256::Hashed, time::Time},
+    base::{progress::Progress, sha256::Sha256Hasher, time::Time},
     error::{Cause, Error},
     input::archive::Recipients,
-    input::container::{self, Contents, DEFAULT_LEVEL, Known},
+    input::container::{self, Contents, DEFAULT_LEVEL, KnownSha256},
     input::datadir::Kind,
     jobs::{
         Input,
-        writing::manifest_facts::{Origin, describe},
+        writing::manifest_facts::{SnapshotProvenance, describe},
     },
     keyspace::snapshot::{self, Digest},
 };
@@ -86,8 +86,8 @@ impl Packing {
     pub(in crate::jobs) fn write(
         &self,
         level: i32,
-        (input, origin): (&Input, Origin),
-        contents: (Contents<'_>, Known<'_>),
+        (input, origin): (&Input, SnapshotProvenance),
+        contents: (Contents<'_>, KnownSha256<'_>),
         outlet: &Outlet<'_>,
         progress: &dyn Progress,
     ) -> Result<Stored, Error> {
@@ -98,14 +98,14 @@ impl Packing {
             container::write_hashed(contents, &facts, &keys, level, out, progress)
         };
         let written = outlet.write(input, input.bytes().len() as u64 + FRAMING, progress, |out| {
-            out.hashed = Some(Hashed::default());
+            out.hashed = Some(Sha256Hasher::default());
             let written = match &self.recipients {
                 Some(recipients) => recipients.encrypt(&mut *out, compress),
                 None => compress(out),
             };
             Ok((
                 written.map_err(snapshot::Error::Stream)?.trailer,
-                out.hashed.as_ref().map(Hashed::digest),
+                out.hashed.as_ref().map(Sha256Hasher::digest),
             ))
         });
         written.map(|((trailer, file_digest), bytes)| Stored { bytes, trailer, file_digest })

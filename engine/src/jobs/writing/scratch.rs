@@ -9,11 +9,11 @@ use crate::{base::staging::parent, input::member::Opened, keyspace::mvcc::rules:
 /// # Errors
 /// If the system cannot create the file.
 pub fn unnamed(output: &Path) -> io::Result<File> {
-    tempfile::tempfile_in(existing_above(output))
+    tempfile::tempfile_in(nearest_existing_ancestor(output))
 }
 
 /// The nearest existing directory above `output`.
-pub(crate) fn existing_above(output: &Path) -> &Path {
+pub(crate) fn nearest_existing_ancestor(output: &Path) -> &Path {
     let existing =
         parent(output).ancestors().find(|above| above.is_dir()).unwrap_or(Path::new("."));
     if existing.as_os_str().is_empty() { Path::new(".") } else { existing }

@@ -11,7 +11,7 @@ use crate::{
     input::member,
     jobs::Input,
     keyspace::mvcc::rules::ScanStorage,
-    keyspace::snapshot::{self, Image, Verification, verify_in},
+    keyspace::snapshot::{self, Image, Verification, verify_with_read_passes},
     recovery::diagnose::truncated_wal_warning,
 };
 
@@ -43,7 +43,8 @@ pub(crate) fn verified_with(
     storage: ScanStorage<'_>,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    let verified = verify_in(Passes::Several, image, Limits::default(), storage, progress);
+    let verified =
+        verify_with_read_passes(Passes::Several, image, Limits::default(), storage, progress);
     let mut verification = verified.map_err(|error| input.explain(error))?;
     input.settle()?;
     verification.findings.retain(is_no_note);

@@ -70,7 +70,8 @@ pub(crate) fn file_or_object<T>(
 ) -> Result<T, Error> {
     require_plain_name(out)?;
     let Some(stores) = new_object(out, unpacking)? else { return write(out) };
-    let is_secret = || unpacking.head(input, 64, progress).is_some_and(|head| is_encrypted(&head));
+    let is_secret =
+        || unpacking.read_first_bytes(input, 64, progress).is_some_and(|head| is_encrypted(&head));
     if unpacking.has_plaintext() || is_secret() {
         require_staging(out, unpacking)?;
     }

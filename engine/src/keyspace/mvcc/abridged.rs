@@ -1,4 +1,4 @@
-//! Records that have a [`Locator`] in place of their value. Their database stands for a larger one, its *original*.
+//! Records that have a [`ValueLocator`] in place of their value. Their database stands for a larger one, its *original*.
 //!
 //! Lengths and checksums answer most questions about a value. This module cannot read the value itself.
 
@@ -19,7 +19,7 @@ const ADDED: u8 = 0;
 
 /// Describes a value that is not empty.
 #[derive(Clone, Default)]
-pub(crate) struct Locator<'a> {
+pub(crate) struct ValueLocator<'a> {
     /// Its bytes in the original.
     pub place: Range<u64>,
     pub sums: Option<Sums>,
@@ -37,7 +37,7 @@ impl Sums {
     }
 }
 
-impl<'a> Locator<'a> {
+impl<'a> ValueLocator<'a> {
     /// Appends its length and its bytes.
     fn encode(&self, out: &mut Vec<u8>) {
         let (start, len) = (self.place.start, self.len_bytes() as u64);
@@ -99,7 +99,7 @@ pub(crate) fn abridge(
     let end = offset + (record.len() - tail.len()) as u64;
     let (place, sums) = (end - kv.value.len() as u64..end, note.map(|_| Sums::of(kv.value)));
     out.extend_from_slice(head);
-    Locator { place, sums, note: note.unwrap_or_default() }.encode(out);
+    ValueLocator { place, sums, note: note.unwrap_or_default() }.encode(out);
     out.extend_from_slice(tail);
     Some(())
 }
@@ -111,7 +111,7 @@ fn added(field: &[u8]) -> &[u8] {
 
 /// An abridged record in parts.
 enum Parts<'r> {
-    Around(&'r [u8], Locator<'r>, &'r [u8]),
+    Around(&'r [u8], ValueLocator<'r>, &'r [u8]),
     /// The original record, which has no value or an added one.
     Bare(Vec<u8>),
 }
@@ -119,7 +119,7 @@ enum Parts<'r> {
 impl<'r> Parts<'r> {
     fn of(record: &'r [u8]) -> Self {
         let Ok(kv) = KeyValueRef::decode(record) else { return Self::Bare(record.to_vec()) };
-        match Locator::decode(kv.value).zip(around(record, kv.value)) {
+        match ValueLocator::decode(kv.value).zip(around(record, kv.value)) {
             Some((locator, (head, tail))) => Self::Around(head, locator, tail),
             None => Self::Bare(KeyValueRef { value: added(kv.value), ..kv }.encode()),
         }
@@ -152,7 +152,7 @@ pub(crate) fn expand<E>(
 }
 
 /// The bytes of the original that hold the abridged `record` of a put.
-pub(crate) fn place(record: &[u8]) -> Option<Range<u64>> {
+pub(crate) fn byte_range_in_snapshot(record: &[u8]) -> Option<Range<u64>> {
     let parts = Parts::of(record);
     let len = parts.len_bytes() as u64;
     let start = match parts {
@@ -197,9 +197,8 @@ impl ValueForm {
     pub fn value(self, field: &[u8]) -> Value<'_> {
         match self {
             Self::Bytes => Value::Bytes(field),
-            Self::Locator => {
-                Locator::decode(field).map_or_else(|| Value::Bytes(added(field)), Value::Located)
-            }
+            Self::Locator => ValueLocator::decode(field)
+                .map_or_else(|| Value::Bytes(added(field)), Value::Located),
         }
     }
 
@@ -229,7 +228,7 @@ impl ValueForm {
 
     /// Whether an encoded `record` of this form equals the `other` one.
     #[inline]
-    pub fn is_same(self, record: &[u8], (form, other): (Self, &[u8])) -> bool {
+    pub fn are_records_equal(self, record: &[u8], (form, other): (Self, &[u8])) -> bool {
         if (self, form) == (Self::Bytes, Self::Bytes) {
             return record == other;
         }
@@ -243,7 +242,7 @@ impl ValueForm {
 /// A value, or what is known about it. One that has only a place equals none.
 pub(crate) enum Value<'a> {
     Bytes(&'a [u8]),
-    Located(Locator<'a>),
+    Located(ValueLocator<'a>),
 }
 
 impl Value<'_> {
@@ -282,6 +281,6 @@ impl PartialEq for Value<'_> {
 }
 
 /// The error if a job needs the checksum of a value, and has not asked for it.
-pub(crate) fn without_sums() -> super::Error {
+pub(crate) fn missing_checksums_error() -> super::Error {
     super::Error::Value { reason: "value checksums were omitted when the file was read".into() }
 }

@@ -73,7 +73,7 @@ pub struct Part {
 
 impl Part {
     /// All keys at the newest revision.
-    pub(crate) fn whole() -> Self {
+    pub(crate) fn all_keys_at_newest_revision() -> Self {
         Self { revision: None, keys: Prefixes::default(), orphans: LeaseOrphans::Keep }
     }
 }
@@ -211,7 +211,7 @@ impl<'a> Cut<'a> {
     }
 
     /// Like [`Cut::part`], for a caller that raises the revision: keeps what a server's compaction to the raised one keeps.
-    pub(crate) fn live(
+    pub(crate) fn keeping_live_records(
         store: &Store<'a>,
         space: &KeySpace<'a>,
         part: &Part,

@@ -6,7 +6,9 @@
 
 use rayon::prelude::*;
 
-use super::{Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_equal, is_readable};
+use super::{
+    Error, KeyIndex, KeySpace, Record, has_prefix, index::Marked, is_equal, is_readable_by_clients,
+};
 use crate::{
     base::{progress::Progress, source::prefetch_all},
     formats::pb::wire::KeyValueRef,
@@ -105,7 +107,7 @@ impl<'a> Diff<'a> {
         parts.into_iter().for_each(|part| found.join(part));
         let missing = first.missing_in(&second).map(|record| Ok::<_, Error>(record?.kv.key));
         for key in missing.collect::<Result<Vec<&'a [u8]>, _>>()? {
-            if is_readable(key) && has_prefix(key, prefix) {
+            if is_readable_by_clients(key) && has_prefix(key, prefix) {
                 found.note(key, Change::Removed);
             }
         }
@@ -212,7 +214,7 @@ fn compare<'a>(
         soon.inspect(|(item, _)| prefetch_all(item.value));
         first.prefetch_other(soon.map(|it| it.1), later.map(|it| it.1));
         let record = Record::decode(&item)?;
-        if !is_readable(record.kv.key) {
+        if !is_readable_by_clients(record.kv.key) {
             continue;
         }
         match first.get_other(record.kv.key, live)? {

@@ -66,7 +66,7 @@ impl Selection {
             match ValueForm::of(db) {
                 ValueForm::Bytes => run.add(db.offset_of(item.key), &item),
                 ValueForm::Locator => abridged::add_to(&mut run.crc, item.key, item.value)
-                    .ok_or_else(abridged::without_sums)?,
+                    .ok_or_else(abridged::missing_checksums_error)?,
             }
         }
         Ok(run.finish())

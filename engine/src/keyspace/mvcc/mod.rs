@@ -106,7 +106,7 @@ impl<'a> KeySpace<'a> {
     }
 
     /// What its records have in their field `value`.
-    pub(crate) fn form(&self) -> ValueForm {
+    pub(crate) fn value_form(&self) -> ValueForm {
         self.bucket.as_ref().map_or(ValueForm::Bytes, |bucket| ValueForm::of(bucket.db()))
     }
 
@@ -132,7 +132,7 @@ impl<'a> KeySpace<'a> {
 }
 
 /// Whether clients can read `key`. A restore that raises the revision writes an empty key, which they cannot.
-pub(crate) fn is_readable(key: &[u8]) -> bool {
+pub(crate) fn is_readable_by_clients(key: &[u8]) -> bool {
     !key.is_empty()
 }
 

@@ -9,7 +9,7 @@ use std::{collections::HashSet, fs::File};
 use super::{
     Error, KeyIndex, KeySpace, ObsoleteRecords, Record, Scan,
     index::{AT_ONCE, RecordRef, Stopped, Watch, watch_spilled},
-    is_readable,
+    is_readable_by_clients,
     record::place,
     record_summary::RecordSummary,
 };
@@ -363,7 +363,7 @@ impl<'a> Watch<'a> for Rules<'_> {
 
     #[inline]
     fn keep(&mut self, item: &Item<'a>, record: &Record<'a>) -> RecordSummary {
-        if (record.key.tombstone || !is_readable(record.kv.key))
+        if (record.key.tombstone || !is_readable_by_clients(record.kv.key))
             && let Some(obsolete) = self.obsolete
         {
             obsolete.insert(RecordRef::new(item, record));

@@ -6,7 +6,7 @@ use std::{
     slice,
 };
 
-use super::{Error, KeyIndex, KeySpace, Record, is_readable};
+use super::{Error, KeyIndex, KeySpace, Record, is_readable_by_clients};
 use crate::base::progress::Progress;
 
 /// The live keys at a revision. Keys and values stay in the file.
@@ -31,7 +31,8 @@ impl<'a> View<'a> {
     ) -> Result<Self, Error> {
         let revision = space.readable(revision)?;
         let index = KeyIndex::build(space.bucket(), revision, progress)?;
-        let (keys, records) = index.sorted_records()?.filter(|(key, _)| is_readable(key)).unzip();
+        let (keys, records) =
+            index.sorted_records()?.filter(|(key, _)| is_readable_by_clients(key)).unzip();
         Ok(Self { index, keys, records, revision })
     }
 

@@ -17,7 +17,7 @@ const REGION: u64 = 2 << 20;
 /// Neighbours share a write of about this many bytes at most, which the processor's cache holds.
 const SPAN: usize = 256 << 10;
 
-pub(crate) struct Filling<'f> {
+pub(crate) struct LeafPageFiller<'f> {
     layout: &'f Layout,
     file: &'f File,
     /// The numbers of the slots, in the order of the original.
@@ -27,7 +27,7 @@ pub(crate) struct Filling<'f> {
     failure: OnceLock<io::Error>,
 }
 
-impl<'f> Filling<'f> {
+impl<'f> LeafPageFiller<'f> {
     /// Returns `None` if two records overlap in the original, or there are more than 2^32.
     pub fn new(layout: &'f Layout, file: &'f File) -> Option<Self> {
         let slot = |at: &u32| &layout.slots[*at as usize];
@@ -61,7 +61,7 @@ impl<'f> Filling<'f> {
         !self.within(piece).is_empty()
     }
 
-    /// Copies what is needed of `bytes`, which begin at `start` in the original. [`Filling::finish`] reports a failure.
+    /// Copies what is needed of `bytes`, which begin at `start` in the original. [`LeafPageFiller::finish`] reports a failure.
     pub fn copy(&self, start: u64, bytes: &[u8]) {
         if self.failure.get().is_some() {
             return;
@@ -90,7 +90,7 @@ impl<'f> Filling<'f> {
 
 impl Layout {
     /// Writes the records that the original lacks.
-    pub(crate) fn write_own(&self, file: &File) -> io::Result<()> {
+    pub(crate) fn write_records_missing_from_snapshot(&self, file: &File) -> io::Result<()> {
         let own = (0..self.slots.len()).filter(|at| self.slots[*at].from >= OWN);
         self.copy(&Vec::from_iter(own), (OWN, &self.own), file)
     }

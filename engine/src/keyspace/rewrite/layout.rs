@@ -1,7 +1,7 @@
 //! Decides where the records of bucket `key` go in a new file, from their lengths alone.
 //!
 //! An abridged source has no values, and its original can only be read in its own order. So the writer leaves room for the
-//! leaves, and a [`Filling`](super::Filling) copies each record when it comes by.
+//! leaves, and a [`LeafPageFiller`](super::Filling) copies each record when it comes by.
 
 use std::{
     fs::File,
@@ -128,7 +128,7 @@ impl Placing<'_> {
     ) -> Result<(), Error> {
         // The lease is the last field, so a record without it is still a part of the original.
         let is_copied = !self.at_once && item.value.starts_with(record);
-        let Some(place) = abridged::place(item.value).filter(|_| is_copied) else {
+        let Some(place) = abridged::byte_range_in_snapshot(item.value).filter(|_| is_copied) else {
             return self.put(new, item.key, &(self.complete)(record)?);
         };
         let len = match record.len() == item.value.len() {
@@ -157,7 +157,7 @@ impl Placing<'_> {
 impl Rewrite<'_> {
     /// Writes the database of an abridged source to `file`, but leaves the pages of the layout as they are. The caller must
     /// fill these, check the file and sync it.
-    pub(crate) fn write_around(
+    pub(crate) fn write_all_but_key_leaves(
         &self,
         file: &File,
         complete: Complete<'_>,

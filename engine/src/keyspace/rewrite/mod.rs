@@ -20,7 +20,7 @@ use std::{
 
 pub use self::follow::FollowError;
 pub(crate) use self::{
-    filling::Filling,
+    filling::LeafPageFiller,
     layout::{Complete, Layout},
 };
 use self::{follow::Follower, layout::Placing};
@@ -150,11 +150,11 @@ impl<'a> Rewrite<'a> {
 
     /// Shortens the start of a server: the new file stores a freelist, and stays in the page cache if it fits. The
     /// records of a cut are packed tightly, because the server waits for the disk.
-    pub(crate) fn for_server(self) -> Self {
+    pub(crate) fn optimized_for_etcd_startup(self) -> Self {
         Self { is_for_server: true, ..self }
     }
 
-    /// Whether the source is abridged. Only [`Rewrite::write_around`] can then write the new file.
+    /// Whether the source is abridged. Only [`Rewrite::write_all_but_key_leaves`] can then write the new file.
     pub(crate) fn expands(&self) -> bool {
         self.db.original_bytes().is_some()
     }

@@ -169,7 +169,7 @@ pub enum Obstacle {
 }
 
 /// The release that wrote a db with these settings, such as `3.8`, if that is newer than all tested ones.
-pub(crate) fn newer_release(meta: &MetaRecords) -> Option<String> {
+pub(crate) fn untested_newer_release(meta: &MetaRecords) -> Option<String> {
     let versions = [meta.storage_version.as_deref(), meta.cluster_version.as_deref()];
     let lines =
         versions.into_iter().flatten().filter_map(Version::parse).map(|it| (it.major, it.minor));

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::{
     base::finding::{self, Cause, Finding, Purpose, Severity},
-    base::sha256::{Digest, Hashed},
+    base::sha256::{Digest, Sha256Hasher},
     formats::bolt::page_set::PageSet,
 };
 
@@ -63,9 +63,9 @@ pub struct Verification {
     pub file_digest: Option<Digest>,
     pub(crate) statuses: Statuses,
     /// How `file_digest` came about, unless the database is abridged.
-    pub(crate) hashed: Option<Hashed>,
+    pub(crate) file_hasher: Option<Sha256Hasher>,
     /// All pages that are not free, if the scan has found them on its way.
-    pub(crate) used: Option<PageSet>,
+    pub(crate) used_pages: Option<PageSet>,
 }
 
 impl Verification {
@@ -88,11 +88,16 @@ impl Verification {
     /// Adds another check with its findings.
     pub fn add(&mut self, name: &'static str, detail: String, findings: Vec<Finding>) {
         self.checks.push(Check { name, sound: true, detail: String::new() });
-        self.redo(name, detail, findings);
+        self.replace_check_result(name, detail, findings);
     }
 
     /// Gives the check `name` another result, and keeps its place in the list.
-    pub(crate) fn redo(&mut self, name: &'static str, detail: String, findings: Vec<Finding>) {
+    pub(crate) fn replace_check_result(
+        &mut self,
+        name: &'static str,
+        detail: String,
+        findings: Vec<Finding>,
+    ) {
         let has = |severity| findings.iter().any(|finding| finding.severity == severity);
         let sound = !has(Severity::Damage);
         if let Some(check) = self.checks.iter_mut().rfind(|check| check.name == name) {
@@ -112,13 +117,13 @@ impl Verification {
     }
 
     /// Adds a check that had nothing to look at.
-    pub(crate) fn skip(&mut self, name: &'static str, why: &str) {
+    pub(crate) fn add_skipped_check(&mut self, name: &'static str, why: &str) {
         self.add(name, why.to_owned(), Vec::new());
         self.set_status(name, CheckStatus::Skipped);
     }
 
     /// Adds the checks of the records, if damage to the pages keeps them from running.
-    pub(crate) fn skip_records(&mut self, why: &str) {
+    pub(crate) fn skip_record_checks(&mut self, why: &str) {
         for name in RECORD_CHECKS {
             self.checks.push(Check { name, sound: false, detail: format!("not checked: {why}") });
             self.set_status(name, CheckStatus::Skipped);

@@ -12,7 +12,7 @@ use crate::{
     base::large_file::ReadBack,
     base::os::FileExt as _,
     base::progress::{Interrupted, Progress, Step},
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::staging::{Filesystem, IoError, Space, Stage, Staged, Target},
     keyspace::rewrite::{Rewrite, Rewritten, Seen},
 };
@@ -80,7 +80,7 @@ pub(crate) fn rewrite_to_file(
     let stage = Stage::of(&target)?;
     progress.step(Step::Write, stage.path());
     let at = |source| Error::Io(IoError::at("write", stage.path())(source));
-    let hasher = (form == Form::Snapshot).then(|| Arc::new(Mutex::new(Hashed::default())));
+    let hasher = (form == Form::Snapshot).then(|| Arc::new(Mutex::new(Sha256Hasher::default())));
     let seen = hasher.clone().map(|hasher| -> Seen {
         Box::new(move |bytes| {
             if let Ok(mut hasher) = hasher.lock() {
@@ -95,7 +95,7 @@ pub(crate) fn rewrite_to_file(
             Err(error) => error.into(),
         })?;
     let hasher = hasher.and_then(Arc::into_inner).and_then(|hasher| hasher.into_inner().ok());
-    let (digest, file) = hasher.map(|mut it| it.seal()).unzip();
+    let (digest, file) = hasher.map(|mut it| it.append_own_digest()).unzip();
     if let Some(digest) = digest {
         stage.handle().write_all_at(&digest.0, size_bytes).map_err(at)?;
         progress.step(Step::Sync, stage.path());
@@ -125,12 +125,12 @@ pub(crate) fn rewrite_to_stream(
     progress: &dyn Progress,
 ) -> Result<(Compacted, Option<Digest>), Error> {
     let metas = rewrite.metas(progress)?;
-    let mut stream = Hashing { out, hasher: Hashed::default() };
+    let mut stream = Hashing { out, hasher: Sha256Hasher::default() };
     stream.write_all(&metas).map_err(Error::Stream)?;
     let (mut unsealed, written) = rewrite.write(&mut stream, progress)?;
     unsealed.get_mut().flush().map_err(Error::Stream)?;
     let bytes = unsealed.summary().size_bytes;
-    let (digest, file) = stream.hasher.seal();
+    let (digest, file) = stream.hasher.append_own_digest();
     stream.out.write_all(&digest.0).and_then(|()| stream.out.flush()).map_err(Error::Stream)?;
     let bytes = Form::Snapshot.len(bytes);
     Ok((Compacted { bytes, digest: Some(digest), records_removed: written.removed }, Some(file)))
@@ -170,7 +170,7 @@ fn hash(file: &mut File, bytes: u64, progress: &dyn Progress) -> io::Result<Opti
     const STEP: usize = 4 << 20;
     let mut left = bytes;
     let mut buffer = vec![0; STEP];
-    let mut hasher = Hashed::default();
+    let mut hasher = Sha256Hasher::default();
     while left > 0 {
         if progress.interrupted() {
             return Ok(None);
@@ -189,7 +189,7 @@ fn hash(file: &mut File, bytes: u64, progress: &dyn Progress) -> io::Result<Opti
 /// written here.
 struct Hashing<'o, W> {
     out: &'o mut W,
-    hasher: Hashed,
+    hasher: Sha256Hasher,
 }
 
 impl<W: Write> Write for Hashing<'_, W> {

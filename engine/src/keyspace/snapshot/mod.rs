@@ -25,15 +25,15 @@ pub(crate) use compact::{rewrite_to_file, rewrite_to_stream};
 #[expect(deprecated, reason = "released paths stay")]
 pub use deprecated::verify_with_scratch;
 pub use error::Error;
-pub(crate) use original::Original;
+pub(crate) use original::FullSnapshotFacts;
 pub use save::{Saved, write};
 pub use save::{carried_digest, length, save_file};
-pub(crate) use save::{copy, copy_to_file, parts, write_file};
+pub(crate) use save::{copy, copy_to_file, meta_and_data_pages, write_file};
 pub(crate) use status::status_and_index;
 pub use status::{Status, status};
 pub(crate) use trailer::TRAILER;
 pub use trailer::{Image, Trailer};
 pub use verify::{Depth, verify};
 pub(crate) use verify::{
-    has_right_digest, pages_detail, verify_in, verify_records, verify_spilling,
+    has_right_digest, pages_detail, verify_records, verify_spilling, verify_with_read_passes,
 };

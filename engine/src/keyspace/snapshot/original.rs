@@ -10,7 +10,7 @@ use crate::{
 
 /// What a verification reports about a snapshot whose pages are known to be regular. Its records are those of the abridged one.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Original<'a> {
+pub(crate) struct FullSnapshotFacts<'a> {
     pub meta: Meta,
     /// Its digest, which is known to be right.
     pub digest: Option<Digest>,
@@ -20,7 +20,7 @@ pub(crate) struct Original<'a> {
     pub buckets: &'a [Place],
 }
 
-impl Original<'_> {
+impl FullSnapshotFacts<'_> {
     /// Moves the findings about the buckets of the `abridged` database to their places in the snapshot.
     pub(super) fn relocate(
         &self,

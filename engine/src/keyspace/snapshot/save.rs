@@ -13,7 +13,7 @@ use super::{
 use crate::{
     base::large_file::{Bulk, ReadBack},
     base::progress::{Interrupted, Progress, Step},
-    base::sha256::Hashed,
+    base::sha256::Sha256Hasher,
     base::staging::{Filesystem, IoError, Space, Stage, Staged, Target},
     formats::bolt::{Db, TxId, meta::Meta, write::meta_page},
 };
@@ -58,15 +58,15 @@ pub(crate) fn copy(
 ) -> Result<(Saved, Option<Digest>), Error> {
     let size = db.size_bytes();
     progress.begin("write", size);
-    let (metas, rest) = parts(db)?;
+    let (metas, rest) = meta_and_data_pages(db)?;
     let steps = || std::iter::once(metas.as_slice()).chain(rest.chunks(STEP));
     let stop = AtomicBool::new(false);
     let interrupted = || progress.interrupted() || stop.load(Ordering::Relaxed);
     let digest = std::thread::scope(|scope| -> Result<(Digest, Option<Digest>), Error> {
         let hash = || {
-            let mut hashed = Hashed::default();
+            let mut hashed = Sha256Hasher::default();
             steps().take_while(|_| !interrupted()).for_each(|step| hashed.add(step));
-            hashed.seal()
+            hashed.append_own_digest()
         };
         let hashing = known.is_none().then(|| scope.spawn(hash));
         let written = steps().try_for_each(|step| -> Result<(), Error> {
@@ -90,7 +90,7 @@ pub(crate) fn copy(
 }
 
 /// The meta pages of a snapshot of `db`, and all its other pages.
-pub(crate) fn parts<'a>(db: &Db<'a>) -> Result<(Vec<u8>, &'a [u8]), Error> {
+pub(crate) fn meta_and_data_pages<'a>(db: &Db<'a>) -> Result<(Vec<u8>, &'a [u8]), Error> {
     let size = db.size_bytes();
     let pages = usize::try_from(size).ok().and_then(|size| db.bytes().get(..size)).ok_or(
         Error::Bolt(crate::formats::bolt::Error::BeyondEnd {

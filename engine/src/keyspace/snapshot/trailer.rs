@@ -1,11 +1,11 @@
 //! The trailer of a snapshot: 32 bytes of SHA-256 after the database.
 
-use super::Original;
+use super::FullSnapshotFacts;
 use crate::{
     base::{
         limits::Limits,
         raw::Raw,
-        sha256::{Digest, Hashed, States},
+        sha256::{Digest, Sha256Checkpoints, Sha256Hasher},
     },
     formats::bolt::{
         self, Db,
@@ -42,11 +42,11 @@ pub struct Image<'a> {
     behind: u64,
     digest_part: Option<usize>,
     /// The part of the database that is already hashed.
-    pub(super) hashed: Option<&'a Hashed>,
+    pub(super) hashed: Option<&'a Sha256Hasher>,
     /// What a compressed snapshot says about its SHA-256.
-    pub(super) hints: &'a States,
+    pub(super) hints: &'a Sha256Checkpoints,
     /// Set if the database is abridged.
-    pub(super) original: Option<Original<'a>>,
+    pub(super) original: Option<FullSnapshotFacts<'a>>,
 }
 
 impl<'a> Image<'a> {
@@ -79,24 +79,27 @@ impl<'a> Image<'a> {
             behind: 0,
             digest_part: None,
             hashed: None,
-            hints: States::NONE,
+            hints: Sha256Checkpoints::NONE,
             original: None,
         }
     }
 
     /// A `database` that stands for the snapshot `original`.
-    pub(crate) fn abridged(database: &'a [u8], original: Original<'a>) -> Self {
+    pub(crate) fn with_values_left_compressed(
+        database: &'a [u8],
+        original: FullSnapshotFacts<'a>,
+    ) -> Self {
         Self { original: Some(original), ..Self::without_trailer(database) }
     }
 
     /// Spares a verification the part of the file that is already `hashed`.
-    pub(crate) fn with_hashed(self, hashed: Option<&'a Hashed>) -> Self {
+    pub(crate) fn with_hashed_prefix(self, hashed: Option<&'a Sha256Hasher>) -> Self {
         let hashed = hashed.filter(|hashed| hashed.len_bytes() <= self.database.len() as u64);
         Self { hashed, ..self }
     }
 
     /// Lets all threads compute the digest.
-    pub(crate) fn with_hints(self, hints: &'a States) -> Self {
+    pub(crate) fn with_sha256_checkpoints(self, hints: &'a Sha256Checkpoints) -> Self {
         Self { hints, ..self }
     }
 
@@ -130,7 +133,7 @@ impl<'a> Image<'a> {
             behind: behind.len() as u64,
             digest_part: None,
             hashed: None,
-            hints: States::NONE,
+            hints: Sha256Checkpoints::NONE,
             original: None,
         })
     }
@@ -162,8 +165,8 @@ impl<'a> Image<'a> {
 
     /// The SHA-256 of the database, whatever the trailer says.
     pub(crate) fn digest(&self) -> Digest {
-        let mut hashed = Hashed::default();
-        hashed.add_hinted(self.database, self.hints);
+        let mut hashed = Sha256Hasher::default();
+        hashed.add_using_checkpoints(self.database, self.hints);
         hashed.digest()
     }
 

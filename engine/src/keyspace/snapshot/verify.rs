@@ -18,7 +18,7 @@ use crate::{
     base::page_cache::{Others, Passes, Sequential},
     base::parallel,
     base::progress::{Interrupted, Progress},
-    base::sha256::{Digest, Hashed},
+    base::sha256::{Digest, Sha256Hasher},
     formats::bolt::{
         self, Db, ReadError,
         check::{self, Regular},
@@ -54,11 +54,17 @@ pub fn verify_spilling(
     scratch: Option<&File>,
     progress: &dyn Progress,
 ) -> Result<Verification, ReadError> {
-    verify_in(Passes::Several, image, limits, ScanStorage { scratch, obsolete: None }, progress)
+    verify_with_read_passes(
+        Passes::Several,
+        image,
+        limits,
+        ScanStorage { scratch, obsolete: None },
+        progress,
+    )
 }
 
 /// Like [`verify_spilling`]. With [`Passes::One`], the caller does not read the pages again.
-pub(crate) fn verify_in(
+pub(crate) fn verify_with_read_passes(
     passes: Passes,
     image: &Image<'_>,
     limits: Limits,
@@ -80,11 +86,11 @@ pub(crate) fn verify_in(
         false => (digests(), structure()),
     };
     let ((mut digest, hashed), mut structure) = (digests?.unzip(), structure?);
-    let mut file_digest = hashed.as_ref().map(Hashed::digest);
+    let mut file_digest = hashed.as_ref().map(Sha256Hasher::digest);
     if let Some(original) = image.original {
         original.relocate(&db, &mut structure.findings)?;
         (digest, file_digest) = original.digest.zip(original.file_digest).unzip();
-        structure.used = None;
+        structure.used_pages = None;
     }
     let mut verification = Verification::default();
     let (detail, findings) = trailer(image, &db, digest, structure.is_sound());
@@ -94,9 +100,9 @@ pub(crate) fn verify_in(
         verification.set_status("trailer", CheckStatus::Skipped);
     }
     verification.live_keys = structure.live_keys;
-    verification.used = structure.used.take();
+    verification.used_pages = structure.used_pages.take();
     verification.append(structure);
-    verification.hashed = hashed.filter(|_| image.behind() == 0);
+    verification.file_hasher = hashed.filter(|_| image.behind() == 0);
     verification.file_digest = file_digest.filter(|_| image.behind() == 0);
     Ok(verification)
 }
@@ -118,7 +124,7 @@ fn digests(
     trailer: Digest,
     sequential: &Sequential,
     progress: &dyn Progress,
-) -> Result<(Digest, Hashed), Interrupted> {
+) -> Result<(Digest, Sha256Hasher), Interrupted> {
     let step_bytes = if image.hints.is_empty() {
         4 << 20
     } else {
@@ -129,7 +135,7 @@ fn digests(
     let rest = image.database().get(hashed.len_bytes() as usize..).unwrap_or_default();
     for step in rest.chunks(step_bytes) {
         progress.go_on()?;
-        hashed.add_hinted(step, image.hints);
+        hashed.add_using_checkpoints(step, image.hints);
         sequential.reached(hashed.len_bytes());
         progress.advance(step.len() as u64);
     }
@@ -275,13 +281,13 @@ fn structure(
     if let Some(Regular { result, findings, used, .. }) = regular {
         let records = result?;
         verification.add("pages", detail, findings);
-        (verification.live_keys, verification.used) = (records.live_keys, Some(used));
+        (verification.live_keys, verification.used_pages) = (records.live_keys, Some(used));
         verification.append(records);
         return Ok(verification);
     }
     verification.add("pages", detail, check::check(db, progress)?);
     if verification.findings.iter().any(|finding| SHARING.contains(&finding.code)) {
-        verification.skip_records("pages or elements overlap");
+        verification.skip_record_checks("pages or elements overlap");
         return Ok(verification);
     }
     of_records(&mut verification, db, Depth::All, storage, progress)?;

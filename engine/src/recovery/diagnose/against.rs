@@ -13,13 +13,15 @@ use super::{
     unusable_db::has_intact_db,
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, counted, first_of},
+    base::finding::{Code, Finding, Place, Severity, counted, join_first_of_total},
     base::limits::Limits,
     base::progress::Progress,
     formats::bolt,
     formats::pb::wire::EntryRef,
     input::member::{self, Opened, WalComparison},
-    input::replay::{Base, Divergent, Line, Report, Rerun, empty_db, matching::differences},
+    input::replay::{
+        Base, DivergentTransaction, InMemoryReplay, Line, Report, empty_db, matching::differences,
+    },
     keyspace::mvcc,
     keyspace::schema::{MetaRecords, Store, bucket, meta},
     keyspace::snapshot::Image,
@@ -82,7 +84,7 @@ pub fn against_log(
         return Ok(None);
     }
     // Nothing shows which of its entries the server skipped.
-    let was_wal_recreated_for_existing_db = wal.began_beside_db;
+    let was_wal_recreated_for_existing_db = wal.was_recreated_for_existing_db;
     if was_wal_recreated_for_existing_db {
         return Ok(None);
     }
@@ -123,7 +125,7 @@ fn compare_with_wal_before_damage(
     let message = format!(
         "{} from the intact beginning of the WAL: {}",
         counted(count, "record in the db differs", "records in the db differ"),
-        first_of(count, &first_records)
+        join_first_of_total(count, &first_records)
     );
     let findings = vec![Finding::damage(Code::WriteNotInDb, Place::File, message)];
     Ok(Some(Against::partial_comparison(findings)))
@@ -139,8 +141,8 @@ fn compare_newest_records(
 
     let mut wal = Cow::Borrowed(raft_files.as_log());
     let is_only_voter = replay.target.alone;
-    if let Some(forced_start) = wal.overridden_by_force(is_only_voter) {
-        let last_skipped_index = wal.last_overridden(is_only_voter);
+    if let Some(forced_start) = wal.position_of_last_forced_override(is_only_voter) {
+        let last_skipped_index = wal.last_index_overridden_by_force(is_only_voter);
         wal.to_mut().entries.drain(..forced_start);
         wal.to_mut().entries.retain(|logged| Some(logged.entry.index) > last_skipped_index);
     }
@@ -185,14 +187,14 @@ fn compare_with_complete_wal(
 /// The position among the WAL's entries at which a forced start overrode earlier ones.
 fn force_new_cluster_position(opened: &Opened, replay: &Report) -> Option<usize> {
     let is_only_voter = replay.target.alone;
-    opened.raft_files()?.as_log().overridden_by_force(is_only_voter)
+    opened.raft_files()?.as_log().position_of_last_forced_override(is_only_voter)
 }
 
 /// etcd 3.4 stores a lease without the index of its entry, so its db may have those of entries that
 /// are left out.
 fn are_leases_comparable(replay: &Report) -> bool {
     let stores_leases_with_consistent_index = replay.line > Line::V3_4;
-    stores_leases_with_consistent_index || replay.is_at_end()
+    stores_leases_with_consistent_index || replay.has_applied_whole_wal()
 }
 
 /// Whether some server gets the data in `opened` from `entries` alone.
@@ -208,9 +210,9 @@ fn can_entries_reproduce_db(
     let empty_file = empty_db().map_err(member::Error::from)?;
     let empty_db =
         Image::of_member(&empty_file).db(Limits::default()).map_err(mvcc::Error::from)?;
-    let replay_from_scratch = Rerun {
+    let replay_from_scratch = InMemoryReplay {
         base: &Store::new(empty_db),
-        restored_at: None,
+        restored_start_revision: None,
         entries,
         log: raft_files.as_log(),
         line: replay.line,
@@ -310,7 +312,9 @@ fn compare_with_rebuilt_db(
     let mut findings = Vec::new();
     if let Some(difference) = find_key_space_difference(&from_db, &from_wal, progress)? {
         findings.push(explainer.explain_key_difference(difference));
-    } else if opened.report().is_some_and(Report::is_at_end) && is_same_on_all_servers(rebuild) {
+    } else if opened.report().is_some_and(Report::has_applied_whole_wal)
+        && is_same_on_all_servers(rebuild)
+    {
         findings
             .extend(find_unrequested_compaction(&from_db, &from_wal).map_err(mvcc::Error::from)?);
     }
@@ -387,8 +391,8 @@ impl DifferenceExplainer<'_> {
     }
 
     fn member_dependent_txn_note(&self, first_differing_revision: Option<i64>) -> Option<Finding> {
-        let ambiguous_txns = &self.rebuild.divergent;
-        let precedes_difference = |txn: &&Divergent| {
+        let ambiguous_txns = &self.rebuild.divergent_transactions;
+        let precedes_difference = |txn: &&DivergentTransaction| {
             first_differing_revision.is_none_or(|revision| txn.revision < revision)
         };
         let cause = ambiguous_txns.iter().find(precedes_difference)?;
@@ -408,7 +412,7 @@ impl DifferenceExplainer<'_> {
         finding: &Finding,
         first_differing_revision: Option<i64>,
     ) -> Option<Finding> {
-        let restart_dependent_entry = self.rebuild.undecided?;
+        let restart_dependent_entry = self.rebuild.first_server_dependent_request?;
         if first_differing_revision
             .is_some_and(|revision| revision <= restart_dependent_entry.revision)
         {

@@ -115,7 +115,9 @@ fn is_same_record(
     right_item: &Item<'_>,
 ) -> bool {
     left_item.key == right_item.key
-        && left.form().is_same(left_item.value, (right.form(), right_item.value))
+        && left
+            .value_form()
+            .are_records_equal(left_item.value, (right.value_form(), right_item.value))
 }
 
 struct DifferingKeys {
@@ -129,8 +131,8 @@ struct DifferingKeys {
 impl DifferingKeys {
     fn new(left: &KeySpace<'_>, right: &KeySpace<'_>) -> Self {
         Self {
-            left_value_form: left.form(),
-            right_value_form: right.form(),
+            left_value_form: left.value_form(),
+            right_value_form: right.value_form(),
             first_keys: Vec::new(),
             count: 0,
             differ_beyond_values: false,

@@ -40,8 +40,8 @@ pub(super) fn find_changed_records(
 }
 
 pub(super) fn is_same_on_all_servers(replay: &Report) -> bool {
-    let has_member_dependent_txn = !replay.divergent.is_empty();
-    let has_restart_dependent_entry = replay.undecided.is_some();
+    let has_member_dependent_txn = !replay.divergent_transactions.is_empty();
+    let has_restart_dependent_entry = replay.first_server_dependent_request.is_some();
     !has_member_dependent_txn && !has_restart_dependent_entry
 }
 
@@ -50,7 +50,8 @@ fn last_comparable_index(opened: &Opened) -> Option<u64> {
     let wal = opened.raft_files()?.as_log();
     let replay = opened.report()?;
     let is_only_voter = replay.target.alone;
-    if !opened.wal()?.is_complete() || wal.overridden_by_force(is_only_voter).is_some() {
+    if !opened.wal()?.is_complete() || wal.position_of_last_forced_override(is_only_voter).is_some()
+    {
         return None;
     }
 
@@ -77,8 +78,9 @@ fn compare_common_records(
         let from_wal = from_wal?;
         let Some(from_db) = db_bucket.item(from_wal.key)? else { continue };
 
-        let mut is_same_write =
-            db_keys.form().is_same(from_db.value, (wal_keys.form(), from_wal.value));
+        let mut is_same_write = db_keys
+            .value_form()
+            .are_records_equal(from_db.value, (wal_keys.value_form(), from_wal.value));
         if !is_same_write {
             let Record { key: record_key, kv } = Record::decode(&from_wal)?;
             is_same_write = Record::decode(&from_db)

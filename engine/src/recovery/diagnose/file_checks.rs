@@ -12,7 +12,7 @@ use super::{
     wal_findings::{missing_raft_snapshot_index, raft_file_findings},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, counted, listed},
+    base::finding::{Code, Finding, Place, Severity, comma_list_up_to, counted},
     base::limits::Limits,
     base::progress::Progress,
     formats::bolt::{self, ReadError},
@@ -111,7 +111,8 @@ fn add_db_against_wal_check(
         let detail = describe_comparison(opened, &comparison);
         checks.add(AGAINST_WAL, detail.to_owned(), comparison.findings);
     } else if is_intact_db_ignored(opened) {
-        checks.skip(AGAINST_WAL, "not compared: the data was built from the WAL alone");
+        checks
+            .add_skipped_check(AGAINST_WAL, "not compared: the data was built from the WAL alone");
     }
 }
 
@@ -129,10 +130,10 @@ fn check_db_file(
 
     if let Some(checksum) = file.sha256 {
         checks.findings.retain(|finding| finding.code != Code::NoTrailer);
-        checks.redo("trailer", format!("sha256 {checksum} matches"), Vec::new());
+        checks.replace_check_result("trailer", format!("sha256 {checksum} matches"), Vec::new());
     }
 
-    let detail_suffix = match opened.applied_entries() {
+    let detail_suffix = match opened.applied_index_range() {
         Some(_wal_entries) => ", with the WAL applied",
         None if opened.has_applied_deltas() => ", with the deltas applied",
         None => return Ok(checks),
@@ -141,7 +142,11 @@ fn check_db_file(
     let are_pages_intact = checks.checks.iter().any(|check| check.name == "pages" && check.sound);
     if are_pages_intact {
         checks.findings.retain(|finding| !opened.file_findings().contains(finding));
-        checks.redo("pages", pages_detail(&file.meta), opened.file_findings().to_vec());
+        checks.replace_check_result(
+            "pages",
+            pages_detail(&file.meta),
+            opened.file_findings().to_vec(),
+        );
     }
 
     // A second pass over the records would find the same, because applying entries leaves the
@@ -230,7 +235,7 @@ pub(crate) fn checks_of_unopenable_db(cause: Option<Finding>) -> Verification {
 
     let mut checks = Verification::default();
     checks.add("pages", detail.to_owned(), vec![cause]);
-    checks.skip_records(detail);
+    checks.skip_record_checks(detail);
     checks
 }
 
@@ -340,7 +345,7 @@ fn describe_skipped_indexes(opened: &Opened) -> String {
     if skipped.is_empty() {
         String::new()
     } else {
-        format!(" except {}", listed(ranges, MAX_LISTED_RANGES))
+        format!(" except {}", comma_list_up_to(ranges, MAX_LISTED_RANGES))
     }
 }
 
@@ -360,7 +365,7 @@ fn add_raft_snapshot_check(opened: &Opened, findings: Vec<Finding>, checks: &mut
     } else if let Some(index) = missing_index {
         format!("{snapshots}, but the snapshot for entry {index} is missing")
     } else if files.is_empty() {
-        return checks.skip("snap", "there are no raft snapshots");
+        return checks.add_skipped_check("snap", "there are no raft snapshots");
     } else {
         format!("{snapshots}, all checksums match")
     };

@@ -4,7 +4,7 @@ use std::{cmp::Ordering, ops::RangeInclusive};
 
 use super::{Difference, compare, compare::are_equal_except_value};
 use crate::{
-    base::finding::{Code, Finding, Place, counted, first_of},
+    base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::progress::Progress,
     formats::bolt::{Bucket, Item},
     formats::pb::wire::KeyValueRef,
@@ -87,7 +87,7 @@ fn describe_difference(
          and affect {}: {}",
         difference.first_revision.unwrap_or(last_revision),
         counted(difference.count, "key", "keys"),
-        first_of(difference.count, &keys.descriptions)
+        join_first_of_total(difference.count, &keys.descriptions)
     );
     Ok(Finding::damage(Code::LogDiffers, Place::File, message))
 }
@@ -219,7 +219,7 @@ impl ChangedValues {
         let message = format!(
             "{} from the WAL: {}. The WAL is complete back to entry 1",
             counted(self.count, "record in the db differs", "records in the db differ"),
-            first_of(self.count, &self.first_records)
+            join_first_of_total(self.count, &self.first_records)
         );
         Finding::damage(Code::ValueChanged, Place::File, message)
     }

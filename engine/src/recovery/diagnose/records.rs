@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use crate::{
     base::collections::{CollectTree, set_of},
-    base::finding::{Code, Finding, Place, counted, first_of},
+    base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::StableHasher,
     base::progress::Progress,
     formats::bolt::{self, Bucket},
@@ -186,8 +186,8 @@ fn sum_of_live_key_hashes(
     let sum = index.sum(|_, record| {
         let kv = record.kv;
         let metadata = [kv.create_revision, kv.mod_revision, kv.version, kv.lease];
-        let value = key_space.form().value(kv.value);
-        let checksum = value.crc32c().ok_or_else(mvcc::abridged::without_sums)?;
+        let value = key_space.value_form().value(kv.value);
+        let checksum = value.crc32c().ok_or_else(mvcc::abridged::missing_checksums_error)?;
 
         let mut hasher = StableHasher::default();
         hasher.bytes(kv.key);
@@ -223,7 +223,7 @@ impl DifferingRecords {
             "{} in the db without a matching write in the WAL: {}. The WAL is complete back to \
              entry 1",
             counted(self.count, "record has a value", "records have values"),
-            first_of(self.count, &self.first_keys)
+            join_first_of_total(self.count, &self.first_keys)
         );
         self.damage_in_bucket(Code::ValueChanged, message)
     }
@@ -232,7 +232,7 @@ impl DifferingRecords {
         let message = format!(
             "the bucket is missing from the db, but according to the WAL it should contain {}: {}",
             counted(self.count, "record", "records"),
-            first_of(self.count, &self.first_keys)
+            join_first_of_total(self.count, &self.first_keys)
         );
         self.damage_in_bucket(Code::ValueChanged, message)
     }
@@ -241,7 +241,7 @@ impl DifferingRecords {
         let message = format!(
             "{} present in either the db or the data rebuilt from the WAL, but not both: {}",
             counted(self.count, "record is", "records are"),
-            first_of(self.count, &self.first_keys)
+            join_first_of_total(self.count, &self.first_keys)
         );
         self.damage_in_bucket(Code::LogDiffers, message)
     }

@@ -7,12 +7,14 @@ use super::{
     records::compare_bucket_with_replay,
 };
 use crate::{
-    base::finding::{counted, listed},
+    base::finding::{comma_list_up_to, counted},
     base::progress::Progress,
     formats::bolt::{self, Bucket},
     formats::pb::{requestpb::KeyWrite, wire::KeyValueRef},
-    input::replay::{Ambiguous, Error, Rerun, State, kv::Interval},
-    keyspace::mvcc::{self, KeyIndex, KeySpace, Record, is_readable as is_visible_to_clients},
+    input::replay::{Error, InMemoryReplay, ServerDependentRequest, State, kv::Interval},
+    keyspace::mvcc::{
+        self, KeyIndex, KeySpace, Record, is_readable_by_clients as is_visible_to_clients,
+    },
     keyspace::schema::{RecordKey, Revision, Store, bucket},
 };
 
@@ -59,14 +61,14 @@ pub(super) struct ReplayMismatch {
 impl ReplayMismatch {
     /// Returns `None` if some server gets the newer db from this replay.
     pub fn find(
-        replay: Rerun<'_>,
+        replay: InMemoryReplay<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
         match Self::find_unless_any_replay_matches(replay, checked_db, progress) {
             Err(Error::KeySpace(mvcc::Error::Value { .. })) if !replay.with_values => {
                 Self::find_unless_any_replay_matches(
-                    Rerun { with_values: true, ..replay },
+                    InMemoryReplay { with_values: true, ..replay },
                     checked_db,
                     progress,
                 )
@@ -76,7 +78,7 @@ impl ReplayMismatch {
     }
 
     fn find_unless_any_replay_matches(
-        replay: Rerun<'_>,
+        replay: InMemoryReplay<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
@@ -133,11 +135,11 @@ impl ReplayMismatch {
 
     fn compare_leases_and_auth(
         &mut self,
-        replay: Rerun<'_>,
+        replay: InMemoryReplay<'_>,
         replayed: &State<'_>,
         checked_db: &CheckedDb<'_>,
     ) -> Result<(), bolt::Error> {
-        let changed_buckets = replayed.small_buckets();
+        let changed_buckets = replayed.changed_small_buckets();
 
         for (bucket_name, noun) in
             [(bucket::LEASE, "lease"), (bucket::AUTH_USERS, "user"), (bucket::AUTH_ROLES, "role")]
@@ -167,14 +169,14 @@ impl ReplayMismatch {
 
     fn compare_histories(
         &mut self,
-        replay: Rerun<'_>,
+        replay: InMemoryReplay<'_>,
         replayed: &State<'_>,
         checked_db: &CheckedDb<'_>,
         progress: &dyn Progress,
     ) -> Result<(), mvcc::Error> {
         let base_keys = KeySpace::open(replay.base)?;
         let db_keys = KeySpace::open(checked_db.store)?;
-        let new_records = replayed.keys().written().iter().map(|written| {
+        let new_records = replayed.keys().new_records().iter().map(|written| {
             Ok(Record {
                 key: written.key,
                 kv: KeyValueRef::decode(&written.value).unwrap_or_default(),
@@ -199,7 +201,7 @@ impl ReplayMismatch {
                         replay.with_values && revision.main > base_keys.current_revision();
                     without_value(expected) != without_value(stored)
                         || (is_value_replayed
-                            && !db_keys.form().value(stored.value).is(expected.value))
+                            && !db_keys.value_form().value(stored.value).is(expected.value))
                 }
                 (Some(expected), None) => {
                     revision.main > db_keys.compact_revision()
@@ -236,7 +238,7 @@ impl ReplayMismatch {
     /// follows its records.
     fn compare_live_keys(
         &mut self,
-        replay: Rerun<'_>,
+        replay: InMemoryReplay<'_>,
         replayed: &State<'_>,
         db_keys: &KeySpace<'_>,
         progress: &dyn Progress,
@@ -284,17 +286,17 @@ impl ReplayMismatch {
             parts.push(format!(
                 "{} ({})",
                 counted(self.keys.len() as u64, "key", "keys"),
-                listed(self.keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS)
+                comma_list_up_to(self.keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS)
             ));
         }
         if !self.leases_users_and_roles.is_empty() {
-            parts.push(listed(&self.leases_users_and_roles, MAX_LISTED_KEYS));
+            parts.push(comma_list_up_to(&self.leases_users_and_roles, MAX_LISTED_KEYS));
         }
         parts.join(" and ")
     }
 }
 
-fn max_retries(replay: Rerun<'_>, checked_db: &CheckedDb<'_>) -> u64 {
+fn max_retries(replay: InMemoryReplay<'_>, checked_db: &CheckedDb<'_>) -> u64 {
     let wal_bytes: u64 = replay.entries.iter().map(|entry| entry.data.len() as u64).sum();
     let bytes_per_replay =
         wal_bytes + checked_db.store.db().bytes_in_file() + replay.base.db().bytes_in_file();
@@ -327,7 +329,7 @@ impl<'d, 'a> AmbiguousRequestDecider<'d, 'a> {
         }
     }
 
-    fn accepts(&mut self, entry: &Ambiguous<'_>) -> bool {
+    fn accepts(&mut self, entry: &ServerDependentRequest<'_>) -> bool {
         let record_match = match_with_next_db_record(self.db_keys, entry);
         if record_match != RecordMatch::Matches {
             self.first_unconfirmed_index.get_or_insert(entry.index);
@@ -338,11 +340,14 @@ impl<'d, 'a> AmbiguousRequestDecider<'d, 'a> {
 
         let is_applied_as_after_crash = entry.index > self.last_index_in_db_file;
         let hints = if is_applied_as_after_crash {
-            AcceptanceHints { matches_db_record: false, is_likely_accepted: entry.after_crash }
+            AcceptanceHints {
+                matches_db_record: false,
+                is_likely_accepted: entry.is_accepted_after_crash,
+            }
         } else {
             AcceptanceHints {
                 matches_db_record: record_match == RecordMatch::Matches,
-                is_likely_accepted: entry.while_running,
+                is_likely_accepted: entry.is_accepted_while_running,
             }
         };
 
@@ -360,7 +365,10 @@ enum RecordMatch {
     Unknown,
 }
 
-fn match_with_next_db_record(db_keys: &KeySpace<'_>, entry: &Ambiguous<'_>) -> RecordMatch {
+fn match_with_next_db_record(
+    db_keys: &KeySpace<'_>,
+    entry: &ServerDependentRequest<'_>,
+) -> RecordMatch {
     if entry.request.writes().next().is_none() {
         return RecordMatch::Unknown;
     }
@@ -378,7 +386,7 @@ fn match_with_next_db_record(db_keys: &KeySpace<'_>, entry: &Ambiguous<'_>) -> R
         KeyWrite::Put(put) => {
             !key.tombstone
                 && put.key == kv.key
-                && (put.ignore_value || db_keys.form().value(kv.value).is(&put.value))
+                && (put.ignore_value || db_keys.value_form().value(kv.value).is(&put.value))
         }
         KeyWrite::Delete(delete) => {
             key.tombstone && Interval::new(&delete.key, &delete.range_end).contains(kv.key)

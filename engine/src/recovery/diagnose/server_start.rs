@@ -180,7 +180,7 @@ fn would_bbolt_panic_on_open(opened: &Opened, server: Server) -> bool {
         Code::MissingTail => matches!(finding.place, Place::Page(_)),
         _ => false,
     };
-    let findings_in_pages_read_on_open = opened.walked_page_findings();
+    let findings_in_pages_read_on_open = opened.findings_in_pages_read_at_startup();
     findings_in_pages_read_on_open.iter().any(is_fatal)
 }
 
@@ -200,7 +200,11 @@ fn find_wal_problem(opened: &Opened, server: Server) -> Option<StartProblem> {
 
     if let Some(LogEnd::Damaged(_, damage)) = &wal.end {
         let why = "the WAL is damaged";
-        return if damage.is_refused() { start_fails(why) } else { outcome_unknown(why) };
+        return if damage.is_fatal_to_every_etcd_release() {
+            start_fails(why)
+        } else {
+            outcome_unknown(why)
+        };
     }
     if wal.oversized.is_some() && server == Server::V3_4 {
         return start_fails("the WAL contains a record of 10 MiB or more");
@@ -216,7 +220,7 @@ fn find_db_wal_mismatch(opened: &Opened, server: Server) -> Option<StartProblem>
     }
 
     let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index).unwrap_or_default();
-    if !uses_leader_db && opened.start_index(server) > db_index {
+    if !uses_leader_db && opened.startup_raft_snapshot_index(server) > db_index {
         return start_fails(match db_state {
             DbState::Sound => "the db is older than the newest raft snapshot".to_owned(),
             _ => format!(

@@ -1,7 +1,7 @@
 //! Says why a member's own db file is not used.
 
 use crate::{
-    base::finding::{self, Code, Finding, Place, Severity, counted, listed},
+    base::finding::{self, Code, Finding, Place, Severity, comma_list_up_to, counted},
     formats::bolt,
     input::member::{DbState, Opened},
     input::replay::Base,
@@ -82,7 +82,10 @@ fn summarize_damage(damage: &[&Finding]) -> String {
     let pages = Vec::from_iter(damage.iter().copied().filter_map(page_with_wrong_id));
     if !pages.is_empty() && pages.len() == damage.len() {
         let page_count = counted(count, "damaged page", "damaged pages");
-        return format!("the db has {page_count} ({})", listed(pages.iter(), MAX_LISTED_PAGES));
+        return format!(
+            "the db has {page_count} ({})",
+            comma_list_up_to(pages.iter(), MAX_LISTED_PAGES)
+        );
     }
 
     let first_damage = damage.first().map(|finding| match finding.plain_message() {

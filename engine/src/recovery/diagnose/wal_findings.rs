@@ -75,7 +75,7 @@ fn check_refused_transactions(opened: &Opened, diagnosis: &mut DiagnosisBuilder)
     if !applies_refused_txns_at_startup {
         return;
     }
-    let refused_txns = &replay.divergent;
+    let refused_txns = &replay.divergent_transactions;
     let Some(first) = refused_txns.first() else { return };
 
     let count = refused_txns.len();
@@ -195,7 +195,7 @@ fn report_failed_replay(opened: &Opened, failure: &NotReplayed, diagnosis: &mut 
 }
 
 fn was_wal_recreated(opened: &Opened) -> bool {
-    opened.wal().is_some_and(|wal| wal.began_beside_db)
+    opened.wal().is_some_and(|wal| wal.was_recreated_for_existing_db)
 }
 
 fn is_wal_usable_without_db(opened: &Opened, replay_failure: Code) -> bool {

@@ -53,13 +53,13 @@ impl RevisionAtIndex {
 
 /// The revision of the store after the first writes of some [`ContiguousEntries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct RevisionAnchor {
+pub(super) struct RevisionAfterWrites {
     pub applied_writes: usize,
     pub revision: i64,
     pub is_guess: bool,
 }
 
-impl RevisionAnchor {
+impl RevisionAfterWrites {
     /// The last applied write must have created a revision.
     fn before_last_write(self) -> Self {
         Self { applied_writes: self.applied_writes - 1, revision: self.revision - 1, ..self }
@@ -80,11 +80,11 @@ pub(super) struct ContiguousEntries<'w, 'a> {
     last_index: u64,
     pub writes: Vec<WriteEntry<'w, 'a>>,
     /// Ascending.
-    pub anchors: Vec<RevisionAnchor>,
+    pub known_revisions: Vec<RevisionAfterWrites>,
 }
 
 /// From `first_refusable_index` on, servers may have refused any write.
-pub(super) fn split_and_anchor_wal<'w, 'a>(
+pub(super) fn split_wal_and_locate_revisions<'w, 'a>(
     wal: &'w JoinedWal<'a>,
     slots: &[HistorySlot<'a>],
     db_positions: &[RevisionAtIndex],
@@ -109,10 +109,11 @@ pub(super) fn split_and_anchor_wal<'w, 'a>(
 
     let mut known_positions = db_positions.to_vec();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
-    most_matches_first.shared_sort_by_key(|part| Reverse(part.anchors.len()));
+    most_matches_first.shared_sort_by_key(|part| Reverse(part.known_revisions.len()));
     for part in most_matches_first {
         part.keep_consistent_known_revisions(db_positions, &known_positions);
-        let first_and_last = [part.anchors.first(), part.anchors.last()].into_iter().flatten();
+        let first_and_last =
+            [part.known_revisions.first(), part.known_revisions.last()].into_iter().flatten();
         known_positions.extend(first_and_last.map(|known| part.raft_position(*known)));
         part.infer_revisions_before_first_known(slots);
     }
@@ -170,9 +171,12 @@ impl PutToRecordMatcher {
     ) {
         for put_match in self.matches_by_digest.into_values() {
             let PutMatch::Unique { write, revision } = put_match else { continue };
-            let known =
-                RevisionAnchor { applied_writes: write.applied_writes, revision, is_guess: false };
-            wal_parts[write.part_number].anchors.push(known);
+            let known = RevisionAfterWrites {
+                applied_writes: write.applied_writes,
+                revision,
+                is_guess: false,
+            };
+            wal_parts[write.part_number].known_revisions.push(known);
         }
     }
 }
@@ -209,12 +213,12 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
             index_before_first: entries.first().map_or(0, |first| first.index.saturating_sub(1)),
             last_index: entries.last().map_or(0, |last| last.index),
             writes,
-            anchors: Vec::new(),
+            known_revisions: Vec::new(),
         }
     }
 
     /// Uses the last raft index at which `known` holds.
-    pub fn raft_position(&self, known: RevisionAnchor) -> RevisionAtIndex {
+    pub fn raft_position(&self, known: RevisionAfterWrites) -> RevisionAtIndex {
         let index = match self.writes.get(known.applied_writes) {
             Some(next_write) => next_write.entry.index.saturating_sub(1),
             None => self.last_index,
@@ -222,26 +226,26 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         RevisionAtIndex { index, revision: known.revision, is_guess: known.is_guess }
     }
 
-    fn locate_among_writes(&self, position: RevisionAtIndex) -> Option<RevisionAnchor> {
+    fn locate_among_writes(&self, position: RevisionAtIndex) -> Option<RevisionAfterWrites> {
         let RevisionAtIndex { index, revision, is_guess } = position;
         if !(self.index_before_first..=self.last_index).contains(&index) {
             return None;
         }
 
         let applied_writes = self.writes.partition_point(|write| write.entry.index <= index);
-        Some(RevisionAnchor { applied_writes, revision, is_guess })
+        Some(RevisionAfterWrites { applied_writes, revision, is_guess })
     }
 
-    fn last_applied_write(&self, known: RevisionAnchor) -> Option<&WriteEntry<'w, 'a>> {
+    fn last_applied_write(&self, known: RevisionAfterWrites) -> Option<&WriteEntry<'w, 'a>> {
         self.writes.get(known.applied_writes.checked_sub(1)?)
     }
 
-    fn certain_revisions_up_to(&self, known: RevisionAnchor) -> i64 {
+    fn certain_revisions_up_to(&self, known: RevisionAfterWrites) -> i64 {
         self.last_applied_write(known).map_or(0, |write| write.certain_revisions_so_far)
     }
 
     /// Whether the writes between the two can have created the revisions between them.
-    pub fn can_lead_to(&self, from: RevisionAnchor, to: RevisionAnchor) -> bool {
+    pub fn can_lead_to(&self, from: RevisionAfterWrites, to: RevisionAfterWrites) -> bool {
         if from.applied_writes > to.applied_writes {
             return false;
         }
@@ -262,12 +266,12 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
             db_positions.iter().filter_map(|position| self.locate_among_writes(*position)),
         );
 
-        let mut matched_puts = std::mem::take(&mut self.anchors);
+        let mut matched_puts = std::mem::take(&mut self.known_revisions);
         matched_puts.sort_unstable();
         matched_puts.dedup();
         matched_puts.retain(|&put| {
             let position = self.raft_position(put);
-            let can_precede_or_follow_put = |&known: &RevisionAnchor| {
+            let can_precede_or_follow_put = |&known: &RevisionAfterWrites| {
                 self.can_lead_to(known, put.before_last_write()) || self.can_lead_to(put, known)
             };
             known_positions.iter().all(|known| known.is_consistent_with(position))
@@ -277,20 +281,20 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         let consistent_puts = self.longest_consistent_sequence(matched_puts);
         let is_guess = known_from_dbs.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
 
-        self.anchors = known_from_dbs;
+        self.known_revisions = known_from_dbs;
         for put in consistent_puts {
-            let after_put = RevisionAnchor { is_guess, ..put };
-            self.anchors.extend([after_put.before_last_write(), after_put]);
+            let after_put = RevisionAfterWrites { is_guess, ..put };
+            self.known_revisions.extend([after_put.before_last_write(), after_put]);
         }
-        self.anchors.sort_unstable();
-        self.anchors.dedup();
+        self.known_revisions.sort_unstable();
+        self.known_revisions.dedup();
     }
 
     fn longest_consistent_sequence(
         &self,
-        matched_puts: Vec<RevisionAnchor>,
-    ) -> Vec<RevisionAnchor> {
-        let mut sequences: Vec<Vec<RevisionAnchor>> = Vec::new();
+        matched_puts: Vec<RevisionAfterWrites>,
+    ) -> Vec<RevisionAfterWrites> {
+        let mut sequences: Vec<Vec<RevisionAfterWrites>> = Vec::new();
 
         for put in matched_puts {
             let extensible = sequences.iter_mut().find(|sequence| {
@@ -309,20 +313,20 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
     }
 
     fn infer_revisions_before_first_known(&mut self, slots: &[HistorySlot<'a>]) {
-        self.anchors.reverse();
-        while let Some(&earliest) = self.anchors.last()
+        self.known_revisions.reverse();
+        while let Some(&earliest) = self.known_revisions.last()
             && let Some(previous) = self.infer_revision_before_last_write(earliest, slots)
         {
-            self.anchors.push(previous);
+            self.known_revisions.push(previous);
         }
-        self.anchors.reverse();
+        self.known_revisions.reverse();
     }
 
     fn infer_revision_before_last_write(
         &self,
-        known: RevisionAnchor,
+        known: RevisionAfterWrites,
         slots: &[HistorySlot<'a>],
-    ) -> Option<RevisionAnchor> {
+    ) -> Option<RevisionAfterWrites> {
         if known.revision < FIRST_WRITE_REVISION {
             return None;
         }
@@ -338,7 +342,7 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         let is_revision_from_other_write = matches_db_record == Some(false);
         let is_proven = prediction.certainly_creates_revision || is_revision_from_other_write;
 
-        Some(RevisionAnchor {
+        Some(RevisionAfterWrites {
             applied_writes: known.applied_writes - 1,
             revision: if created_revision { known.revision - 1 } else { known.revision },
             is_guess: known.is_guess || !is_proven,

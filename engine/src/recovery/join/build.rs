@@ -14,7 +14,7 @@ use super::{
 use crate::{
     base::collections::map_of,
     base::{limits::Limits, progress::Progress, source::Source},
-    forensics::salvage::Readable,
+    forensics::salvage::SalvagedContents,
     formats::bolt::{
         Db, PageId, TxId, layout,
         patch::Patched,
@@ -42,11 +42,13 @@ pub(super) fn build_db_at_replay_start(
         PageSize::new(u32::try_from(base_page_bytes).unwrap_or_default()).unwrap_or_default();
     let page_bytes = u64::from(page_size.bytes());
     let keeps_page_size = page_bytes == base_page_bytes as u64;
-    let reusable_leaf_pages = if keeps_page_size { base.db.leaves.as_slice() } else { &[] };
+    let reusable_leaf_pages =
+        if keeps_page_size { base.db.newest_tree_leaves.as_slice() } else { &[] };
     let first_new_page = first_page_after_leaves(&base.db, reusable_leaf_pages);
 
     let options = Options { page_size, ..Options::default() };
-    let mut writer = Writer::after(PageBuffer::default(), options, PageId(first_new_page));
+    let mut writer =
+        Writer::starting_at_page(PageBuffer::default(), options, PageId(first_new_page));
     for (name, records) in buckets_without_key_records(plan) {
         let mut bucket_writer = writer.bucket(&name, BucketOptions::default())?;
         for (key, value) in &records {
@@ -78,7 +80,7 @@ pub(super) fn build_db_at_replay_start(
     base_file.overlaid(kept_bytes, &writes).map_err(member::Error::Apply)
 }
 
-fn first_page_after_leaves(db: &Readable<'_>, leaves: &[PageId]) -> u64 {
+fn first_page_after_leaves(db: &SalvagedContents<'_>, leaves: &[PageId]) -> u64 {
     let last_leaf = leaves.iter().max().and_then(|page| db.pages.leaf(*page, db.pages.count()));
     last_leaf.map_or(META_PAGE_COUNT, |leaf| leaf.page.0 + db.pages.pages_of(leaf.bytes().len()))
 }
@@ -110,7 +112,11 @@ fn set_compact_revision(meta_bucket: &mut Records, key: &str, revision: i64) {
 }
 
 /// The leaf at `page`, if bbolt reads it as we do, and it ends before `page_limit`.
-fn intact_leaf<'a>(db: &Readable<'a>, page: PageId, page_limit: u64) -> Option<SalvagedLeaf<'a>> {
+fn intact_leaf<'a>(
+    db: &SalvagedContents<'a>,
+    page: PageId,
+    page_limit: u64,
+) -> Option<SalvagedLeaf<'a>> {
     let leaf = db.pages.leaf(page, page_limit)?;
     let header = db.pages.header(page)?;
 
@@ -149,7 +155,7 @@ fn write_records_reusing_leaves<'a>(
             && starts_with_records_of_leaf(unwritten, &leaf)
             && let Some(first_and_last_key) = leaf.ends()
         {
-            writer.adopt(leaf.page, first_and_last_key)?;
+            writer.reuse_existing_leaf(leaf.page, first_and_last_key)?;
             unwritten = &unwritten[leaf.count()..];
         } else {
             writer.put(&key.encode(), &slot.encoded_record())?;

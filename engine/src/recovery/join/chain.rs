@@ -6,7 +6,7 @@
 
 use std::{collections::BTreeMap, ops::RangeInclusive};
 
-use super::{copy::WalEntry, family::CopyFamily};
+use super::{copy::WalEntry, family::SameHistoryCopies};
 use crate::formats::pb::wire::EntryRef;
 
 #[derive(Default)]
@@ -18,7 +18,7 @@ pub(super) struct JoinedWal<'a> {
 }
 
 impl<'a> JoinedWal<'a> {
-    pub fn new(family: &CopyFamily<'a>) -> Self {
+    pub fn new(family: &SameHistoryCopies<'a>) -> Self {
         let terms = KnownTerms::collect(family);
         let mut cursors = Vec::new();
         for (source_copy, copy) in (0..).zip(family.copies_sharing_raft_log()) {
@@ -94,7 +94,7 @@ struct KnownTerms {
 }
 
 impl KnownTerms {
-    fn collect(family: &CopyFamily<'_>) -> Self {
+    fn collect(family: &SameHistoryCopies<'_>) -> Self {
         let mut commit_index_by_term = BTreeMap::new();
         let mut newest_term = None;
 

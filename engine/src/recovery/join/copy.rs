@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, path::Path};
 
 use crate::{
     base::{ids::MemberId, progress::Progress, source::Source},
-    forensics::salvage::{Commit, Readable},
+    forensics::salvage::{SalvagedCommit, SalvagedContents},
     formats::pb::{etcdserverpb::Metadata, wire::EntryRef},
     formats::wal::{Kind, Log, Payload},
     input::member::ArchivedWal,
@@ -50,7 +50,7 @@ impl<'a> WalEntry<'a> {
 
 pub(crate) struct ReadableCopy<'a> {
     pub(super) files: &'a InputFiles<'a>,
-    pub(super) db: Readable<'a>,
+    pub(super) db: SalvagedContents<'a>,
     /// Ascending, each index at most once.
     pub(super) wal_entries: Vec<WalEntry<'a>>,
     /// For each term, an index up to which the log of its leader was committed.
@@ -63,7 +63,7 @@ pub(crate) struct ReadableCopy<'a> {
 impl<'a> ReadableCopy<'a> {
     /// Returns `None` for a big-endian db, or if the work was interrupted.
     pub fn read(files: &'a InputFiles<'a>, progress: &dyn Progress) -> Option<Self> {
-        let db = Readable::of(files.db.bytes(), progress).ok()?;
+        let db = SalvagedContents::of(files.db.bytes(), progress).ok()?;
         let meta_records = meta_for_release_detection(&db.commits);
         let cluster_release = meta_records.cluster_version.as_deref().and_then(Line::of);
         let mut copy = Self {
@@ -171,8 +171,8 @@ impl<'a> ReadableCopy<'a> {
     }
 
     /// Omits the commits on free pages, which may belong to another history.
-    pub(super) fn db_commits(&self) -> impl Iterator<Item = &Commit> {
-        let is_on_free_pages = |commit: &Commit| commit.is_free;
+    pub(super) fn db_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
+        let is_on_free_pages = |commit: &SalvagedCommit| commit.has_freed_root;
         self.db.commits.iter().filter(move |commit| !is_on_free_pages(commit))
     }
 
@@ -207,13 +207,13 @@ impl<'a> ReadableCopy<'a> {
     }
 }
 
-pub(super) fn intact_bucket<'c>(commit: &'c Commit, name: &str) -> Option<&'c Records> {
-    let table = commit.table(name)?;
-    table.gaps.is_empty().then_some(&table.records)
+pub(super) fn intact_bucket<'c>(commit: &'c SalvagedCommit, name: &str) -> Option<&'c Records> {
+    let table = commit.small_bucket(name)?;
+    table.lost_key_ranges.is_empty().then_some(&table.records)
 }
 
 /// Returns `None` if `commit` does not show it.
-fn is_or_was_member(commit: &Commit, member: MemberId) -> Option<bool> {
+fn is_or_was_member(commit: &SalvagedCommit, member: MemberId) -> Option<bool> {
     let members = intact_bucket(commit, bucket::MEMBERS)?;
     if members.is_empty() {
         return None;
@@ -227,15 +227,15 @@ fn is_or_was_member(commit: &Commit, member: MemberId) -> Option<bool> {
 }
 
 /// Such a db was restored: from an empty store, each revision takes an entry.
-fn has_more_revisions_than_entries(commit: &Commit) -> bool {
+fn has_more_revisions_than_entries(commit: &SalvagedCommit) -> bool {
     let revision = commit.revision.unwrap_or(started_compaction(commit));
     let revisions_since_empty_store = revision.unsigned_abs().saturating_sub(1);
     revisions_since_empty_store > commit.index
 }
 
 /// The revision of the last compaction that had begun, or 0.
-pub(super) fn started_compaction(commit: &Commit) -> i64 {
-    commit.marks.least
+pub(super) fn started_compaction(commit: &SalvagedCommit) -> i64 {
+    commit.compaction.min_scheduled_revision
 }
 
 fn wal_owner(wal: &Log<'_>) -> Option<Metadata> {
@@ -250,10 +250,10 @@ fn began_with_empty_store(wal: &Log<'_>) -> bool {
     })
 }
 
-fn meta_for_release_detection(commits: &[Commit]) -> MetaRecords {
+fn meta_for_release_detection(commits: &[SalvagedCommit]) -> MetaRecords {
     let newest_commit = commits.first();
     let version = commits.iter().find_map(|commit| {
-        commit.table(bucket::CLUSTER)?.records.get(meta::CLUSTER_VERSION.as_bytes())
+        commit.small_bucket(bucket::CLUSTER)?.records.get(meta::CLUSTER_VERSION.as_bytes())
     });
 
     MetaRecords {

@@ -39,7 +39,7 @@ pub(super) fn gaps_up_to(
         .map(move |(slot, next_revision)| HistoryGap {
             first_revision: slot.revision.main,
             last_revision: last_txn_before(next_revision.min(limit)),
-            compacted_by: slot.gap_compacted_by,
+            compacted_by: slot.following_gap_compacted_by,
         })
 }
 
@@ -161,7 +161,7 @@ impl<'a> RecordSelection<'a> {
     }
 
     fn may_gap_hide_update(&self, slot: &HistorySlot<'_>) -> bool {
-        slot.key_complete_until < self.last_gap_revision
+        slot.key_history_complete_until < self.last_gap_revision
     }
 
     /// Whether a copy lacks the record, although nothing can have replaced it.
@@ -170,8 +170,11 @@ impl<'a> RecordSelection<'a> {
         slot: &HistorySlot<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        let live_until =
-            if self.may_gap_hide_update(slot) { slot.key_complete_until } else { self.revision };
+        let live_until = if self.may_gap_hide_update(slot) {
+            slot.key_history_complete_until
+        } else {
+            self.revision
+        };
         let is_guess =
             matches!(slot.doubt, Some(RecordDoubt::Guessed | RecordDoubt::MaybeOutdated));
 
@@ -198,7 +201,7 @@ impl<'a> RecordSelection<'a> {
         if slot.tombstone {
             // Newer servers keep a deletion at the compact revision.
             let did_server_keep_tombstone_at_compaction =
-                mod_revision == self.compact_revision && slot.found_in.contains(BASE_COPY);
+                mod_revision == self.compact_revision && slot.found_in_dbs.contains(BASE_COPY);
             return did_server_keep_tombstone_at_compaction && !is_compacted;
         }
 

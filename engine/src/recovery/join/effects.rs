@@ -200,8 +200,12 @@ impl<'a> EffectBuilder<'_, 'a> {
 
         let revision = Revision { main: self.revision, sub: self.effect.records.len() as i64 };
         let content = SlotContent::FromWal(Box::new(kv));
-        let slot =
-            HistorySlot { tombstone, content, doubt, ..HistorySlot::boundary(revision, NO_GAP) };
+        let slot = HistorySlot {
+            tombstone,
+            content,
+            doubt,
+            ..HistorySlot::without_record(revision, NO_GAP)
+        };
         self.effect.records.push(PredictedRecord { slot, is_certainly_written });
     }
 

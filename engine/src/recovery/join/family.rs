@@ -91,7 +91,7 @@ impl<'a> RelatedCopy<'a> {
 }
 
 /// The inputs of one history.
-pub(crate) struct CopyFamily<'a> {
+pub(crate) struct SameHistoryCopies<'a> {
     /// Those that share the raft log come first, beginning with the [`BASE_COPY`].
     pub(super) copies: Vec<RelatedCopy<'a>>,
 }
@@ -101,7 +101,7 @@ struct FamilyCandidate<'c, 'a> {
     relation: CopyRelation,
 }
 
-impl<'a> CopyFamily<'a> {
+impl<'a> SameHistoryCopies<'a> {
     /// Each copy shares the raft log of one family. The order of the copies decides nothing.
     pub fn group_by_history(copies: &'a [ReadableCopy<'a>]) -> Vec<Self> {
         let mut newest_first = Vec::new();
@@ -202,7 +202,8 @@ impl<'a> CopyFamily<'a> {
 /// The file that is compacted furthest and has the most leaves needs the fewest new pages.
 fn sort_most_reusable_db_first(copies: &mut [RelatedCopy<'_>]) {
     copies.shared_sort_by_key(|related| {
-        let compact_revision = related.copy.db_commits().map(|commit| commit.marks.finished).max();
-        Reverse((compact_revision, related.copy.db.leaves.len()))
+        let compact_revision =
+            related.copy.db_commits().map(|commit| commit.compaction.finished_revision).max();
+        Reverse((compact_revision, related.copy.db.newest_tree_leaves.len()))
     });
 }

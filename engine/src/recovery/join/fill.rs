@@ -5,14 +5,14 @@
 //! solutions give it the same records.
 
 use super::{
-    anchors::{ContiguousEntries, RevisionAnchor, RevisionAtIndex, WriteEntry},
+    anchors::{ContiguousEntries, RevisionAfterWrites, RevisionAtIndex, WriteEntry},
     effects::{RequestEffect, possible_effects},
-    family::CopyFamily,
+    family::SameHistoryCopies,
     partial_keys::PartialKeySpace,
     requests::decode_request,
     slot::{
         EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP,
-        RecordDoubt, compaction_of_gap_at, slots_between, sort_and_dedup, start_of_txn,
+        RecordDoubt, compact_revision_covering_gap_at, slots_between, sort_and_dedup, start_of_txn,
     },
     transaction::{RebuiltTxn, RepairScope, TxnReconciler},
 };
@@ -31,7 +31,7 @@ pub(super) struct FilledHistory<'a> {
 
 /// Stops at `target`, from where a replay does better.
 pub(super) fn fill_history_from_wal<'a>(
-    family: &CopyFamily<'a>,
+    family: &SameHistoryCopies<'a>,
     db_slots: &[HistorySlot<'a>],
     wal_parts: &[ContiguousEntries<'_, 'a>],
     db_positions: &[RevisionAtIndex],
@@ -42,8 +42,11 @@ pub(super) fn fill_history_from_wal<'a>(
 
     for (part_number, part) in wal_parts.iter().enumerate() {
         let filled_revision = filler.revision;
-        let mut known_revisions =
-            part.anchors.iter().copied().skip_while(|known| known.revision < filled_revision);
+        let mut known_revisions = part
+            .known_revisions
+            .iter()
+            .copied()
+            .skip_while(|known| known.revision < filled_revision);
         let first_known = known_revisions
             .next()
             .or_else(|| filler.guess_revision_before_writes(part, db_positions));
@@ -71,7 +74,7 @@ pub(super) fn fill_history_from_wal<'a>(
 }
 
 fn first_proven_revision(wal_parts: &[ContiguousEntries<'_, '_>]) -> Option<i64> {
-    let mut known_revisions = wal_parts.iter().flat_map(|part| &part.anchors);
+    let mut known_revisions = wal_parts.iter().flat_map(|part| &part.known_revisions);
     known_revisions.find(|known| !known.is_guess).map(|known| known.revision)
 }
 
@@ -82,7 +85,7 @@ enum WriteOutcome<'a> {
 
 /// A write to which the search can backtrack.
 struct SearchFrame<'a> {
-    before_write: RevisionAnchor,
+    before_write: RevisionAfterWrites,
     slot_count: usize,
     /// The likeliest is the last.
     untried_outcomes: Vec<WriteOutcome<'a>>,
@@ -115,7 +118,7 @@ impl<'a> SearchResult<'a> {
 }
 
 struct HistoryFiller<'f, 'a> {
-    family: &'f CopyFamily<'a>,
+    family: &'f SameHistoryCopies<'a>,
     db_slots: &'f [HistorySlot<'a>],
     target: RevisionAtIndex,
     /// The result so far. It ends with the boundary after `revision`.
@@ -127,12 +130,12 @@ struct HistoryFiller<'f, 'a> {
 
 impl<'f, 'a> HistoryFiller<'f, 'a> {
     fn new(
-        family: &'f CopyFamily<'a>,
+        family: &'f SameHistoryCopies<'a>,
         db_slots: &'f [HistorySlot<'a>],
         target: RevisionAtIndex,
     ) -> Self {
         let mut keys = PartialKeySpace::default();
-        keys.push(HistorySlot::boundary(start_of_txn(FIRST_WRITE_REVISION), NO_GAP));
+        keys.push(HistorySlot::without_record(start_of_txn(FIRST_WRITE_REVISION), NO_GAP));
 
         Self {
             family,
@@ -150,15 +153,15 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         &self,
         part: &ContiguousEntries<'_, 'a>,
         db_positions: &[RevisionAtIndex],
-    ) -> Option<RevisionAnchor> {
+    ) -> Option<RevisionAfterWrites> {
         let has_reached_target_index =
             self.reached_positions.last().is_some_and(|last| last.index >= self.target.index);
-        if !part.anchors.is_empty() || has_reached_target_index {
+        if !part.known_revisions.is_empty() || has_reached_target_index {
             return None;
         }
 
         let revision = self.revision.max(self.target.revision);
-        let guess = RevisionAnchor { applied_writes: 0, revision, is_guess: true };
+        let guess = RevisionAfterWrites { applied_writes: 0, revision, is_guess: true };
         let index_before_writes = part.raft_position(guess).index;
 
         let follows_all_db_records = self.revision >= self.target.revision
@@ -171,8 +174,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
     fn fill_between_known_revisions(
         &mut self,
         part: &ContiguousEntries<'_, 'a>,
-        from: RevisionAnchor,
-        to: RevisionAnchor,
+        from: RevisionAfterWrites,
+        to: RevisionAfterWrites,
     ) {
         let are_both_ends_proven = !from.is_guess && !to.is_guess;
         let mut search = self.search_outcomes(part, from, to, RepairScope::SuspectRecords);
@@ -201,7 +204,7 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
     fn fill_after_last_known_revision(
         &mut self,
         part: &ContiguousEntries<'_, 'a>,
-        last_known: RevisionAnchor,
+        last_known: RevisionAfterWrites,
         revision_limit: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<(), Interrupted> {
@@ -228,8 +231,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
     fn apply_next_write(
         &mut self,
         part: &ContiguousEntries<'_, 'a>,
-        current: RevisionAnchor,
-    ) -> Option<RevisionAnchor> {
+        current: RevisionAfterWrites,
+    ) -> Option<RevisionAfterWrites> {
         let write = part.writes.get(current.applied_writes)?;
         let mut outcomes =
             self.possible_outcomes(write, current.revision + 1, RepairScope::SuspectRecords)?;
@@ -244,15 +247,15 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         }
 
         let applied_writes = current.applied_writes + 1;
-        Some(RevisionAnchor { applied_writes, revision: self.revision, is_guess })
+        Some(RevisionAfterWrites { applied_writes, revision: self.revision, is_guess })
     }
 
     /// A depth-first search for the outcomes of the writes that lead from one anchor to the other.
     fn search_outcomes(
         &mut self,
         part: &ContiguousEntries<'_, 'a>,
-        from: RevisionAnchor,
-        to: RevisionAnchor,
+        from: RevisionAfterWrites,
+        to: RevisionAfterWrites,
         repair_scope: RepairScope,
     ) -> SearchResult<'a> {
         let initial_slot_count = self.keys.slots.len();
@@ -302,7 +305,7 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         &mut self,
         frame: &mut SearchFrame<'a>,
         chosen_txns: &mut Vec<RebuiltTxn<'a>>,
-    ) -> RevisionAnchor {
+    ) -> RevisionAfterWrites {
         let mut after_write = frame.before_write;
         after_write.applied_writes += 1;
 
@@ -367,7 +370,7 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
             } else {
                 RecordDoubt::MaybeOutdated
             });
-            guess.gap_compacted_by = guess.compacted_by;
+            guess.following_gap_compacted_by = guess.compacted_by;
         }
 
         self.copy_and_edit_db_slots(self.revision + 1, |slots| {
@@ -402,7 +405,7 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         self.copy_and_edit_db_slots(last_revision, |slots| {
             for slot in slots.iter_mut().filter(|slot| slot.is_record()) {
                 let is_confirmed_by_second_member =
-                    family.count_distinct_members(slot.found_in) > 1;
+                    family.count_distinct_members(slot.found_in_dbs) > 1;
                 if !is_confirmed_by_second_member {
                     slot.doubt = Some(RecordDoubt::ContradictsWal);
                 }
@@ -425,7 +428,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
             db_slots.filter(|slot| slot.revision != existing_boundary).cloned().collect();
         edit(&mut slots);
 
-        let leading_gap_compacted_by = compaction_of_gap_at(self.db_slots, existing_boundary);
+        let leading_gap_compacted_by =
+            compact_revision_covering_gap_at(self.db_slots, existing_boundary);
         self.append_slots(slots, leading_gap_compacted_by, last_revision);
     }
 
@@ -436,13 +440,13 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         last_revision: i64,
     ) {
         if let Some(boundary) = self.keys.slots.last_mut() {
-            boundary.gap_compacted_by = leading_gap_compacted_by;
+            boundary.following_gap_compacted_by = leading_gap_compacted_by;
         }
         for slot in slots {
             self.keys.push(slot);
         }
 
-        self.keys.push(HistorySlot::boundary(start_of_txn(last_revision + 1), NO_GAP));
+        self.keys.push(HistorySlot::without_record(start_of_txn(last_revision + 1), NO_GAP));
         self.revision = last_revision;
     }
 }

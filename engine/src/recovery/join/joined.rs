@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use super::{
     build::{ReplayResult, build_db_at_replay_start, replay_joined_wal},
-    family::CopyFamily,
+    family::SameHistoryCopies,
     plan::{JoinPlan, MergedCopies},
     report::JoinReport,
 };
@@ -27,7 +27,7 @@ pub(crate) struct JoinedDb<'a> {
     pub join_report: JoinReport,
 }
 
-impl<'a> CopyFamily<'a> {
+impl<'a> SameHistoryCopies<'a> {
     /// Returns the newest complete db if there is one, and then the newest of all if that has more.
     pub fn join(&self, progress: &dyn Progress) -> Result<Vec<JoinedDb<'a>>, Error> {
         let mut merged = MergedCopies::new(self, progress)?;

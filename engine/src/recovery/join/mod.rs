@@ -43,7 +43,7 @@ mod tests;
 mod transaction;
 
 pub(crate) use copy::{FileChecksum, InputFiles, ReadableCopy};
-pub(crate) use family::CopyFamily;
+pub(crate) use family::SameHistoryCopies;
 pub(crate) use joined::JoinedDb;
 pub(crate) use report::JoinReport;
 pub use report::Taken;

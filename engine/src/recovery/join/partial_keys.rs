@@ -40,7 +40,8 @@ impl<'a> PartialKeySpace<'a> {
             && last.is_followed_by_gap()
         {
             self.last_gap_revision = last_txn_before(slot.revision);
-            self.all_gaps_compacted_by = self.all_gaps_compacted_by.max(last.gap_compacted_by);
+            self.all_gaps_compacted_by =
+                self.all_gaps_compacted_by.max(last.following_gap_compacted_by);
         }
 
         let mut previous_position = None;
@@ -97,7 +98,7 @@ impl<'a> PartialKeySpace<'a> {
         let is_compacted = latest.compacted_by < revision;
         let is_live = !latest.tombstone && !is_compacted;
         let is_certain = if latest.is_write_certain() {
-            let is_up_to_date = latest.key_complete_until >= self.last_gap_revision;
+            let is_up_to_date = latest.key_history_complete_until >= self.last_gap_revision;
             is_up_to_date || (!is_live && are_all_keys_known)
         } else {
             let is_doubt_irrelevant =

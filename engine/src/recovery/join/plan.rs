@@ -3,11 +3,11 @@
 use std::{cmp::Reverse, ops::RangeInclusive};
 
 use super::{
-    anchors::{RevisionAtIndex, split_and_anchor_wal},
+    anchors::{RevisionAtIndex, split_wal_and_locate_revisions},
     chain::JoinedWal,
     copy::{intact_bucket, started_compaction},
     cut::{RecordSelection, gaps_up_to},
-    family::CopyFamily,
+    family::SameHistoryCopies,
     fill::fill_history_from_wal,
     history::{add_unproven_records, merge_db_records},
     requests::decode_request,
@@ -17,7 +17,7 @@ use super::{
 use crate::{
     base::collections::{SharedSort, set_of},
     base::progress::{Interrupted, Progress},
-    forensics::salvage::Commit,
+    forensics::salvage::SalvagedCommit,
     formats::pb::{requestpb::AlarmAction, wire::EntryRef},
     keyspace::schema::{auth, bucket},
 };
@@ -64,7 +64,7 @@ struct ReplayRange {
 
 /// All that the copies of a family have together.
 pub(super) struct MergedCopies<'f, 'a> {
-    pub family: &'f CopyFamily<'a>,
+    pub family: &'f SameHistoryCopies<'a>,
     pub wal: JoinedWal<'a>,
     pub db_commits: DbCommits<'f, 'a>,
     slots: Vec<HistorySlot<'a>>,
@@ -76,7 +76,10 @@ pub(super) struct MergedCopies<'f, 'a> {
 }
 
 impl<'f, 'a> MergedCopies<'f, 'a> {
-    pub fn new(family: &'f CopyFamily<'a>, progress: &dyn Progress) -> Result<Self, Interrupted> {
+    pub fn new(
+        family: &'f SameHistoryCopies<'a>,
+        progress: &dyn Progress,
+    ) -> Result<Self, Interrupted> {
         let wal = JoinedWal::new(family);
         let db_commits = DbCommits::collect(family, &wal);
         let known_positions = drop_contradicted_positions(&db_positions(&db_commits));
@@ -116,14 +119,15 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
     /// If so, the WAL has nothing to add to the records of `plan`.
     pub fn is_confirmed_by_two_members(&self, plan: &JoinPlan<'_>) -> bool {
         let is_confirmed = |slot: &HistorySlot<'_>| {
-            !slot.has_conflicting_copy && self.family.count_distinct_members(slot.found_in) > 1
+            !slot.differs_in_another_intact_db
+                && self.family.count_distinct_members(slot.found_in_dbs) > 1
         };
         plan.is_verified_with_history() && self.selected_slots(plan).all(is_confirmed)
     }
 
     /// Adds what the WAL proves, and then what is only likely.
     pub fn fill_gaps(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
-        let wal_parts = split_and_anchor_wal(
+        let wal_parts = split_wal_and_locate_revisions(
             &self.wal,
             &self.slots,
             &self.known_positions,
@@ -326,7 +330,7 @@ fn drop_contradicted_positions(positions: &[RevisionAtIndex]) -> Vec<RevisionAtI
 }
 
 /// Returns `None` if damage hides the answer.
-fn has_auth_or_alarm(commit: &Commit) -> Option<bool> {
+fn has_auth_or_alarm(commit: &SalvagedCommit) -> Option<bool> {
     let enabled_flag = intact_bucket(commit, bucket::AUTH)?.get(auth::ENABLED.as_bytes());
     let is_auth_enabled = enabled_flag.is_some_and(|flag| *flag == [1]);
     Some(is_auth_enabled || !intact_bucket(commit, bucket::ALARM)?.is_empty())

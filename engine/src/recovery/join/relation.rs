@@ -7,7 +7,7 @@ use super::{
 use crate::{
     base::collections::SharedSort,
     base::ids::MemberId,
-    forensics::salvage::{Commit, Flaw, Held},
+    forensics::salvage::{SalvagedCommit, SalvagedRecord, SectorDamageSign},
     formats::pb::{
         entry::Decoded,
         raftpb::{ConfChangeType, EntryType},
@@ -25,21 +25,26 @@ pub(super) struct ComparableCopy<'a> {
     pub position: usize,
     pub copy: &'a ReadableCopy<'a>,
     /// Ascending by revision.
-    intact_records: Vec<&'a Held<'a>>,
+    intact_records: Vec<&'a SalvagedRecord<'a>>,
 }
 
 impl<'a> ComparableCopy<'a> {
     pub fn new(position: usize, copy: &'a ReadableCopy<'a>) -> Self {
-        let mut intact_records =
-            Vec::from_iter(copy.db.records.iter().filter(|record| record.flaw == Flaw::None));
-        intact_records.shared_sort_by_key(|record| record.at());
-        intact_records.dedup_by_key(|record| record.at());
+        let mut intact_records = Vec::from_iter(
+            copy.db.records.iter().filter(|record| record.damage_sign == SectorDamageSign::None),
+        );
+        intact_records.shared_sort_by_key(|record| record.revision());
+        intact_records.dedup_by_key(|record| record.revision());
         Self { position, copy, intact_records }
     }
 
-    fn first_record_of_txn(&self, revision: i64) -> Option<&'a Held<'a>> {
-        let position = self.intact_records.partition_point(|record| record.at().main < revision);
-        self.intact_records.get(position).copied().filter(|record| record.at().main == revision)
+    fn first_record_of_txn(&self, revision: i64) -> Option<&'a SalvagedRecord<'a>> {
+        let position =
+            self.intact_records.partition_point(|record| record.revision().main < revision);
+        self.intact_records
+            .get(position)
+            .copied()
+            .filter(|record| record.revision().main == revision)
     }
 
     fn has_applied_wal_of(&self, other: &ReadableCopy<'_>) -> bool {
@@ -48,7 +53,7 @@ impl<'a> ComparableCopy<'a> {
 
     /// Whether `other` has logged the last writes of `commit` in their order, with at least one
     /// put.
-    fn last_puts_match_wal(&self, commit: &Commit, other: &ReadableCopy<'_>) -> bool {
+    fn last_puts_match_wal(&self, commit: &SalvagedCommit, other: &ReadableCopy<'_>) -> bool {
         let Some(last_revision) = commit.revision else { return false };
         let Some(last_applied) = other.entry_at(commit.index) else { return false };
         if commit.term.is_some_and(|term| term != last_applied.entry.term) {
@@ -69,7 +74,7 @@ impl<'a> ComparableCopy<'a> {
         let first_compared_revision = last_revision - MAX_COMPARED_REVISIONS + 1;
         for revision in (first_compared_revision..=last_revision).rev() {
             let Some(record) = self.first_record_of_txn(revision) else { break };
-            let Ok(kv) = KeyValueRef::decode(record.message) else { return false };
+            let Ok(kv) = KeyValueRef::decode(record.encoded_key_value) else { return false };
 
             for request in requests_newest_first.by_ref() {
                 if can_have_written(&request, record.tombstone, &kv) {
@@ -169,12 +174,16 @@ fn compare_records(
     let mut last_equal_put_revision = 0;
 
     for left in &left_copy.intact_records {
-        let revision = left.at();
-        while right_records.next_if(|right| right.at() < revision).is_some() {}
-        let Some(right) = right_records.next_if(|right| right.at() == revision) else { continue };
+        let revision = left.revision();
+        while right_records.next_if(|right| right.revision() < revision).is_some() {}
+        let Some(right) = right_records.next_if(|right| right.revision() == revision) else {
+            continue;
+        };
 
-        let is_equal = left.message == right.message;
-        if !is_equal && !can_damage_explain_difference(left.message, right.message) {
+        let is_equal = left.encoded_key_value == right.encoded_key_value;
+        if !is_equal
+            && !can_damage_explain_difference(left.encoded_key_value, right.encoded_key_value)
+        {
             return RecordComparison { last_equal_put_revision, has_diverged: true };
         }
         if is_equal && !left.tombstone {
@@ -204,14 +213,14 @@ fn cluster_ids_differ(left: &ReadableCopy<'_>, right: &ReadableCopy<'_>) -> bool
     }
 }
 
-fn have_same_member_ids(left: &Commit, right: &Commit) -> bool {
-    match (left.table(bucket::MEMBERS), right.table(bucket::MEMBERS)) {
+fn have_same_member_ids(left: &SalvagedCommit, right: &SalvagedCommit) -> bool {
+    match (left.small_bucket(bucket::MEMBERS), right.small_bucket(bucket::MEMBERS)) {
         (Some(left), Some(right)) => left.records.keys().eq(right.records.keys()),
         _ => false,
     }
 }
 
-fn are_at_same_entry(left: &Commit, right: &Commit) -> bool {
+fn are_at_same_entry(left: &SalvagedCommit, right: &SalvagedCommit) -> bool {
     let are_revisions_known = left.revision.is_some() && right.revision.is_some();
     let revisions_differ = are_revisions_known && left.revision != right.revision;
     left.index == right.index && left.term == right.term && !revisions_differ
@@ -224,7 +233,7 @@ fn has_removed_wal_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -
 
     let is_removed_in_db = copy
         .db_commits()
-        .filter_map(|commit| commit.table(bucket::MEMBERS_REMOVED))
+        .filter_map(|commit| commit.small_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     is_removed_in_db
         || copy.wal_entries.iter().any(|wal_entry| is_forced_removal(&wal_entry.entry, member))

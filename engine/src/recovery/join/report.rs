@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     base::collections::set_of,
-    base::finding::{Code, Finding, Place, counted, first_of, listed},
+    base::finding::{Code, Finding, Place, comma_list_up_to, counted, join_first_of_total},
     keyspace::mvcc::KeyName,
     keyspace::schema::Revision,
 };
@@ -93,7 +93,7 @@ impl JoinReport {
         }
 
         for slot in merged.selected_slots(plan) {
-            if let Some(source_copy) = slot.found_in.first() {
+            if let Some(source_copy) = slot.found_in_dbs.first() {
                 self.contributions[source_copy].records += 1;
                 continue;
             }
@@ -159,7 +159,7 @@ impl JoinReport {
         let message = format!(
             "{reason}: {} ({})",
             counted(count, "key", "keys"),
-            first_of(count, &first_keys)
+            join_first_of_total(count, &first_keys)
         );
 
         match doubt {
@@ -210,5 +210,5 @@ fn describe_ranges<T: PartialEq + Display>(
         let last = range.end();
         if first == last { first.to_string() } else { format!("{first} to {last}") }
     });
-    format!("{noun} {}", listed(descriptions, MAX_LISTED))
+    format!("{noun} {}", comma_list_up_to(descriptions, MAX_LISTED))
 }

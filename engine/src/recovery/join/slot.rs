@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 
 use super::family::CopySet;
-pub(super) use crate::forensics::salvage::before as start_of_txn;
+pub(super) use crate::forensics::salvage::start_of_revision as start_of_txn;
 use crate::{formats::pb::wire::KeyValueRef, keyspace::schema::Revision};
 
 pub(super) const EMPTY_STORE_REVISION: i64 = 1;
@@ -51,29 +51,29 @@ pub(super) struct HistorySlot<'a> {
     pub tombstone: bool,
     pub content: SlotContent<'a>,
     /// A compaction to this revision removes every record that is missing before the next slot.
-    pub gap_compacted_by: i64,
+    pub following_gap_compacted_by: i64,
     /// Up to this revision, no later record of its key is missing.
-    pub key_complete_until: i64,
+    pub key_history_complete_until: i64,
     /// A compaction to this revision removes the record.
     pub compacted_by: i64,
-    pub found_in: CopySet,
+    pub found_in_dbs: CopySet,
     pub doubt: Option<RecordDoubt>,
     /// Whether another intact copy differs, even if that was outvoted.
-    pub has_conflicting_copy: bool,
+    pub differs_in_another_intact_db: bool,
 }
 
 impl<'a> HistorySlot<'a> {
-    pub fn boundary(revision: Revision, gap_compacted_by: i64) -> Self {
+    pub fn without_record(revision: Revision, gap_compacted_by: i64) -> Self {
         Self {
             revision,
             tombstone: false,
             content: SlotContent::Boundary,
-            gap_compacted_by,
-            key_complete_until: revision.main,
+            following_gap_compacted_by: gap_compacted_by,
+            key_history_complete_until: revision.main,
             compacted_by: NEVER_COMPACTED,
-            found_in: CopySet::EMPTY,
+            found_in_dbs: CopySet::EMPTY,
             doubt: None,
-            has_conflicting_copy: false,
+            differs_in_another_intact_db: false,
         }
     }
 
@@ -82,15 +82,15 @@ impl<'a> HistorySlot<'a> {
     }
 
     pub fn is_in_any_db(&self) -> bool {
-        self.found_in != CopySet::EMPTY
+        self.found_in_dbs != CopySet::EMPTY
     }
 
     pub fn is_followed_by_gap(&self) -> bool {
-        self.gap_compacted_by != NO_GAP
+        self.following_gap_compacted_by != NO_GAP
     }
 
     pub fn clone_without_gap(&self) -> Self {
-        Self { gap_compacted_by: NO_GAP, ..self.clone() }
+        Self { following_gap_compacted_by: NO_GAP, ..self.clone() }
     }
 
     pub fn key_value(&self) -> Option<KeyValueRef<'a>> {
@@ -111,7 +111,7 @@ impl<'a> HistorySlot<'a> {
 
     /// The WAL may overrule such a record.
     pub fn is_suspect(&self) -> bool {
-        self.doubt.is_some() || self.has_conflicting_copy
+        self.doubt.is_some() || self.differs_in_another_intact_db
     }
 
     /// Whether its key was written at its revision, even if the value or version may be wrong.
@@ -173,12 +173,15 @@ pub(super) fn sort_and_dedup(slots: &mut Vec<HistorySlot<'_>>) {
 }
 
 /// What [`HistorySlot::gap_compacted_by`] would be for a slot at `revision`.
-pub(super) fn compaction_of_gap_at(slots: &[HistorySlot<'_>], revision: Revision) -> i64 {
+pub(super) fn compact_revision_covering_gap_at(
+    slots: &[HistorySlot<'_>],
+    revision: Revision,
+) -> i64 {
     let (earlier, later) = slots.split_at(slots.partition_point(|slot| slot.revision <= revision));
 
     let is_next_adjacent = later.first().is_some_and(|next| are_adjacent(revision, next.revision));
     if is_start_of_txn(revision) && is_next_adjacent {
         return NO_GAP;
     }
-    earlier.last().map_or(NEVER_COMPACTED, |slot| slot.gap_compacted_by)
+    earlier.last().map_or(NEVER_COMPACTED, |slot| slot.following_gap_compacted_by)
 }

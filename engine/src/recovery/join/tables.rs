@@ -7,12 +7,12 @@ use prost::Message as _;
 
 use super::{
     chain::JoinedWal,
-    family::{CopyFamily, CopySet, MIN_VOTES_OF_INTACT_COPY},
+    family::{CopySet, MIN_VOTES_OF_INTACT_COPY, SameHistoryCopies},
     relation::count_differing_bytes,
 };
 use crate::{
     base::collections::{SharedSort, set_of},
-    forensics::salvage::{Commit, Table},
+    forensics::salvage::{SalvagedBucket, SalvagedCommit},
     formats::pb::{authpb::User, entry::Decoded, leasepb::Lease},
     keyspace::rewrite::Records,
     keyspace::schema::{auth, bucket},
@@ -79,25 +79,25 @@ impl BucketGroup {
 
 struct SourcedCommit<'a> {
     source_copy: usize,
-    commit: &'a Commit,
+    commit: &'a SalvagedCommit,
 }
 
 /// The bbolt commits in all dbs that share the raft log of a family.
 pub(super) struct DbCommits<'f, 'a> {
-    family: &'f CopyFamily<'a>,
+    family: &'f SameHistoryCopies<'a>,
     commits: Vec<SourcedCommit<'a>>,
     pub cluster_began_empty: bool,
 }
 
 impl<'f, 'a> DbCommits<'f, 'a> {
-    pub fn collect(family: &'f CopyFamily<'a>, wal: &JoinedWal<'a>) -> Self {
+    pub fn collect(family: &'f SameHistoryCopies<'a>, wal: &JoinedWal<'a>) -> Self {
         let cluster_began_empty =
             family.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
 
         let mut commits = Vec::new();
         for (source_copy, copy) in family.copies_sharing_raft_log().enumerate() {
             for commit in &copy.db.commits {
-                let is_on_free_pages = commit.is_free;
+                let is_on_free_pages = commit.has_freed_root;
                 let may_predate_restore = is_on_free_pages && !cluster_began_empty;
                 if !may_predate_restore || has_matching_wal_entry(commit, wal) {
                     commits.push(SourcedCommit { source_copy, commit });
@@ -107,11 +107,11 @@ impl<'f, 'a> DbCommits<'f, 'a> {
         Self { family, commits, cluster_began_empty }
     }
 
-    pub fn iter(&self) -> impl Iterator<Item = &'a Commit> {
+    pub fn iter(&self) -> impl Iterator<Item = &'a SalvagedCommit> {
         self.commits.iter().map(|sourced| sourced.commit)
     }
 
-    pub fn up_to_index(&self, max_index: u64) -> impl Iterator<Item = &'a Commit> {
+    pub fn up_to_index(&self, max_index: u64) -> impl Iterator<Item = &'a SalvagedCommit> {
         self.iter().filter(move |commit| commit.index <= max_index)
     }
 
@@ -156,7 +156,7 @@ impl<'f, 'a> DbCommits<'f, 'a> {
             let copies = Vec::from_iter(commits.iter().filter_map(|sourced| {
                 Some(BucketCopy {
                     source_copy: sourced.source_copy,
-                    table: sourced.commit.table(name)?,
+                    table: sourced.commit.small_bucket(name)?,
                 })
             }));
             let versions = distinct_intact_versions(name, &copies, can_keys_change_at_same_index);
@@ -183,7 +183,7 @@ impl<'f, 'a> DbCommits<'f, 'a> {
     }
 }
 
-fn has_matching_wal_entry(commit: &Commit, wal: &JoinedWal<'_>) -> bool {
+fn has_matching_wal_entry(commit: &SalvagedCommit, wal: &JoinedWal<'_>) -> bool {
     let applied_or_next = wal.entries_between(commit.index - 1, commit.index.saturating_add(1));
     applied_or_next.first().is_some_and(|entry| commit.term.is_none_or(|term| term == entry.term))
 }
@@ -212,7 +212,7 @@ impl JoinedBuckets {
     fn choose_by_vote(
         &mut self,
         mut versions: Vec<BucketVersion<'_>>,
-        family: &CopyFamily<'_>,
+        family: &SameHistoryCopies<'_>,
     ) -> Option<Records> {
         let votes = |version: &BucketVersion<'_>| family.count_distinct_members(version.found_in);
         versions.retain(|version| !family.is_single_file_with_bad_checksum(version.found_in));
@@ -236,7 +236,7 @@ impl JoinedBuckets {
         &mut self,
         bucket_name: &str,
         copies: &[BucketCopy<'_>],
-        family: &CopyFamily<'_>,
+        family: &SameHistoryCopies<'_>,
     ) -> Records {
         let mut trusted = copies.to_vec();
         trusted.retain(|copy| {
@@ -261,11 +261,11 @@ impl JoinedBuckets {
     }
 
     /// They come from a later release or another program.
-    fn add_unknown_buckets(&mut self, commit: &Commit) {
-        for (name, table) in &commit.tables {
+    fn add_unknown_buckets(&mut self, commit: &SalvagedCommit) {
+        for (name, table) in &commit.small_buckets {
             let is_known = bucket::ALL.iter().any(|known| known.as_bytes() == name);
             if !is_known {
-                self.is_complete &= table.gaps.is_empty();
+                self.is_complete &= table.lost_key_ranges.is_empty();
                 self.buckets.insert(name.clone(), table.records.clone());
             }
         }
@@ -276,12 +276,12 @@ impl JoinedBuckets {
 #[derive(Clone, Copy)]
 struct BucketCopy<'a> {
     source_copy: usize,
-    table: &'a Table,
+    table: &'a SalvagedBucket,
 }
 
 impl BucketCopy<'_> {
     fn is_unreadable_at(&self, key: &[u8]) -> bool {
-        let mut gaps = self.table.gaps.iter();
+        let mut gaps = self.table.lost_key_ranges.iter();
         gaps.any(|(start, end)| {
             start.as_slice() <= key && end.as_deref().is_none_or(|end| key < end)
         })
@@ -290,7 +290,8 @@ impl BucketCopy<'_> {
 
 /// If ranges overlap, the start of one lies in all of them.
 fn is_some_key_range_lost_in_all(copies: &[BucketCopy<'_>]) -> bool {
-    let mut gap_starts = copies.iter().flat_map(|copy| &copy.table.gaps).map(|(start, _)| start);
+    let mut gap_starts =
+        copies.iter().flat_map(|copy| &copy.table.lost_key_ranges).map(|(start, _)| start);
     gap_starts.any(|key| copies.iter().all(|copy| copy.is_unreadable_at(key)))
 }
 
@@ -307,7 +308,7 @@ fn distinct_intact_versions<'a>(
 ) -> Vec<BucketVersion<'a>> {
     let mut versions: Vec<BucketVersion<'a>> = Vec::new();
 
-    for copy in copies.iter().filter(|copy| copy.table.gaps.is_empty()) {
+    for copy in copies.iter().filter(|copy| copy.table.lost_key_ranges.is_empty()) {
         let records = &copy.table.records;
         // The older commit of a file has no vote of its own.
         let has_file_voted =

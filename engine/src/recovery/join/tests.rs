@@ -8,7 +8,7 @@ use super::{
     copy::{FileChecksum, InputFiles, ReadableCopy, WalEntry},
     cut::RecordSelection,
     effects::possible_effects,
-    family::{CopyFamily, RelatedCopy, SharedHistory},
+    family::{RelatedCopy, SameHistoryCopies, SharedHistory},
     history::merge_db_records,
     partial_keys::PartialKeySpace,
     requests::{always_creates_revision, request_may_fail},
@@ -54,12 +54,12 @@ fn copy_of_member(member_id: u64, db_sketch: &str, wal_sketch: &str) -> Readable
     copy
 }
 
-fn family_of<'a>(copies: &'a [ReadableCopy<'a>]) -> CopyFamily<'a> {
+fn family_of<'a>(copies: &'a [ReadableCopy<'a>]) -> SameHistoryCopies<'a> {
     let mut related = Vec::new();
     for (position_among_all, copy) in copies.iter().enumerate() {
         related.push(RelatedCopy { position_among_all, copy, shared: SharedHistory::RaftLog });
     }
-    CopyFamily { copies: related }
+    SameHistoryCopies { copies: related }
 }
 
 fn format_records<'s>(slots: impl IntoIterator<Item = &'s HistorySlot<'s>>) -> String {
@@ -89,7 +89,7 @@ fn copies_are_one_family_only_if_they_number_their_entries_alike() {
         let copies = [reference, copy_of_member(1, other_db, other_wal)];
 
         assert_eq!(
-            CopyFamily::group_by_history(&copies).len(),
+            SameHistoryCopies::group_by_history(&copies).len(),
             expected_families,
             "{other_db} | {other_wal}"
         );

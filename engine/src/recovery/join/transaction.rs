@@ -6,8 +6,8 @@ use super::{
     partial_keys::PartialKeySpace,
     requests::can_have_written,
     slot::{
-        HistorySlot, NO_GAP, RecordDoubt, SlotContent, compaction_of_gap_at, position_of,
-        slots_of_txn, start_of_txn,
+        HistorySlot, NO_GAP, RecordDoubt, SlotContent, compact_revision_covering_gap_at,
+        position_of, slots_of_txn, start_of_txn,
     },
 };
 use crate::{
@@ -84,15 +84,16 @@ impl<'a> TxnReconciler<'_, 'a> {
             }
 
             from_wal.compacted_by = if are_sub_revisions_known {
-                compaction_of_gap_at(self.db_slots, from_wal.revision)
+                compact_revision_covering_gap_at(self.db_slots, from_wal.revision)
             } else {
                 gaps_compacted_by
             };
             let is_revision_taken = are_sub_revisions_known && at_same_revision.is_some();
             let may_dbs_lack_record = from_wal.compacted_by >= self.revision;
             let fits_into_gap = may_dbs_lack_record && !is_revision_taken;
-            let do_dbs_show_key_unchanged =
-                keys.latest_record(key).is_some_and(|old| old.key_complete_until >= self.revision);
+            let do_dbs_show_key_unchanged = keys
+                .latest_record(key)
+                .is_some_and(|old| old.key_history_complete_until >= self.revision);
             if fits_into_gap && !do_dbs_show_key_unchanged {
                 if !are_sub_revisions_known {
                     from_wal.revision.sub = unused_sub_revisions.next()?;
@@ -119,8 +120,9 @@ impl<'a> TxnReconciler<'_, 'a> {
     }
 
     fn compact_revision_covering_all_gaps(&self, txn_slots: &[HistorySlot<'_>]) -> i64 {
-        let of_leading_gap = compaction_of_gap_at(self.db_slots, start_of_txn(self.revision));
-        txn_slots.iter().map(|slot| slot.gap_compacted_by).fold(of_leading_gap, i64::max)
+        let of_leading_gap =
+            compact_revision_covering_gap_at(self.db_slots, start_of_txn(self.revision));
+        txn_slots.iter().map(|slot| slot.following_gap_compacted_by).fold(of_leading_gap, i64::max)
     }
 
     /// The record that a db has, with what the checksum of the WAL proves about it. Returns `None`
@@ -160,7 +162,7 @@ impl<'a> TxnReconciler<'_, 'a> {
             return None;
         }
         let content = SlotContent::FromWal(Box::new(expected));
-        Some(HistorySlot { content, found_in: CopySet::EMPTY, doubt: None, ..slot })
+        Some(HistorySlot { content, found_in_dbs: CopySet::EMPTY, doubt: None, ..slot })
     }
 
     fn may_replace_with_wal_record(
@@ -174,7 +176,7 @@ impl<'a> TxnReconciler<'_, 'a> {
         if !can_be_in_place_corruption {
             return false;
         }
-        if from_db.has_conflicting_copy {
+        if from_db.differs_in_another_intact_db {
             return true;
         }
 

@@ -245,7 +245,7 @@ impl NearbyFiles<'_> {
         backup: &Opened,
         taken_at: Option<Time>,
     ) -> bool {
-        let backup_file = self.options.unpacking.stored(&backup.located().db).ok().flatten();
+        let backup_file = self.options.unpacking.file_metadata(&backup.located().db).ok().flatten();
         let later_of_mtime_and_taken_at = backup_file.map(|file| file.modified).max(taken_at);
         old_copy.is_time_reliable
             && is_clearly_later(old_copy.facts.time, later_of_mtime_and_taken_at)
@@ -358,7 +358,7 @@ pub fn last_write_time(opened: &Opened, options: &Options) -> Option<Time> {
     let last_segment = opened.files().and_then(|files| files.segments.last());
     let path = last_segment.map_or(&opened.located().db, |(_, segment_path)| segment_path);
     // `unpacking` also finds files that are not plainly on disk, such as the entries of a tar file.
-    let modified = options.unpacking.stored(path).ok().flatten().map(|file| file.modified);
+    let modified = options.unpacking.file_metadata(path).ok().flatten().map(|file| file.modified);
 
     let is_backup = opened.files().is_none();
     if is_backup && let Some(modified) = modified {

@@ -24,7 +24,7 @@ use crate::{
         pb::wire::KeyValueRef,
     },
     keyspace::{
-        mvcc::{Error, Record, is_readable as is_client_key},
+        mvcc::{Error, Record, is_readable_by_clients as is_client_key},
         schema::{MetaRecords, Store},
         snapshot::Image,
     },

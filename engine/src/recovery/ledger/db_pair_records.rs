@@ -15,7 +15,7 @@ use super::{
 use crate::{
     formats::{bolt::salvage::Pages, pb::wire::KeyValueRef},
     keyspace::{
-        mvcc::{Error, Record, is_readable as is_client_key},
+        mvcc::{Error, Record, is_readable_by_clients as is_client_key},
         schema::bucket,
     },
 };

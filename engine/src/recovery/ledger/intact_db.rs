@@ -11,7 +11,7 @@ use crate::{
     },
     input::member::Opened,
     keyspace::{
-        mvcc::{Error, KeyIndex, KeySpace, Record, is_readable as is_client_key},
+        mvcc::{Error, KeyIndex, KeySpace, Record, is_readable_by_clients as is_client_key},
         schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},
     },
 };
@@ -174,12 +174,12 @@ impl<'a> IntactDb<'a> {
     /// Whether `kv`, a record of this db, has the `expected` value. The outline of a compressed
     /// snapshot does not hold the values themselves, so the bytes cannot be compared directly.
     pub fn value_equals(&self, kv: &KeyValueRef<'_>, expected: &[u8]) -> bool {
-        let value_encoding = self.key_space.form();
+        let value_encoding = self.key_space.value_form();
         value_encoding.value(kv.value).is(expected)
     }
 
     pub fn value_checksum(&self, kv: &KeyValueRef<'_>) -> Option<u32> {
-        let value_encoding = self.key_space.form();
+        let value_encoding = self.key_space.value_form();
         value_encoding.value(kv.value).crc32c()
     }
 
@@ -189,9 +189,9 @@ impl<'a> IntactDb<'a> {
         other_db: &IntactDb<'_>,
         other_item: &Item<'_>,
     ) -> bool {
-        let value_encoding = self.key_space.form();
-        let other_encoding = other_db.key_space.form();
-        value_encoding.is_same(item.value, (other_encoding, other_item.value))
+        let value_encoding = self.key_space.value_form();
+        let other_encoding = other_db.key_space.value_form();
+        value_encoding.are_records_equal(item.value, (other_encoding, other_item.value))
     }
 
     /// The first record, a put or a tombstone, that the transaction with the revision `revision`

@@ -102,7 +102,7 @@ impl<'a> DbAndWal<'a> {
     }
 
     fn read_replay_report(&mut self, opened: &Opened) {
-        self.is_wal_replayed = opened.entries_applied().is_some();
+        self.is_wal_replayed = opened.applied_entry_count().is_some();
         let Some(replay) = opened.report() else { return };
 
         self.is_rebuilt_from_wal = replay.base == Base::Empty;
@@ -129,7 +129,7 @@ impl<'a> DbAndWal<'a> {
             let key_bucket_root = db.key_space.bucket().map(|key_bucket| key_bucket.root());
             let are_keys_on_separate_pages =
                 matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
-            let is_fully_unpacked = opened.outline().is_none();
+            let is_fully_unpacked = opened.still_compressed_db().is_none();
             let has_file_checksum = opened.is_snapshot();
             if are_keys_on_separate_pages && is_fully_unpacked && !has_file_checksum {
                 self.raw_db_file = Some(opened.bytes());
@@ -220,7 +220,7 @@ impl<'a> DbAndWal<'a> {
         }
 
         let is_shown_by_file_times =
-            opened.wal().is_some_and(|wal_facts| wal_facts.began_beside_db);
+            opened.wal().is_some_and(|wal_facts| wal_facts.was_recreated_for_existing_db);
         is_shown_by_file_times
             || (!self.is_wal_replayed && wal.is_new_without_client_writes(db.applied_index))
     }

@@ -13,7 +13,7 @@ use crate::{
         bolt::{self, Item},
         pb::wire::KeyValueRef,
     },
-    keyspace::mvcc::{Error, KeyIndex, Record, is_readable as is_client_key},
+    keyspace::mvcc::{Error, KeyIndex, Record, is_readable_by_clients as is_client_key},
 };
 
 /// People choose a multiple of this as a large bump, and no accident gives one.
@@ -206,8 +206,8 @@ impl<'a> RecordComparison<'a> {
                 self.keys_with_equal_creation += 1;
                 self.newest_shared_revision =
                     self.newest_shared_revision.max(new_kv.create_revision);
-            } else if old_db.key_space.form().comparable(old_kv)
-                != new_db.key_space.form().comparable(new_kv)
+            } else if old_db.key_space.value_form().comparable(old_kv)
+                != new_db.key_space.value_form().comparable(new_kv)
             {
                 self.add_difference(new_record, Some(old_kv));
             }
@@ -283,11 +283,11 @@ fn compare_record_pairs<'a>(
 ) -> impl Iterator<Item = (Result<RecordPair<'a>, bolt::Error>, bool)> {
     const BATCH_SIZE: usize = 4096;
 
-    let old_encoding = old_db.key_space.form();
-    let new_encoding = new_db.key_space.form();
+    let old_encoding = old_db.key_space.value_form();
+    let new_encoding = new_db.key_space.value_form();
     let are_equal = move |pair: &Result<RecordPair<'a>, bolt::Error>| match pair {
         Ok(RecordPair { in_old: Some(old_item), in_new: Some(new_item) }) => {
-            old_encoding.is_same(old_item.value, (new_encoding, new_item.value))
+            old_encoding.are_records_equal(old_item.value, (new_encoding, new_item.value))
         }
         _ => false,
     };

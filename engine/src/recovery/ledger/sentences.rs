@@ -5,7 +5,7 @@ use super::{
     line::{LedgerLine, MAX_LISTED, PartKind},
     reason::{LedgerReason, WalEvidence},
 };
-use crate::base::finding::{counted, first_of};
+use crate::base::finding::{counted, join_first_of_total};
 
 /// The text that tells a user why the recovered data has, lacks or may lack the writes of one db,
 /// WAL or other file. It is printed after the path of that file, to which "it" and "this db" refer.
@@ -309,7 +309,7 @@ impl LedgerLine {
             affected.push(format!(
                 "{} ({})",
                 counted(key_count, "key", "keys"),
-                first_of(key_count, &listed_keys)
+                join_first_of_total(key_count, &listed_keys)
             ));
         }
 

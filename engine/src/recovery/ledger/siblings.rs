@@ -304,7 +304,7 @@ impl NearbyFiles<'_> {
             data_dirs.filter_map(|data_dir| last_write_time(data_dir, self.options)).max();
 
         let chosen_backup_file =
-            self.options.unpacking.stored(&self.main_input.located().path).ok().flatten();
+            self.options.unpacking.file_metadata(&self.main_input.located().path).ok().flatten();
         let are_times_from_copying =
             is_clearly_later(chosen_backup_file.map(|file| file.modified), last_wal_write_time);
         !are_times_from_copying && is_clearly_later(backup.time, last_wal_write_time)

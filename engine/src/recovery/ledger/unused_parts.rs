@@ -12,8 +12,8 @@ use super::{
     reason::LedgerReason,
 };
 use crate::input::{
-    archive::{Unapplied, UnappliedKind},
-    continuous::Run,
+    archive::{UnappliedSource, UnappliedSourceKind},
+    continuous::ArchiveRun,
     member::{ArchivedWal, Opened},
 };
 
@@ -57,7 +57,7 @@ impl Ledger {
         self.raise_highest_revision(archive.highest_revision);
 
         let has_user_chosen_point_in_time = archive.moment.is_some();
-        for run in main_input.other_runs() {
+        for run in main_input.other_archiver_runs() {
             let is_an_input = run.path == main_input.located().db
                 || given_inputs.iter().any(|input| input.path == run.path);
             if is_an_input {
@@ -86,7 +86,7 @@ impl Ledger {
     fn report_archive_directory(
         &mut self,
         nearby_files: &NearbyFiles<'_>,
-        run: &Run,
+        run: &ArchiveRun,
     ) -> Result<(), LedgerError> {
         let NearbyFiles { proof, main_input: archive, options, .. } = *nearby_files;
         let first_line = self.lines.len();
@@ -105,8 +105,9 @@ impl Ledger {
         // Without final data, none of the snapshots in the run can be read.
         let Some(final_data) = final_data else {
             // Raft indexes cannot order two timelines, because each counts from 1.
-            let is_later_timeline =
-                archive.opened_run().is_some_and(|used_run| used_run.history < run.history);
+            let is_later_timeline = archive
+                .opened_archiver_run()
+                .is_some_and(|used_run| used_run.history_number < run.history_number);
             let has_entries = archived_wal.expected_last_index > 0;
             let has_base_snapshot = archived_wal.has_base;
             let may_have_writes = has_base_snapshot || (is_later_timeline && has_entries);
@@ -156,8 +157,8 @@ impl Ledger {
     /// It is a loss if its name shows later revisions. Otherwise it is a possible loss, unless the
     /// user chose another file instead (`Declined`). Its last revision is noted, or marked as
     /// unknown, because a new cluster must begin above all earlier revisions.
-    fn report_unapplied_file(&mut self, file: &Unapplied, recovered_revision: i64) {
-        let cause = file.why.clone();
+    fn report_unapplied_file(&mut self, file: &UnappliedSource, recovered_revision: i64) {
+        let cause = file.reason.clone();
         let line = if let Some(last_revision) = file.last_revision
             && last_revision > recovered_revision
         {
@@ -166,7 +167,7 @@ impl Ledger {
                 revisions: Some(missing_revisions),
                 ..LedgerLine::new(LedgerReason::LaterButNotApplied { cause })
             }
-        } else if file.kind == UnappliedKind::Declined {
+        } else if file.kind == UnappliedSourceKind::Declined {
             LedgerLine::new(LedgerReason::OtherBackupChosen)
         } else {
             LedgerLine::new(LedgerReason::NotApplied { cause })

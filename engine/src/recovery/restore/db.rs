@@ -144,7 +144,7 @@ fn rewritten_db(
         // The record is empty, like etcdutl's.
         rewrite.append(revision.encode().to_vec(), Vec::new());
     }
-    NewDb::Rewritten(Box::new(rewrite.for_server()))
+    NewDb::Rewritten(Box::new(rewrite.optimized_for_etcd_startup()))
 }
 
 fn patched_db<'a>(
@@ -216,7 +216,7 @@ fn prepare_rewrite<'a>(
     progress: &dyn Progress,
 ) -> Result<Option<Rewrite<'a>>, Error> {
     let contents = &plan.contents;
-    if !plan.selects() && !plan.drops_history() {
+    if !plan.filters_keys_or_revisions() && !plan.drops_history() {
         return Ok(contents.compact.then(|| Rewrite::new(*store.db())));
     }
 
@@ -228,7 +228,7 @@ fn prepare_rewrite<'a>(
         orphans: contents.orphans.unwrap_or(LeaseOrphans::Keep),
     };
     let cut = if plan.drops_history() {
-        Cut::live(store, key_space, &selection, progress)?
+        Cut::keeping_live_records(store, key_space, &selection, progress)?
     } else {
         Cut::part(store, key_space, &selection, progress)?
     };

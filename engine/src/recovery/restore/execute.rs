@@ -32,7 +32,7 @@ use crate::{
 
 /// The files of a restore, with as much of the dbs as can be written before the input is verified.
 /// Dropping this removes them.
-pub(crate) struct Draft {
+pub(crate) struct UnverifiedRestoreFiles {
     stages: Vec<Stage>,
     /// The temporary path of each member's db.
     db_paths: Vec<PathBuf>,
@@ -51,11 +51,14 @@ impl Prepared<'_, '_> {
     /// If there is too little free space, a system call fails, or the caller stopped the operation.
     /// Nothing was then created at any target.
     pub fn write(&self, progress: &dyn Progress) -> Result<Written<'_>, Error> {
-        self.finish(self.draft(progress)?, progress)
+        self.finish(self.write_unverified_files(progress)?, progress)
     }
 
     /// The first and longer part of [`Prepared::write`].
-    pub(crate) fn draft(&self, progress: &dyn Progress) -> Result<Draft, Error> {
+    pub(crate) fn write_unverified_files(
+        &self,
+        progress: &dyn Progress,
+    ) -> Result<UnverifiedRestoreFiles, Error> {
         self.check_space(progress)?;
 
         let mut staging = StagingArea { stages: Vec::new(), owner: self.plan.owner, progress };
@@ -97,7 +100,13 @@ impl Prepared<'_, '_> {
             }
         };
 
-        Ok(Draft { stages: staging.stages, db_paths, dbs, db_summary, has_adopted })
+        Ok(UnverifiedRestoreFiles {
+            stages: staging.stages,
+            db_paths,
+            dbs,
+            db_summary,
+            has_adopted,
+        })
     }
 
     fn temporary_db_paths(&self, staging: &StagingArea<'_>) -> Vec<PathBuf> {
@@ -139,9 +148,9 @@ impl Prepared<'_, '_> {
 
     /// The draft of an abridged input only creates the first db. This writes all its pages except
     /// the leaves of the returned layout.
-    pub(crate) fn write_around<'d>(
+    pub(crate) fn write_all_but_key_leaves<'d>(
         &self,
-        draft: &'d mut Draft,
+        draft: &'d mut UnverifiedRestoreFiles,
         complete: Complete<'_>,
         progress: &dyn Progress,
     ) -> Result<Option<(Layout, &'d File, &'d Path)>, Error> {
@@ -152,8 +161,9 @@ impl Prepared<'_, '_> {
         };
 
         progress.step(Step::Write, path);
-        let (db_summary, layout) =
-            rewrite.write_around(file, complete, progress).map_err(rewrite_error_at(path))?;
+        let (db_summary, layout) = rewrite
+            .write_all_but_key_leaves(file, complete, progress)
+            .map_err(rewrite_error_at(path))?;
         draft.db_summary = db_summary;
         Ok(Some((layout, file, path)))
     }
@@ -161,10 +171,10 @@ impl Prepared<'_, '_> {
     /// The rest of [`Prepared::write`], which needs a verified input.
     pub(crate) fn finish(
         &self,
-        draft: Draft,
+        draft: UnverifiedRestoreFiles,
         progress: &dyn Progress,
     ) -> Result<Written<'_>, Error> {
-        let Draft { stages, db_paths, dbs, mut db_summary, .. } = draft;
+        let UnverifiedRestoreFiles { stages, db_paths, dbs, mut db_summary, .. } = draft;
         let staging = StagingArea { stages, owner: self.plan.owner, progress };
 
         // During the draft, the syncs of the raft files would wait for all leaves of the first

@@ -34,10 +34,10 @@ mod warnings;
 
 pub(crate) use self::{
     db::raised,
-    execute::Draft,
+    execute::UnverifiedRestoreFiles,
     place::obstacle,
     start::start_with_quota,
-    warnings::{dropped_members, warnings_with_highest},
+    warnings::{dropped_members, warnings_with_highest_revision},
 };
 pub use self::{
     execute::Written,

@@ -30,7 +30,7 @@ impl Plan {
     }
 
     /// Warns if nobody chose an owner, and one of `neighbours` has another one than the files.
-    pub(crate) fn other_owner(&self, neighbours: &[&Path]) -> Option<Finding> {
+    pub(crate) fn owner_mismatch_warning(&self, neighbours: &[&Path]) -> Option<Finding> {
         if self.owner.is_some() {
             return None;
         }

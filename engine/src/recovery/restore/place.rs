@@ -301,7 +301,7 @@ pub(crate) fn obstacle(error: &Error) -> Option<String> {
     let mut names: Vec<String> = entries.map(|entry| entry.path().display().to_string()).collect();
     names.shared_sort();
 
-    let listed = crate::base::finding::first_of(
+    let listed = crate::base::finding::join_first_of_total(
         names.len() as u64,
         names.get(..MAX_LISTED_ENTRIES).unwrap_or(&names),
     );

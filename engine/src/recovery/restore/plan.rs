@@ -200,11 +200,11 @@ impl Plan {
 
     /// Returns whether the database is copied completely, with only a few changed pages.
     pub fn is_copy(&self) -> bool {
-        !self.contents.compact && !self.selects() && !self.drops_history()
+        !self.contents.compact && !self.filters_keys_or_revisions() && !self.drops_history()
     }
 
     /// Whether the options choose among the keys or their revisions.
-    pub(crate) fn selects(&self) -> bool {
+    pub(crate) fn filters_keys_or_revisions(&self) -> bool {
         let Contents { revision, orphans, keys, .. } = &self.contents;
         revision.is_some_and(|revision| revision != 0) || orphans.is_some() || !keys.is_empty()
     }

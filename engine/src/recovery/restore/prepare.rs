@@ -79,11 +79,11 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// If the revision does not exist, keys are attached to missing leases and the options do not
     /// say what to do with them, or the input cannot be edited.
     pub fn new(plan: &'p Plan, db: &Db<'a>, progress: &dyn Progress) -> Result<Self, Error> {
-        Self::with_cut(plan, db, None, progress)
+        Self::with_record_selection(plan, db, None, progress)
     }
 
     /// Like [`Prepared::new`]. The caller may already know which records the plan keeps.
-    pub(crate) fn with_cut(
+    pub(crate) fn with_record_selection(
         plan: &'p Plan,
         db: &Db<'a>,
         known_cut: Option<Cut<'a>>,
@@ -113,7 +113,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
     /// Makes an unnamed `file` that holds the verified input the first member's db, instead of
     /// copying it. This changes its meta pages and its end. For an abridged input, the file has
     /// only leaves.
-    pub(crate) fn adopting(mut self, file: Option<&'a File>) -> Self {
+    pub(crate) fn reusing_file_as_first_db(mut self, file: Option<&'a File>) -> Self {
         if let Some(file) = file {
             for filesystem in &mut self.filesystems {
                 filesystem.count_as_free(file);
@@ -124,7 +124,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
 
     /// Takes the pages of the input that a check has found in use. A copy then needs no check of
     /// its own.
-    pub(crate) fn note_used(&self, used: Option<PageSet>) {
+    pub(crate) fn set_used_pages(&self, used: Option<PageSet>) {
         if let Some(used) = used {
             self.used_pages.get_or_init(|| used);
         }
@@ -137,7 +137,7 @@ impl<'p, 'a> Prepared<'p, 'a> {
         progress: &dyn Progress,
     ) -> Result<Patched, Error> {
         if self.used_pages.get().is_none() {
-            self.note_used(used_pages(&self.db, progress)?);
+            self.set_used_pages(used_pages(&self.db, progress)?);
         }
         Ok(match self.used_pages.get() {
             Some(used) => patched.with_freelist(&self.db, used)?,

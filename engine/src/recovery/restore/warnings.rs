@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::{Outcome, Plan};
 use crate::{
     base::collections::SharedSort,
-    base::finding::{Code, Finding, Place, counted, first_of},
+    base::finding::{Code, Finding, Place, counted, join_first_of_total},
     base::ids::ClusterId,
     formats::{bolt, pb::etcdserverpb::AlarmType},
     keyspace::mvcc::LeaseOrphans,
@@ -33,12 +33,12 @@ pub fn warnings(
     outcome: &Outcome,
     old_cluster_id: Option<ClusterId>,
 ) -> Result<Vec<Finding>, bolt::Error> {
-    warnings_with_highest(store, plan, outcome, old_cluster_id, outcome.source_revision)
+    warnings_with_highest_revision(store, plan, outcome, old_cluster_id, outcome.source_revision)
 }
 
 /// The same for a state that is not the newest: the old cluster may have reached the revision
 /// `highest`.
-pub(crate) fn warnings_with_highest(
+pub(crate) fn warnings_with_highest_revision(
     store: &Store<'_>,
     plan: &Plan,
     outcome: &Outcome,
@@ -103,7 +103,7 @@ pub(crate) fn dropped_members(plan: &Plan, old: &Decided) -> Option<(Finding, St
     let message = format!(
         "the snapshot has {} members ({}), but the new cluster has {}. Each node restored this way becomes a separate cluster. If only one member is lost, do not restore. Replace that member with `etcdctl member remove` and `member add`",
         voters.len(),
-        first_of(voters.len() as u64, &names),
+        join_first_of_total(voters.len() as u64, &names),
         plan.cluster.members.len()
     );
     Some((Finding::warning(Code::MembersDropped, Place::File, message), old.initial_cluster()))

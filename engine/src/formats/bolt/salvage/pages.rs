@@ -138,7 +138,7 @@ impl<'a> Pages<'a> {
     }
 
     /// Whether a database may lie somewhere within the file, as in the image of a disk.
-    pub(crate) fn may_be_image(&self) -> bool {
+    pub(crate) fn may_be_disk_image(&self) -> bool {
         matches!(self.guess, Some(Guess::Displaced(_) | Guess::Unknown))
     }
 

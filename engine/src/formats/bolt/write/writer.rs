@@ -61,7 +61,7 @@ impl<W: Write + Seek> Writer<W> {
         // Pages 0 and 1 stay empty until the metas are written.
         out.seek(SeekFrom::Start(2 * u64::from(options.page_size.bytes())))
             .map_err(|source| WriteError::Io { page: PageId(2), source })?;
-        let mut writer = Self::after(out, options, PageId(2));
+        let mut writer = Self::starting_at_page(out, options, PageId(2));
         writer.freelist = match options.freelist {
             FreelistKind::Absent => None,
             FreelistKind::Stored => Some(writer.out.freelist(std::iter::empty())?),
@@ -70,7 +70,7 @@ impl<W: Write + Seek> Writer<W> {
     }
 
     /// Writes only the pages from `first` on to `out`, and no freelist. A bucket can adopt leaves among the earlier pages.
-    pub(crate) fn after(out: W, options: Options, first: PageId) -> Self {
+    pub(crate) fn starting_at_page(out: W, options: Options, first: PageId) -> Self {
         let out = Output::new(out, options.page_size, first);
         let root = Open {
             name: BucketName::default(),
@@ -191,7 +191,11 @@ impl<W: Write> BucketWriter<'_, W> {
     }
 
     /// Adds all entries of the existing leaf at `page`. `ends` are its first and last key.
-    pub(crate) fn adopt(&mut self, page: PageId, ends: (&[u8], &[u8])) -> Result<(), WriteError> {
+    pub(crate) fn reuse_existing_leaf(
+        &mut self,
+        page: PageId,
+        ends: (&[u8], &[u8]),
+    ) -> Result<(), WriteError> {
         self.writer.close_to(self.depth)?;
         let bucket = &mut self.writer.open[self.depth];
         bucket.tree.accept(&bucket.name, ends.0, 0)?;

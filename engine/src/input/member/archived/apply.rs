@@ -10,8 +10,9 @@ use crate::{
     base::{finding::Purpose, limits::Limits, progress::Progress, source::Source, time::Time},
     formats::{bolt, pb::entry::Decoded},
     input::continuous::{
-        Base, Clocks, Log, Run, STEP, Stop,
-        block::{Block, Entry},
+        ArchiveRun, ArchivedLogError, ArchivedLogReader, BaseSnapshot, ClockCorrections,
+        MIN_CLOCK_JUMP,
+        block::{EntryBlock, TimedRaftEntry},
     },
     input::datadir::{Located, RaftIdentity},
     input::member::{
@@ -19,7 +20,7 @@ use crate::{
         db_file::{patch_in_memory, verify_and_strip_checksum},
         single_file::open_file,
     },
-    input::replay::{self, Content, Line, State},
+    input::replay::{self, DbContentChanges, Line, State},
     keyspace::{
         mvcc,
         schema::{
@@ -34,30 +35,30 @@ use crate::{
 /// follows.
 #[derive(Clone, Debug)]
 pub(crate) struct ReplayStart {
-    pub run: Run,
-    pub base: Base,
+    pub run: ArchiveRun,
+    pub base: BaseSnapshot,
     pub chunk_dirs: Arc<[u64]>,
     /// Corrects the times. Only a question about a time needs that.
-    pub clocks: Arc<Clocks>,
+    pub clocks: Arc<ClockCorrections>,
 }
 
 impl ReplayStart {
-    pub fn new(run: &Run, base: Base, chunk_dirs: Arc<[u64]>) -> Self {
+    pub fn new(run: &ArchiveRun, base: BaseSnapshot, chunk_dirs: Arc<[u64]>) -> Self {
         Self { run: run.clone(), base, chunk_dirs, clocks: Arc::default() }
     }
 
     /// The time of the base, which need not be that in its name.
     pub(super) fn corrected_time(&self) -> Time {
-        self.clocks.latest(&self.run, self.base.index, self.base.time)
+        self.clocks.corrected_upper_bound(&self.run, self.base.index, self.base.time)
     }
 
     /// The bases of `run`, the oldest first.
-    pub fn list_for_run(run: &Run, options: &Options) -> Result<Vec<Self>, Error> {
+    pub fn list_for_run(run: &ArchiveRun, options: &Options) -> Result<Vec<Self>, Error> {
         let contents = run
             .contents(&options.unpacking)
             .map_err(|error| Error::from_archive_error(&run.path, error))?;
 
-        let chunk_dirs = Arc::<[u64]>::from(contents.folders);
+        let chunk_dirs = Arc::<[u64]>::from(contents.log_folder_indexes);
         let start_at = |base| Self::new(run, base, Arc::clone(&chunk_dirs));
         Ok(contents.bases.into_iter().map(start_at).collect())
     }
@@ -101,8 +102,8 @@ impl ReplayStart {
         identity: Option<RaftIdentity>,
         base_compact_revision: i64,
     ) -> ArchivePosition {
-        let Base { index, revision, .. } = self.base;
-        let run_started = self.clocks.earliest(&self.run, index, self.run.started);
+        let BaseSnapshot { index, revision, .. } = self.base;
+        let run_started = self.clocks.corrected_lower_bound(&self.run, index, self.run.started);
 
         ArchivePosition {
             moment: goal.moment,
@@ -140,9 +141,9 @@ impl ReplayStart {
             return Ok(db_file);
         }
 
-        let new_records = Content {
+        let new_records = DbContentChanges {
             meta: vec![(meta::STORAGE_VERSION, cluster_version.into_bytes())],
-            ..Content::default()
+            ..DbContentChanges::default()
         };
         let patch =
             replay::patch_with(&db, new_records).map_err(|error| self.replay_error(error))?;
@@ -162,8 +163,9 @@ impl ReplayStart {
             error => error,
         };
 
-        let opened = open_file(Located::file(&path), &options.for_file(), progress)
-            .map_err(classify_error)?;
+        let opened =
+            open_file(Located::file(&path), &options.with_only_file_access_options(), progress)
+                .map_err(classify_error)?;
         let is_complete_compressed_snapshot =
             opened.unpacked().is_some() && !opened.lost_data_in_unpacking() && opened.is_snapshot();
         if !is_complete_compressed_snapshot {
@@ -226,18 +228,22 @@ impl EntryReplayer<'_> {
         progress: &dyn Progress,
     ) -> Result<ArchivePosition, Error> {
         let start = self.start;
-        let mut archived_wal =
-            Log::after(self.position.index, &start.run, &start.chunk_dirs, &options.unpacking);
+        let mut archived_wal = ArchivedLogReader::after(
+            self.position.index,
+            &start.run,
+            &start.chunk_dirs,
+            &options.unpacking,
+        );
 
         while !self.goal.is_reached(&self.position) {
             progress.go_on()?;
             let block = match archived_wal.next_block() {
                 Ok(Some(block)) => block,
                 Ok(None) => break,
-                Err(Stop::Failed(path, error)) => {
+                Err(ArchivedLogError::ReadFailed(path, error)) => {
                     return Err(Error::from_archive_error(&path, error));
                 }
-                Err(Stop::Lost(damage)) => {
+                Err(ArchivedLogError::DamagedOrMissingFile(damage)) => {
                     self.position.damage = Some(damage);
                     break;
                 }
@@ -252,7 +258,7 @@ impl EntryReplayer<'_> {
     fn apply_block(
         &mut self,
         state: &mut State<'_>,
-        block: &Block,
+        block: &EntryBlock,
     ) -> Result<ControlFlow<()>, Error> {
         let ReplayStart { run, clocks, .. } = self.start;
         let etcd_release = block.line;
@@ -260,7 +266,7 @@ impl EntryReplayer<'_> {
 
         let index_before_block = self.position.index;
         for entry in block.entries().filter(|entry| entry.index > index_before_block) {
-            let (earliest, latest) = entry.written;
+            let (earliest, latest) = entry.commit_time_bounds;
             if self.has_clock_run_backwards(latest) {
                 self.warn_of_backwards_clock(entry.index, latest);
                 let needs_reliable_times = matches!(self.goal.moment, Some(Moment::Before(_)));
@@ -271,8 +277,8 @@ impl EntryReplayer<'_> {
             self.last_clock_reading = latest;
 
             let corrected_time = TimeWindow {
-                earliest: clocks.earliest(run, entry.index, earliest),
-                latest: clocks.latest(run, entry.index, latest),
+                earliest: clocks.corrected_lower_bound(run, entry.index, earliest),
+                latest: clocks.corrected_upper_bound(run, entry.index, latest),
             };
             self.position.complete_until = corrected_time.earliest;
             self.position.next_entry_time = Some(corrected_time);
@@ -283,17 +289,18 @@ impl EntryReplayer<'_> {
             self.apply_entry(state, &entry, corrected_time)?;
         }
 
-        let block_complete_until = block.current;
+        let block_complete_until = block.complete_until;
         self.last_clock_reading = self.last_clock_reading.max(block_complete_until);
         self.position.complete_until =
-            clocks.earliest(run, self.position.index, block_complete_until);
+            clocks.corrected_lower_bound(run, self.position.index, block_complete_until);
         Ok(ControlFlow::Continue(()))
     }
 
     /// A known step of the clock does not count.
     fn has_clock_run_backwards(&self, reading: Time) -> bool {
         let backward_jump = self.last_clock_reading.since(reading);
-        backward_jump > STEP && !self.start.clocks.went_back(&self.start.run, self.position.index)
+        backward_jump > MIN_CLOCK_JUMP
+            && !self.start.clocks.has_backward_jump_after(&self.start.run, self.position.index)
     }
 
     fn warn_of_backwards_clock(&mut self, entry_index: u64, reading: Time) {
@@ -308,7 +315,7 @@ impl EntryReplayer<'_> {
     fn apply_entry(
         &mut self,
         state: &mut State<'_>,
-        entry: &Entry<'_>,
+        entry: &TimedRaftEntry<'_>,
         written: TimeWindow,
     ) -> Result<(), Error> {
         let decoded = Decoded::new(entry.kind, entry.data);

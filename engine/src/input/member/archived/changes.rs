@@ -5,7 +5,7 @@ use std::{fmt, sync::Arc, time::Duration};
 use super::{ArchivePosition, ReplayStart, position::TimedRevisions};
 use crate::{
     base::{progress::Progress, time::Time},
-    input::{continuous::STEP, member::Opened},
+    input::{continuous::MIN_CLOCK_JUMP, member::Opened},
 };
 
 /// A base is dated when it has arrived, so the entries that follow it may be this much older.
@@ -84,7 +84,7 @@ impl ArchivePosition {
         let mut previous_time = history.base_time.minus(MAX_SNAPSHOT_TRANSFER_TIME);
         for TimedRevisions { revisions, written } in self.revision_times.iter() {
             // A time that runs backwards shows nothing.
-            let has_clock_run_backwards = previous_time.since(written.latest) > STEP;
+            let has_clock_run_backwards = previous_time.since(written.latest) > MIN_CLOCK_JUMP;
             if written.latest >= time || has_clock_run_backwards {
                 break;
             }

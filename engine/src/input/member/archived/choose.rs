@@ -9,7 +9,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding},
     base::progress::Progress,
-    input::continuous::{Base, Clocks, Made, Run},
+    input::continuous::{ArchiveRun, BaseSnapshot, BaseSnapshotOrigin, ClockCorrections},
     input::member::{Error, Opened, Options},
 };
 
@@ -22,8 +22,8 @@ pub(super) struct ReplayedBase {
 
 pub(super) struct BaseChooser<'c> {
     pub path: &'c Path,
-    pub runs: &'c [Run],
-    pub clocks: Arc<Clocks>,
+    pub runs: &'c [ArchiveRun],
+    pub clocks: Arc<ClockCorrections>,
     pub goal: ReplayGoal,
     pub options: &'c Options,
     pub progress: &'c dyn Progress,
@@ -40,14 +40,18 @@ impl BaseChooser<'_> {
             let mut damage = None;
             for mut start in ReplayStart::list_for_run(run, self.options)?.into_iter().rev() {
                 start.clocks = Arc::clone(&self.clocks);
-                if !self.goal.can_start_from(&Base { time: start.corrected_time(), ..start.base }) {
+                if !self
+                    .goal
+                    .can_start_from(&BaseSnapshot { time: start.corrected_time(), ..start.base })
+                {
                     first_base_after_goal = Some(start);
                     continue;
                 }
 
                 // The entries from an earlier base lead here too, unless they gave other keys than
                 // the member has.
-                let did_earlier_entries_diverge = start.base.made == Made::Mismatch;
+                let did_earlier_entries_diverge =
+                    start.base.origin == BaseSnapshotOrigin::SentAfterHashMismatch;
                 let can_use_earlier_base = !did_earlier_entries_diverge;
                 match self.replay_from(start) {
                     Ok(replayed) => {
@@ -77,14 +81,14 @@ impl BaseChooser<'_> {
         self.find_revision_in_later_base(oldest)?.ok_or_else(|| self.goal_too_early_error(oldest))
     }
 
-    fn may_contain_goal(&self, run: &Run) -> bool {
+    fn may_contain_goal(&self, run: &ArchiveRun) -> bool {
         let is_goal_valid_in_any_timeline = !self.goal.is_revision_or_index();
         is_goal_valid_in_any_timeline || self.is_in_newest_timeline(run)
     }
 
-    fn is_in_newest_timeline(&self, run: &Run) -> bool {
-        let newest_timeline = self.runs.last().map(|newest_run| newest_run.history);
-        newest_timeline == Some(run.history)
+    fn is_in_newest_timeline(&self, run: &ArchiveRun) -> bool {
+        let newest_timeline = self.runs.last().map(|newest_run| newest_run.history_number);
+        newest_timeline == Some(run.history_number)
     }
 
     fn replay_from(&self, start: ReplayStart) -> Result<ReplayedBase, Error> {
@@ -108,7 +112,7 @@ impl BaseChooser<'_> {
         }
 
         if let Some(next) = first_base_after_goal
-            && next.base.made == Made::Mismatch
+            && next.base.origin == BaseSnapshotOrigin::SentAfterHashMismatch
             && position.applied_entries > 0
         {
             remarks.push(mismatch_warning(next.base.time));

@@ -6,8 +6,8 @@ use super::{Moment, ReplayGoal, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, Severity},
     base::progress::Progress,
-    input::archive::Unapplied,
-    input::continuous::Run,
+    input::archive::UnappliedSource,
+    input::continuous::ArchiveRun,
     input::member::{Error, LogEnd, Opened, Options},
 };
 
@@ -25,7 +25,7 @@ impl<'o> WalDecision<'o> {
     pub fn decide(
         replayed: &mut ReplayedBase,
         goal: ReplayGoal,
-        runs: &[Run],
+        runs: &[ArchiveRun],
         options: &'o Options,
     ) -> Result<Self, Error> {
         let ReplayedBase { start, position, .. } = replayed;
@@ -40,7 +40,7 @@ impl<'o> WalDecision<'o> {
 
         // The WAL of a later timeline repeats the indexes of this one.
         let has_later_timeline =
-            runs.last().is_some_and(|newest| newest.history != start.run.history);
+            runs.last().is_some_and(|newest| newest.history_number != start.run.history_number);
         if has_later_timeline {
             return Ok(Self::CannotSelectByTime(wal_dir));
         }
@@ -76,7 +76,7 @@ impl<'o> WalDecision<'o> {
                 let reason = "the continuous archive ends before the requested time, and the entries in this WAL cannot be selected by time; specify a revision instead";
                 let message = format!("not applied: {}: {reason}", wal_dir.display());
                 opened.remarks.push(warning(Code::MomentNotReached, message));
-                opened.unapplied.push(Unapplied::unknown(wal_dir, reason));
+                opened.unapplied.push(UnappliedSource::with_unknown_revisions(wal_dir, reason));
             }
             Self::Apply(wal_dir) => return continue_with_wal(opened, wal_dir, options, progress),
         }
@@ -125,8 +125,9 @@ fn does_wal_cover_lost_chunks(opened: &Opened, options: &Options) -> Result<bool
 
     let archive_error = |error| Error::from_archive_error(&newest_run.path, error);
     let contents = newest_run.contents(&options.unpacking).map_err(archive_error)?;
-    let last_chunk = newest_run.last_piece(&contents, &options.unpacking).map_err(archive_error)?;
-    let index_in_last_dir_name = contents.folders.last().copied();
+    let last_chunk =
+        newest_run.last_log_file(&contents, &options.unpacking).map_err(archive_error)?;
+    let index_in_last_dir_name = contents.log_folder_indexes.last().copied();
     let last_archived_index = last_chunk.map(|chunk| chunk.end.index).max(index_in_last_dir_name);
 
     let reached_revision = opened.known_current_revision();

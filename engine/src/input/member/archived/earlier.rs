@@ -7,7 +7,7 @@ use super::{ReplayGoal, ReplayStart, choose::ReplayedBase, findings::warning};
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::progress::Progress,
-    input::continuous::Run,
+    input::continuous::ArchiveRun,
     input::member::{Error, Opened, Options},
     keyspace::mvcc::{self, KeySpace, View},
     keyspace::schema::Store,
@@ -29,16 +29,17 @@ impl TimelineComparison {
 
 pub(super) fn describe_earlier_timelines(
     selected: &ReplayedBase,
-    runs: &[Run],
+    runs: &[ArchiveRun],
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Vec<Finding>, Error> {
-    let selected_timeline = selected.start.run.history;
+    let selected_timeline = selected.start.run.history_number;
 
     let mut findings = Vec::new();
-    for timeline_runs in runs.chunk_by(|run, next| run.history == next.history).rev() {
+    for timeline_runs in runs.chunk_by(|run, next| run.history_number == next.history_number).rev()
+    {
         let Some(last_run) = timeline_runs.last() else { continue };
-        let timeline = last_run.history;
+        let timeline = last_run.history_number;
         if timeline >= selected_timeline {
             continue;
         }
@@ -79,9 +80,11 @@ pub(super) fn describe_earlier_timelines(
     Ok(findings)
 }
 
-fn how_to_select_run(run: &Run, options: &Options) -> String {
-    let is_in_tar_or_zip =
-        run.path.parent().is_some_and(|dir| options.unpacking.series_in(dir).is_some());
+fn how_to_select_run(run: &ArchiveRun, options: &Options) -> String {
+    let is_in_tar_or_zip = run
+        .path
+        .parent()
+        .is_some_and(|dir| options.unpacking.cached_multi_file_backup(dir).is_some());
     if is_in_tar_or_zip {
         format!("choose the entry {}", run.path.file_name().unwrap_or_default().display())
     } else {

@@ -6,7 +6,7 @@ use super::{ArchivePosition, Moment, ReplayGoal, ReplayStart, position::TimeWind
 use crate::{
     base::finding::{Code, Finding, Place, counted},
     base::time::Time,
-    input::continuous::Run,
+    input::continuous::ArchiveRun,
 };
 
 /// A state that may be further from the requested time gets a warning.
@@ -16,7 +16,7 @@ pub(super) fn describe_replay(
     start: &ReplayStart,
     position: &ArchivePosition,
     goal: ReplayGoal,
-    runs: &[Run],
+    runs: &[ArchiveRun],
 ) -> Vec<Finding> {
     let mut findings = vec![position_note(start, position)];
 
@@ -48,7 +48,7 @@ fn position_note(start: &ReplayStart, position: &ArchivePosition) -> Finding {
 
     let message = format!(
         "read the continuous archive at revision {revision} (entry {index}, timeline {}) using the base snapshot from {} and {entries}{last_write}",
-        start.run.history, start.base.time
+        start.run.history_number, start.base.time
     );
     Finding::note(Code::ArchiveMoment, Place::File, message)
 }

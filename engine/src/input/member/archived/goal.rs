@@ -1,7 +1,7 @@
 //! The point in time or the raft index at which the replay of a continuous archive ends.
 
 use super::ArchivePosition;
-use crate::{base::time::Time, input::continuous::Base};
+use crate::{base::time::Time, input::continuous::BaseSnapshot};
 
 /// A moment of a store. The state of a continuous archive also has the leases and users of that
 /// moment.
@@ -41,7 +41,7 @@ impl ReplayGoal {
         }
     }
 
-    pub(super) fn can_start_from(&self, base: &Base) -> bool {
+    pub(super) fn can_start_from(&self, base: &BaseSnapshot) -> bool {
         if self.index.is_some_and(|last_index| base.index > last_index) {
             return false;
         }

@@ -23,9 +23,9 @@ use crate::{
         write::{BucketOptions, WriteError, Writer},
     },
     formats::pb::mvccpb::KeyValue,
-    input::continuous::Run,
+    input::continuous::ArchiveRun,
     input::member::{Error, Opened, Options},
-    keyspace::mvcc::{KeySpace, Record, View, is_readable},
+    keyspace::mvcc::{KeySpace, Record, View, is_readable_by_clients},
     keyspace::schema::{RecordKey, Revision, Store, bucket, meta},
 };
 
@@ -34,7 +34,7 @@ type PutRecord<'p> = dyn FnMut(&[u8], &[u8]) -> Result<(), WriteError> + 'p;
 /// Gives the `newest` state the `changes`, from the nearest base before them.
 pub(super) fn join_history(
     newest: ReplayedBase,
-    runs: &[Run],
+    runs: &[ArchiveRun],
     changes: &WantedChanges,
     remarks: &mut Vec<Finding>,
     options: &Options,
@@ -46,7 +46,8 @@ pub(super) fn join_history(
         find_needed_bases(&last_start, runs, changes, options)?;
     let first_start = starts.first().unwrap_or(&last_start);
 
-    let has_earlier_timeline = runs.iter().any(|run| run.history < last_start.run.history);
+    let has_earlier_timeline =
+        runs.iter().any(|run| run.history_number < last_start.run.history_number);
     let covers_requested_period = begins_before_changes && changes.since.is_some();
     if has_earlier_timeline && !covers_requested_period {
         let message = "changes made before the cluster was restored are omitted; to include them, specify an earlier time or an earlier archiver run directory";
@@ -108,12 +109,12 @@ struct NeededBases {
 
 fn find_needed_bases(
     last_start: &ReplayStart,
-    runs: &[Run],
+    runs: &[ArchiveRun],
     changes: &WantedChanges,
     options: &Options,
 ) -> Result<NeededBases, Error> {
     let last_run = &last_start.run;
-    let timeline_runs = runs.iter().filter(|run| run.history == last_run.history);
+    let timeline_runs = runs.iter().filter(|run| run.history_number == last_run.history_number);
     let earlier_runs = timeline_runs.take_while(|run| *run != last_run);
 
     let mut starts = Vec::new();
@@ -269,7 +270,10 @@ impl<'j> RecordJoiner<'j> {
             put(item.key, item.value)?;
             if tombstone {
                 self.live_keys.remove(kv.key);
-            } else if is_wanted_key && is_readable(kv.key) && !self.live_keys.contains(kv.key) {
+            } else if is_wanted_key
+                && is_readable_by_clients(kv.key)
+                && !self.live_keys.contains(kv.key)
+            {
                 self.live_keys.insert(kv.key.to_vec());
             }
         }

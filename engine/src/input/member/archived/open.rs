@@ -14,7 +14,9 @@ use crate::{
     base::finding::{Code, Finding},
     base::progress::Progress,
     input::archive,
-    input::continuous::{Clocks, Run, disorder, runs},
+    input::continuous::{
+        ArchiveRun, ClockCorrections, describe_misordered_runs, list_archive_runs,
+    },
     input::member::{Error, Opened, Options, origin::StateOrigin},
 };
 
@@ -28,7 +30,7 @@ pub(in crate::input::member) fn open_point_in_time(
     let goal = ReplayGoal { index: options.to, moment: options.moment };
     let mut remarks = Vec::new();
 
-    let runs = runs(path, &options.unpacking).map_err(archive_error)?;
+    let runs = list_archive_runs(path, &options.unpacking).map_err(archive_error)?;
     let clocks =
         read_clock_corrections(&runs, goal, options, &mut remarks).map_err(archive_error)?;
     if options.from_wal {
@@ -68,40 +70,40 @@ pub(in crate::input::member) fn open_point_in_time(
 
 /// Only a question about a time needs the steps of the archiver's clock.
 fn read_clock_corrections(
-    runs: &[Run],
+    runs: &[ArchiveRun],
     goal: ReplayGoal,
     options: &Options,
     remarks: &mut Vec<Finding>,
-) -> Result<Clocks, archive::Error> {
+) -> Result<ClockCorrections, archive::Error> {
     let clock_warning = |message| warning(Code::ArchiveClock, message);
-    let misordered_runs_message = disorder(runs);
+    let misordered_runs_message = describe_misordered_runs(runs);
     remarks.extend(misordered_runs_message.map(clock_warning));
 
     let changes_since = options.changes.as_ref().and_then(|changes| changes.since);
     let Some(requested_time) = changes_since.or(goal.time()) else {
-        return Ok(Clocks::default());
+        return Ok(ClockCorrections::default());
     };
 
     let lists_all_chunks = false;
-    let clocks = Clocks::read(runs, lists_all_chunks, &options.unpacking)?;
+    let clocks = ClockCorrections::read(runs, lists_all_chunks, &options.unpacking)?;
     if changes_since.is_some() {
-        remarks.extend(clocks.doubts_since(requested_time).map(clock_warning));
+        remarks.extend(clocks.describe_clock_jumps_since(requested_time).map(clock_warning));
     } else {
-        remarks.extend(clocks.doubts(Some(requested_time)).map(clock_warning));
+        remarks.extend(clocks.describe_clock_jumps(Some(requested_time)).map(clock_warning));
     }
     Ok(clocks)
 }
 
 fn highest_revision_of_all_timelines(
     replayed: &ReplayedBase,
-    runs: &[Run],
+    runs: &[ArchiveRun],
     options: &Options,
 ) -> Result<i64, archive::Error> {
     let is_replayed_to_end =
         options.moment.is_none() && options.to.is_none() && replayed.position.damage.is_none();
 
     let mut highest_revision = replayed.position.highest_revision;
-    for timeline_runs in runs.chunk_by(|run, next| run.history == next.history) {
+    for timeline_runs in runs.chunk_by(|run, next| run.history_number == next.history_number) {
         let Some(last_run) = timeline_runs.last() else { continue };
         let is_known_from_replay = is_replayed_to_end && *last_run == replayed.start.run;
         if is_known_from_replay {

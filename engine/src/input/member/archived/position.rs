@@ -5,7 +5,7 @@ use std::{ops::RangeInclusive, sync::Arc};
 use super::{Moment, changes::JoinedHistory};
 use crate::{
     base::time::Time,
-    input::{continuous::Run, datadir::RaftIdentity},
+    input::{continuous::ArchiveRun, datadir::RaftIdentity},
 };
 
 /// The bounds of the time at which something was written.
@@ -49,7 +49,7 @@ pub(crate) struct ArchivePosition {
     /// Names the first entry whose time runs backwards, if no known step of a clock explains it.
     pub backwards_clock_warning: Option<String>,
     /// All runs of the archive, the oldest first.
-    pub runs: Arc<[Run]>,
+    pub runs: Arc<[ArchiveRun]>,
     /// Whether the archive ends before the wanted time, and a WAL goes on, whose entries have no
     /// measured times.
     pub time_is_in_wal: bool,

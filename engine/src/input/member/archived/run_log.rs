@@ -6,7 +6,7 @@ use crate::{
     base::{finding::Code, progress::Progress},
     formats::bolt::{Db, patch::Patched},
     formats::pb::{entry::Decoded, wire::EntryRef},
-    input::continuous::{Run, block::Block, pieces},
+    input::continuous::{ArchiveRun, block::EntryBlock, list_archived_log_files},
     input::datadir::Located,
     input::member::{Error, Opened, Options, origin::StateOrigin},
     input::replay::{self, Line, State},
@@ -16,7 +16,7 @@ use crate::{
 /// The readable entries of a run since one of its bases. There may be gaps between them.
 #[derive(Default)]
 pub(crate) struct ArchivedWal {
-    blocks: Vec<Block>,
+    blocks: Vec<EntryBlock>,
     /// The last entry that the name of a file shows.
     pub expected_last_index: u64,
     pub has_base: bool,
@@ -29,11 +29,11 @@ struct ArchivedEntry<'b> {
 }
 
 impl ArchivedWal {
-    fn read_from(run: &Run, first_index: u64, options: &Options) -> Result<Self, Error> {
+    fn read_from(run: &ArchiveRun, first_index: u64, options: &Options) -> Result<Self, Error> {
         let unpacking = &options.unpacking;
         let archive_error = |error| Error::from_archive_error(&run.path, error);
         let contents = run.contents(unpacking).map_err(archive_error)?;
-        let dir_start_indexes = &contents.folders;
+        let dir_start_indexes = &contents.log_folder_indexes;
 
         let last_base_index = contents.bases.last().map(|base| base.index);
         let mut last_index_by_name =
@@ -43,10 +43,12 @@ impl ArchivedWal {
         let dirs_before_first_index =
             dir_start_indexes.partition_point(|index| *index < first_index).saturating_sub(1);
         for dir_start_index in dir_start_indexes.iter().skip(dirs_before_first_index) {
-            for chunk in pieces(&run.folder(*dir_start_index), unpacking).map_err(archive_error)? {
+            for chunk in list_archived_log_files(&run.log_folder_after(*dir_start_index), unpacking)
+                .map_err(archive_error)?
+            {
                 last_index_by_name = last_index_by_name.max(chunk.end.index);
 
-                let has_entries = chunk.end.index > chunk.after;
+                let has_entries = chunk.end.index > chunk.preceding_index;
                 if has_entries && chunk.end.index >= first_index {
                     blocks.extend(chunk.blocks(run, unpacking).map_err(archive_error)?);
                 }
@@ -61,7 +63,7 @@ impl ArchivedWal {
 
     /// The last state of `run`, unless all its bases are damaged, and the entries since its base.
     pub fn read_with_final_state(
-        run: &Run,
+        run: &ArchiveRun,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<(Option<Opened>, Self), Error> {
@@ -144,7 +146,7 @@ impl ArchivedWal {
         let located = Located { member: None, ..state.located.clone() };
         let patched_db = state.patched_copy(&patch)?;
         Ok(Some(Opened {
-            outline: state.outline.clone(),
+            still_compressed_db: state.still_compressed_db.clone(),
             ..Opened::without_wal(located, patched_db)
         }))
     }
@@ -175,7 +177,7 @@ impl Opened {
         options: &Options,
     ) -> Result<Option<ArchivedWal>, Error> {
         let Some(position) = self.archived() else { return Ok(None) };
-        let Some(run) = self.opened_run() else { return Ok(None) };
+        let Some(run) = self.opened_archiver_run() else { return Ok(None) };
 
         let wants_newest_data = position.moment.is_none();
         let has_loss_remark = self.remarks.iter().any(|remark| remark.code == Code::ArchiveLost);

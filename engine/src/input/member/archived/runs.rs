@@ -1,38 +1,38 @@
 //! How the archiver runs of a continuous archive relate to the opened state.
 
 use crate::input::{
-    continuous::Run,
+    continuous::ArchiveRun,
     member::{BackupFacts, Opened, Options},
 };
 
 impl Opened {
     /// The oldest first. Empty unless this is a continuous archive.
-    pub(in crate::input::member) fn archiver_runs(&self) -> &[Run] {
+    pub(in crate::input::member) fn archiver_runs(&self) -> &[ArchiveRun] {
         self.archived().map_or(&[], |position| &position.runs)
     }
 
-    pub(crate) fn opened_run(&self) -> Option<&Run> {
+    pub(crate) fn opened_archiver_run(&self) -> Option<&ArchiveRun> {
         self.archiver_runs().iter().find(|run| self.comes_from_run(run))
     }
 
-    pub(crate) fn other_runs(&self) -> impl Iterator<Item = &Run> {
+    pub(crate) fn other_archiver_runs(&self) -> impl Iterator<Item = &ArchiveRun> {
         self.archiver_runs().iter().filter(|run| !self.comes_from_run(run))
     }
 
-    fn comes_from_run(&self, run: &Run) -> bool {
+    fn comes_from_run(&self, run: &ArchiveRun) -> bool {
         self.located.db.starts_with(&run.path)
     }
 
     /// Whether a restore began the timeline that follows that of `earlier_run`, and the state has
     /// that timeline or a later one.
-    pub(crate) fn is_restored_after(&self, earlier_run: &Run, options: &Options) -> bool {
-        let Some(opened_run) = self.opened_run() else { return false };
-        let opened_timeline = opened_run.history;
-        let earlier_timeline = earlier_run.history;
+    pub(crate) fn is_restored_after(&self, earlier_run: &ArchiveRun, options: &Options) -> bool {
+        let Some(opened_run) = self.opened_archiver_run() else { return false };
+        let opened_timeline = opened_run.history_number;
+        let earlier_timeline = earlier_run.history_number;
         let runs_up_to_opened =
-            self.archiver_runs().iter().filter(|run| run.history <= opened_timeline);
+            self.archiver_runs().iter().filter(|run| run.history_number <= opened_timeline);
         let (earlier_runs, later_runs): (Vec<_>, Vec<_>) =
-            runs_up_to_opened.partition(|run| run.history <= earlier_timeline);
+            runs_up_to_opened.partition(|run| run.history_number <= earlier_timeline);
 
         let first_base_of = |run| describe_first_base(run, options);
         let earlier_bases = Vec::from_iter(earlier_runs.into_iter().filter_map(first_base_of));
@@ -43,17 +43,17 @@ impl Opened {
     /// The revision of the first base in the timeline that follows that of `earlier_run`.
     pub(crate) fn first_revision_of_next_timeline(
         &self,
-        earlier_run: &Run,
+        earlier_run: &ArchiveRun,
         options: &Options,
     ) -> Option<i64> {
-        let earlier_timeline = earlier_run.history;
+        let earlier_timeline = earlier_run.history_number;
         let mut later_runs =
-            self.archiver_runs().iter().filter(|run| run.history > earlier_timeline);
+            self.archiver_runs().iter().filter(|run| run.history_number > earlier_timeline);
         later_runs.find_map(|run| describe_first_base(run, options)?.revision)
     }
 }
 
-fn describe_first_base(run: &Run, options: &Options) -> Option<BackupFacts> {
+fn describe_first_base(run: &ArchiveRun, options: &Options) -> Option<BackupFacts> {
     let contents = run.contents(&options.unpacking).ok()?;
     let base = contents.bases.first()?;
     Some(BackupFacts {

@@ -13,9 +13,9 @@ use crate::{
     base::source::Access,
     base::time::Time,
     formats::bolt::Db,
-    input::archive::{Archive, HEAD, is_database, is_local},
+    input::archive::{Archive, FORMAT_DETECTION_BYTES, is_database, is_local},
     input::container::{self, Container},
-    input::in_place::Wanted,
+    input::in_place::CompressedScanNeeds,
     input::inventory::Entry,
     input::member::{Error, Opened, Options, open},
     input::shelf::{GeneratedName, day_in_file_name, mask_varying_parts},
@@ -96,7 +96,10 @@ impl BackupFacts {
     pub fn can_be_mapped(path: &Path, options: &Options) -> bool {
         is_local(path)
             && !matches!(options.access, Access::Read)
-            && options.unpacking.head(path, HEAD, &Silent).is_some_and(|head| is_database(&head))
+            && options
+                .unpacking
+                .read_first_bytes(path, FORMAT_DETECTION_BYTES, &Silent)
+                .is_some_and(|head| is_database(&head))
     }
 
     /// Estimates when the backup at `path` was taken. A name that etcdsnap generated has the exact
@@ -161,8 +164,8 @@ impl BackupFacts {
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Opened, Error> {
-        let no_optional_parts = Wanted::default();
-        open(&self.path, &options.needing_outline(no_optional_parts), progress)
+        let no_optional_parts = CompressedScanNeeds::default();
+        open(&self.path, &options.leaving_db_compressed(no_optional_parts), progress)
     }
 
     /// Opens the backup as a compressed snapshot. Returns `None` if it is none, or cannot be read.
@@ -186,7 +189,7 @@ impl BackupFacts {
         const MAX_SEARCHED_RECORDS: usize = 4096;
 
         if !self.is_db_read {
-            return self.open_compressed_snapshot(options)?.has_live(writes);
+            return self.open_compressed_snapshot(options)?.are_keys_live_at(writes);
         }
 
         let opened = self.open_for_metadata(options, progress).ok()?;

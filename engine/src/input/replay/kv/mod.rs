@@ -99,7 +99,7 @@ impl<'a> KeyValues<'a> {
     /// If a page or record is damaged.
     pub fn open(space: &KeySpace<'a>, progress: &dyn Progress) -> Result<Self, Error> {
         let index = KeyIndex::build(space.bucket(), i64::MAX, progress)?;
-        Ok(Self::of(index, space.form(), space.current_revision(), space.compact_revision()))
+        Ok(Self::of(index, space.value_form(), space.current_revision(), space.compact_revision()))
     }
 
     /// A key space without keys.
@@ -138,7 +138,7 @@ impl<'a> KeyValues<'a> {
     }
 
     /// The new records so far, in revision order.
-    pub(crate) fn written(&self) -> &[Written] {
+    pub(crate) fn new_records(&self) -> &[Written] {
         &self.written
     }
 

@@ -21,7 +21,9 @@ use super::{
 };
 use crate::{
     base::collections::set_of,
-    base::finding::{Code, Finding, Place, Severity, counted, first_of, listed},
+    base::finding::{
+        Code, Finding, Place, Severity, comma_list_up_to, counted, join_first_of_total,
+    },
     base::parallel,
     base::progress::Silent,
     formats::pb::{
@@ -524,7 +526,7 @@ impl Writes {
         let keys = set_of(needed.flatten().map(|it| &it.key));
         let message = format!(
             "the db is missing keys that the WAL records as written and never deleted: {}",
-            listed(keys.iter().map(|key| key.escape_ascii()), NAMED)
+            comma_list_up_to(keys.iter().map(|key| key.escape_ascii()), NAMED)
         );
         (!keys.is_empty()).then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
     }
@@ -544,7 +546,8 @@ impl Writes {
         };
         let from =
             [&start].into_iter().chain(pins).find(|pin| pin.revision >= space.compact_revision());
-        let from = from.filter(|_| !self.certain.is_empty() && space.form() == ValueForm::Bytes)?;
+        let from =
+            from.filter(|_| !self.certain.is_empty() && space.value_form() == ValueForm::Bytes)?;
         let mut stored = HashMap::<ContentId, usize>::new();
         for record in records.iter().filter(|it| it.revision() > from.revision) {
             if let Some(content) = record.content.filter(|id| self.contents.writers(*id).len() > 1)
@@ -628,7 +631,7 @@ impl Writes {
             format!("{} at revision {}{entry}", record.kv.key.escape_ascii(), record.revision())
         });
         let count = differing.len() as u64;
-        (count > 0).then(|| (count, first_of(count, &named.collect::<Vec<_>>())))
+        (count > 0).then(|| (count, join_first_of_total(count, &named.collect::<Vec<_>>())))
     }
 
     /// The `records` that the log wrote with another content, each with the entries that can have written it.

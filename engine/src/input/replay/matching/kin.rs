@@ -97,7 +97,7 @@ fn may_have_written(put: &PutRequest, kv: &KeyValueRef<'_>, form: ValueForm) -> 
 }
 
 /// Whether the oldest value in `db` is one that no entry of `log` has written.
-pub(crate) fn has_older_record(db: &Db<'_>, log: &Log<'_>) -> bool {
+pub(crate) fn has_record_predating_wal(db: &Db<'_>, log: &Log<'_>) -> bool {
     let Ok(Some(bucket)) = Store::new(*db).bucket(bucket::KEY) else { return false };
     let mut records = bucket.items().map_while(|item| Record::decode(&item.ok()?).ok());
     let Some(oldest) = records.find(|record| !record.key.tombstone) else { return false };

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::{
     base::collections::{CollectTree, set_of},
-    base::finding::{Code, Finding, Place, counted, listed},
+    base::finding::{Code, Finding, Place, comma_list_up_to, counted},
     base::progress::Silent,
     formats::pb::{
         entry::Decoded,
@@ -29,7 +29,7 @@ use crate::{
     },
     input::replay::kv::{Condition, Interval},
     input::replay::lease::Leases,
-    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm, is_readable},
+    keyspace::mvcc::{Error, KeyIndex, KeySpace, ValueForm, is_readable_by_clients},
     keyspace::schema::{Store, bucket},
 };
 
@@ -200,7 +200,10 @@ impl<'s, 'a> Outcomes<'s, 'a> {
         let message = format!(
             "according to the WAL, the db is missing at least {} that etcd must have accepted: {}",
             counted(sorted.len() as u64, "write", "writes"),
-            listed(sorted.iter().map(|(index, name)| format!("{name} (entry {index})")), NAMED)
+            comma_list_up_to(
+                sorted.iter().map(|(index, name)| format!("{name} (entry {index})")),
+                NAMED
+            )
         );
         is_certain.then(|| Finding::damage(Code::WriteNotInDb, Place::File, message))
     }
@@ -215,7 +218,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
 
     /// The record of `key` before the visited entries, or `None` if that is unknown.
     fn before(&mut self, key: &[u8]) -> Result<Option<Option<KeyValueRef<'a>>>, Error> {
-        if self.written.contains(&key_digest(key)) || !is_readable(key) {
+        if self.written.contains(&key_digest(key)) || !is_readable_by_clients(key) {
             return Ok(None);
         }
         let live = self.index()?.get(key)?.map(|record| record.kv);
@@ -239,7 +242,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             .filter(|key| keys.contains(key))
         {
             sorted.remove(key);
-            if is_readable(key) && !self.written.contains(&key_digest(key)) {
+            if is_readable_by_clients(key) && !self.written.contains(&key_digest(key)) {
                 return Ok(Some(key));
             }
         }
@@ -284,7 +287,7 @@ impl<'s, 'a> Outcomes<'s, 'a> {
             Some(Some(kv)) => {
                 let is_its = kv.mod_revision >= least
                     && (put.ignore_lease || put.lease == kv.lease)
-                    && (put.ignore_value || self.space.form().value(kv.value).is(&put.value));
+                    && (put.ignore_value || self.space.value_form().value(kv.value).is(&put.value));
                 if is_its {
                     self.admission.confirm();
                 }
@@ -310,7 +313,8 @@ impl<'s, 'a> Outcomes<'s, 'a> {
                 for compare in &txn.compare {
                     let condition = Condition::new(compare);
                     let can_tell = compare.range_end.is_empty()
-                        && (self.space.form() == ValueForm::Bytes || !condition.compares_values());
+                        && (self.space.value_form() == ValueForm::Bytes
+                            || !condition.compares_values());
                     let Some(kv) = self.before(&compare.key)?.filter(|_| can_tell) else {
                         return Ok(Vec::new());
                     };

@@ -8,7 +8,7 @@ use crate::{
     formats::wal::{Log, LoggedEntry},
     input::replay::{
         Error, Records,
-        image::{Content, mark, patch_with},
+        image::{DbContentChanges, compaction_meta_record, patch_with},
         kv::Written,
     },
     keyspace::mvcc::KeySpace,
@@ -16,7 +16,11 @@ use crate::{
 };
 
 /// The pages that turn `backup` into the db with which `log` began, at revision `start`.
-pub(crate) fn image(backup: &Db<'_>, log: &Log<'_>, start: i64) -> Result<Patched, Error> {
+pub(crate) fn patch_as_restored(
+    backup: &Db<'_>,
+    log: &Log<'_>,
+    start: i64,
+) -> Result<Patched, Error> {
     let last = log.restored().unwrap_or_default();
     let (mut members, mut conf) = (Records::new(), meta::ConfState::default());
     for logged in log.entries.iter().take_while(|logged| logged.entry.index <= last) {
@@ -40,18 +44,22 @@ pub(crate) fn image(backup: &Db<'_>, log: &Log<'_>, start: i64) -> Result<Patche
 }
 
 /// The pages that raise the revision of `db` to `revision`, and mark it as compacted.
-pub(crate) fn raised(db: &Db<'_>, revision: i64) -> Result<Patched, Error> {
+pub(crate) fn patch_with_bumped_revision(db: &Db<'_>, revision: i64) -> Result<Patched, Error> {
     patch_with(db, raise(db, revision)?)
 }
 
-fn raise(db: &Db<'_>, main: i64) -> Result<Content, Error> {
+fn raise(db: &Db<'_>, main: i64) -> Result<DbContentChanges, Error> {
     if main <= KeySpace::open(&Store::new(*db))?.current_revision() {
-        return Ok(Content::default());
+        return Ok(DbContentChanges::default());
     }
     // The record is empty, like etcdutl's.
     let key = RecordKey { revision: Revision { main, sub: 0 }, tombstone: false };
     let written = vec![Written { key, value: Vec::new() }];
-    Ok(Content { meta: vec![mark(main)], buckets: Vec::new(), written })
+    Ok(DbContentChanges {
+        meta: vec![compaction_meta_record(main)],
+        buckets: Vec::new(),
+        new_key_records: written,
+    })
 }
 
 /// Whether the alarms of the backup survived the restore: the log disarms one before it raises any. Otherwise they count

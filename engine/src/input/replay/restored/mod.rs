@@ -8,7 +8,7 @@ mod image;
 mod trial;
 
 pub(super) use image::keeps_alarms;
-pub(crate) use image::{image, raised};
+pub(crate) use image::{patch_as_restored, patch_with_bumped_revision};
 
 use self::trial::{Start, Trial, Trials};
 use super::Error;
@@ -20,7 +20,7 @@ use crate::{
 /// People choose multiples of this as a bump. Another bump suggests that the backup is the wrong one.
 const USUAL: i64 = 1000;
 /// A bump from this size on leaves the revisions of the old cluster behind, and no accident gives a multiple of it.
-pub(crate) const LARGE: i64 = 1_000_000;
+pub(crate) const MIN_LARGE_BUMP: i64 = 1_000_000;
 /// If two guesses explain different revisions, the winner must explain this many times as many.
 const MARGIN: usize = 4;
 /// How many revisions must show a small, unusual bump. Clients of the old cluster name such revisions too.
@@ -28,48 +28,48 @@ const MANY: usize = 8;
 
 /// What a restored log continues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Origin {
+pub(crate) struct InferredRestore {
     /// Index of the backup.
-    pub backup: usize,
+    pub backup_index: usize,
     /// The revision at which the restored cluster began.
-    pub start: i64,
+    pub start_revision: i64,
     /// The bump, or `None` if nothing shows it. Then keys and values are right, but their revisions may not be.
     pub bump: Option<u64>,
     /// Whether the bump fits the backup: it is 0 or a round number.
-    pub is_usual: bool,
+    pub is_bump_zero_or_round: bool,
     /// Number of revisions in compares that neither the backup nor the log has for that key.
-    pub doubts: usize,
+    pub unexplained_revision_count: usize,
     /// Number of revisions in compares and compactions that they have.
-    pub explained: usize,
+    pub explained_revision_count: usize,
     /// A bump that the log shows, if the caller gave another one and that changes the result.
-    pub better_bump: Option<u64>,
+    pub bump_shown_by_wal: Option<u64>,
 }
 
 /// Why a restored log cannot be applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum Unsure {
+pub(crate) enum UncertainRestore {
     #[error(
         "cannot determine which revision bump was used to restore the cluster, and the outcome of transactions in the WAL depends on that value"
     )]
     Bump,
     #[error("the WAL matches more than one backup")]
-    Backup,
+    SeveralBackupsMatch,
     #[error("{} found in neither the WAL nor the backup: either clients were out of date, or this is the wrong backup",
         counted(*.0 as u64, "transaction condition refers to a revision", "transaction conditions refer to revisions"))]
-    Doubts(usize),
+    UnexplainedRevisions(usize),
     #[error(
         "the WAL shows that the restored cluster began at revision {0}, but restoring this backup with this revision bump produces a different revision"
     )]
-    Contradicted(i64),
+    OtherStartRevision(i64),
 }
 
 /// Chooses among `backups`. `bump` is that of the restore, if the caller knows it. `log` must come from a restore.
-pub(crate) fn origin(
+pub(crate) fn infer_restore(
     backups: &[Db<'_>],
     log: &Log<'_>,
     bump: Option<u64>,
     progress: &dyn Progress,
-) -> Result<Result<Origin, Unsure>, Error> {
+) -> Result<Result<InferredRestore, UncertainRestore>, Error> {
     let trials = Trials::new(log)?;
     let mut all = Vec::new();
     for (number, backup) in backups.iter().enumerate() {
@@ -78,7 +78,7 @@ pub(crate) fn origin(
     Ok(choose(&all, bump))
 }
 
-fn choose(all: &[Trial], given: Option<u64>) -> Result<Origin, Unsure> {
+fn choose(all: &[Trial], given: Option<u64>) -> Result<InferredRestore, UncertainRestore> {
     let may_win = |one: &&Trial| one.start.is_given || given.is_none();
     let rank = |one: &&Trial| {
         let usual = one.start.usual();
@@ -90,22 +90,27 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<Origin, Unsure> {
             !one.start.is_far(),
         )
     };
-    let best = all.iter().filter(may_win).rev().max_by_key(rank).ok_or(Unsure::Backup)?;
+    let best = all
+        .iter()
+        .filter(may_win)
+        .rev()
+        .max_by_key(rank)
+        .ok_or(UncertainRestore::SeveralBackupsMatch)?;
     let unbeaten: Vec<&Trial> =
         all.iter().filter(may_win).filter(|one| !beats(best, one)).collect();
     if let Some(given) = given {
         // Clients of the old cluster name revisions far below a bump. Those contradict nothing.
-        let least = i64::try_from(given / 2).ok().filter(|half| (1..LARGE).contains(half));
-        let shown = all.iter().filter(|one| one.start.bump() >= least.unwrap_or(LARGE));
+        let least = i64::try_from(given / 2).ok().filter(|half| (1..MIN_LARGE_BUMP).contains(half));
+        let shown = all.iter().filter(|one| one.start.bump() >= least.unwrap_or(MIN_LARGE_BUMP));
         let shown = shown.filter(|one| one.pins >= 2 && one.pins > best.pins.saturating_mul(2));
         if let Some(shown) = shown.max_by_key(|one| one.pins) {
-            return Err(Unsure::Contradicted(shown.start.revision));
+            return Err(UncertainRestore::OtherStartRevision(shown.start.revision));
         }
     }
     let is_confirmed = best.pins > 0 && best.start.usual() > 0;
     let is_doubtful = best.doubts > best.explained.len() || (best.doubts > 0 && !is_confirmed);
     if unbeaten.iter().any(|one| one.backup != best.backup) {
-        return Err(Unsure::Backup);
+        return Err(UncertainRestore::SeveralBackupsMatch);
     }
     let is_alone = unbeaten.iter().all(|one| one.start.revision == best.start.revision);
     let is_known = is_alone && (given.is_some() || best.pins >= best.start.pins_needed());
@@ -115,10 +120,10 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<Origin, Unsure> {
     if !is_known && unbeaten.iter().copied().chain(far).any(matters) {
         // No bump explains a compare that contradicts the backup itself.
         let doubts = all.iter().map(|one| one.doubts).min().filter(|it| *it > 0 && is_doubtful);
-        return Err(doubts.map_or(Unsure::Bump, Unsure::Doubts));
+        return Err(doubts.map_or(UncertainRestore::Bump, UncertainRestore::UnexplainedRevisions));
     }
     if is_doubtful && given.is_none() {
-        return Err(Unsure::Doubts(best.doubts));
+        return Err(UncertainRestore::UnexplainedRevisions(best.doubts));
     }
     let is_better = |one: &&Trial| {
         one.pins >= one.start.pins_needed()
@@ -128,14 +133,14 @@ fn choose(all: &[Trial], given: Option<u64>) -> Result<Origin, Unsure> {
     };
     let better =
         all.iter().filter(|one| given.is_some() && one.backup == best.backup).find(is_better);
-    Ok(Origin {
-        better_bump: better.map(|one| one.start.bump().unsigned_abs()),
-        backup: best.backup,
-        start: best.start.revision,
+    Ok(InferredRestore {
+        bump_shown_by_wal: better.map(|one| one.start.bump().unsigned_abs()),
+        backup_index: best.backup,
+        start_revision: best.start.revision,
         bump: given.or(is_known.then(|| best.start.bump().unsigned_abs())),
-        is_usual: given.is_some() || !is_known || best.start.usual() > 0,
-        doubts: best.doubts,
-        explained: best.explained.len(),
+        is_bump_zero_or_round: given.is_some() || !is_known || best.start.usual() > 0,
+        unexplained_revision_count: best.doubts,
+        explained_revision_count: best.explained.len(),
     })
 }
 
@@ -162,8 +167,8 @@ impl Start {
     /// How many revisions must show this start.
     fn pins_needed(&self) -> usize {
         match self.bump() {
-            LARGE.. if self.bump() % LARGE == 0 => 1,
-            LARGE.. => 2,
+            MIN_LARGE_BUMP.. if self.bump() % MIN_LARGE_BUMP == 0 => 1,
+            MIN_LARGE_BUMP.. => 2,
             _ if self.usual() > 0 => 2,
             _ => MANY,
         }

@@ -136,9 +136,9 @@ impl<'l, 'a> Trials<'l, 'a> {
             if let Decoded::Request(request) = decoded {
                 seen.request(request, state.keys())?;
             }
-            let before = state.keys().written().len();
+            let before = state.keys().new_records().len();
             state.apply(*index, 0, decoded)?;
-            for written in state.keys().written().iter().skip(before) {
+            for written in state.keys().new_records().iter().skip(before) {
                 let kv = KeyValueRef::decode(&written.value).unwrap_or_default();
                 (index, kv.key, kv.lease, written.key.tombstone, crc32c(kv.value))
                     .hash(&mut course);

@@ -222,7 +222,10 @@ impl<'a> Task<'_, 'a> {
     /// Whether the entry `index` was applied to the db in memory, although the server that answered it may have refused it.
     fn servers_disagree_on(&self, index: u64) -> bool {
         self.stored.and_then(|stored| stored.report).is_some_and(|report| {
-            report.divergent.binary_search_by_key(&index, |divergent| divergent.index).is_ok()
+            report
+                .divergent_transactions
+                .binary_search_by_key(&index, |divergent| divergent.index)
+                .is_ok()
         })
     }
 }

@@ -81,14 +81,14 @@ impl Member {
 
     /// Its db after a compaction. If it `loses` any record, it counts as damaged.
     fn db(&self, compacted: i64, mut loses: impl FnMut() -> bool) -> StoredState<'static> {
-        let written = self.state.keys().written();
+        let written = self.state.keys().new_records();
         let key = |at: usize| KeyValueRef::decode(&written[at].value).unwrap().key;
         let is_old = |at: &usize| written[*at].key.revision.main <= compacted;
         let is_replaced =
             |at: usize| (at + 1..written.len()).take_while(is_old).any(|it| key(it) == key(at));
         let mut is_intact = true;
         let mut writer = Writer::new(std::io::Cursor::new(Vec::new()), Options::default()).unwrap();
-        let small = self.state.small_buckets();
+        let small = self.state.changed_small_buckets();
         for name in bucket::ALL {
             let mut records = writer.bucket(name.as_bytes(), BucketOptions::default()).unwrap();
             for (key, value) in small.iter().filter(|it| it.0 == name).flat_map(|it| &it.1) {
@@ -305,7 +305,7 @@ fn any_request(random: &mut fastrand::Rng, member: &Member) -> InternalRaftReque
         5 if random.u8(0..8) == 0 => "alarm".to_owned(),
         5..7 if member
             .state
-            .small_buckets()
+            .changed_small_buckets()
             .iter()
             .any(|it| it.0 == bucket::ALARM && !it.1.is_empty()) =>
         {

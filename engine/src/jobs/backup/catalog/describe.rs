@@ -8,7 +8,7 @@ use crate::{
     base::time::Time,
     error::Error,
     input::archive::is_local,
-    input::in_place::Wanted,
+    input::in_place::CompressedScanNeeds,
     input::member::{self, BackupFacts},
     jobs::{Input, ask_without_decompressing},
 };
@@ -69,7 +69,7 @@ pub(in crate::jobs) fn read_item(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<BackupFacts, Error> {
-    let reading = item.reading(reading).needing_outline(Wanted::default());
+    let reading = item.reading(reading).leaving_db_compressed(CompressedScanNeeds::default());
     let input = Input::open(&item.file.path, &reading, progress)?;
     let mut facts = facts_of_name(item);
     facts.add_db(input.file_db()?)?;

@@ -11,7 +11,7 @@ use crate::{
     base::collections::set_of,
     base::progress::Progress,
     base::staging::{final_name, in_use},
-    input::archive::{Folder, Stored},
+    input::archive::{FolderListing, Stored},
     input::shelf::{
         ChainFileName, DeltaChain, GroupedChainFiles, backup_of, group_into_chains, is_node_files,
         is_unfinished,
@@ -51,7 +51,7 @@ impl Sieve<'_> {
     /// Moves everything that need not be opened from the listing `folder` to `taken`, judging by names: unwanted and unfinished files,
     /// certificate bundles, and the subfolders and links that are not searched. The files of etcd-backup-restore are grouped into chains of
     /// a full snapshot and its deltas, and only the full snapshots stay in `folder`.
-    pub fn sift(&self, folder: &mut Folder, taken: &mut Sifted) {
+    pub fn sift(&self, folder: &mut FolderListing, taken: &mut Sifted) {
         self.take_node_files(folder, taken);
         let unwanted = folder.files.extract_if(.., |file| !(self.is_wanted)(&file.path));
         taken.unwanted.extend(unwanted.map(|file| file.path));
@@ -95,7 +95,7 @@ impl Sieve<'_> {
 
     /// Removes from `folder` the bundles of certificates and configuration that `save` writes beside backups. If the caller wants the
     /// backup that a bundle is named after, the bundle is listed in `taken` as a companion, which says whether that backup is still there.
-    fn take_node_files(&self, folder: &mut Folder, taken: &mut Sifted) {
+    fn take_node_files(&self, folder: &mut FolderListing, taken: &mut Sifted) {
         let bundles = Vec::from_iter(folder.files.extract_if(.., |file| is_node_files(&file.path)));
         let others = set_of(folder.files.iter().map(|file| &file.path));
         for Stored { path, .. } in bundles {

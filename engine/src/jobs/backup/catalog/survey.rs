@@ -17,8 +17,8 @@ use crate::{
     base::staging::IoError,
     base::time::Time,
     error::Error,
-    input::archive::{self, Folder, Stored, is_local},
-    input::continuous::Run,
+    input::archive::{self, FolderListing, Stored, is_local},
+    input::continuous::ArchiveRun,
     input::datadir::{Located, locate, size_bytes},
     input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member,
@@ -182,10 +182,10 @@ fn list_entries(
     sifted: &mut Sifted,
 ) -> Result<Vec<Entry>, Error> {
     let Sieve { top, depth, progress, .. } = *sieve;
-    if Run::format_of(top).is_some() {
+    if ArchiveRun::format_of(top).is_some() {
         return Ok(vec![Entry::new(top.to_owned(), EntryKind::Run)]);
     }
-    let mut sift = |folder: &mut Folder| sieve.sift(folder, sifted);
+    let mut sift = |folder: &mut FolderListing| sieve.sift(folder, sifted);
     let with_subfolders = depth != Depth::Top;
     let inventory = Inventory::new(&reading.unpacking, progress).sifted(&mut sift, with_subfolders);
     let entries = inventory.below(top);

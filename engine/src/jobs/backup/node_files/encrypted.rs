@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use crate::{
     base::collections::CollectTree,
-    base::finding::{Code, Finding, Place, listed},
+    base::finding::{Code, Finding, Place, comma_list_up_to},
     base::parallel,
     base::progress::Progress,
     formats::bolt::Bucket,
@@ -21,7 +21,9 @@ const NAMED: usize = 8;
 pub(super) fn start_of<'f>(input: &Input, form: ValueForm, field: &'f [u8]) -> Option<&'f [u8]> {
     match form.value(field) {
         Value::Bytes(bytes) => Some(bytes),
-        Value::Located(it) => input.outline()?.wanted.note.is_none().then_some(it.note),
+        Value::Located(it) => {
+            input.still_compressed_db()?.scan_needs.value_annotator.is_none().then_some(it.note)
+        }
     }
 }
 
@@ -48,7 +50,8 @@ pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> O
             }
         }
         if !unread.is_empty() {
-            let read = input.values().records(&unread, progress, |kv| key(kv.value));
+            let read =
+                input.values().map_records_with_values(&unread, progress, |kv| key(kv.value));
             keys.extend(read.into_iter().flatten().flatten());
         }
         keys
@@ -58,7 +61,7 @@ pub(in crate::jobs) fn lacking_keys(input: &Input, progress: &dyn Progress) -> O
         keys.iter().map(|(provider, name)| format!("{} key {name:?}", provider.escape_debug()));
     let message = format!(
         "the backup does not contain {}: keep the node's certificates and configuration with the backup",
-        listed(names, NAMED)
+        comma_list_up_to(names, NAMED)
     );
     (!keys.is_empty()).then(|| Finding::note(Code::KeyNotKept, Place::File, message))
 }

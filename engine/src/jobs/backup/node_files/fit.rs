@@ -151,8 +151,9 @@ impl Keys {
                     || self.refuses_plain(key)
             }));
         }
-        let reasons =
-            input.values().records(&records, progress, |kv| self.unopened(kv.key, kv.value))?;
+        let reasons = input
+            .values()
+            .map_records_with_values(&records, progress, |kv| self.unopened(kv.key, kv.value))?;
         let mut alike = BTreeMap::new();
         for (reason, kv) in reasons.into_iter().zip(&records) {
             if let Some(reason) = reason {

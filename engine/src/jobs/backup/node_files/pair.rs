@@ -103,7 +103,7 @@ pub(in crate::jobs) fn is_beside(backup: &Path, unpacking: &Unpacking) -> Result
     if !is_url(backup) {
         return Ok(path.symlink_metadata().is_ok());
     }
-    match unpacking.stored(&path) {
+    match unpacking.file_metadata(&path) {
         // A store gives this answer about a missing object to those who may not list.
         Err(error) if error.is_denied() => Ok(false),
         found => Ok(found.map_err(archive_error_at(&path))?.is_some()),
@@ -119,7 +119,7 @@ pub(in crate::jobs) fn check(
 ) -> Result<Verification, Error> {
     let mut checks = Verification::default();
     if !packed::IS_BUILT {
-        checks.skip(NODE_FILES_CHECK, "not read: this build cannot open tar files");
+        checks.add_skipped_check(NODE_FILES_CHECK, "not read: this build cannot open tar files");
         return Ok(checks);
     }
     let stored = fetch(path, unpacking, progress)?;
@@ -137,7 +137,7 @@ pub(in crate::jobs) fn check(
                 Place::File,
                 "the certificate and configuration bundle was not checked because no identity was specified for decryption",
             );
-            checks.skip(NODE_FILES_CHECK, "not read");
+            checks.add_skipped_check(NODE_FILES_CHECK, "not read");
             checks.add_findings([finding]);
             return Ok(checks);
         }

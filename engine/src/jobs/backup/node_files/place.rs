@@ -13,7 +13,7 @@ use super::files::{Content, Entry, HOMES, NodeFiles, below, is_home, normal, ref
 use crate::{
     base::os::{self, DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _},
     base::staging::{IoError, parent, sync_directory},
-    base::{finding::listed, time::Time},
+    base::{finding::comma_list_up_to, time::Time},
     error::{Cause, Error, Hint},
     jobs::reading::json,
 };
@@ -77,7 +77,7 @@ impl NodeFiles {
             let message = format!(
                 "the certificate and configuration bundle would write outside {}: {}",
                 HOMES.join(" and "),
-                listed(outside, 50)
+                comma_list_up_to(outside, 50)
             );
             return Err(Error::new(Cause::Option(message.into())).hint(Hint::AllowPath));
         }

@@ -18,7 +18,7 @@ use crate::{
             convert::compress_unhashed, empty::empty_store_warning,
             replaced::refuse_replacing_kept_backup,
         },
-        writing::{Outlet, findings, manifest_facts::Origin},
+        writing::{Outlet, findings, manifest_facts::SnapshotProvenance},
     },
     keyspace::snapshot::Verification,
 };
@@ -40,7 +40,7 @@ pub(crate) struct SaveJob<'o> {
 
 /// Describes an input for its manifest. This reads all records, so it is only called after they
 /// were verified.
-pub(crate) type FindOrigin<'f> = &'f dyn Fn() -> Result<Origin, Error>;
+pub(crate) type FindOrigin<'f> = &'f dyn Fn() -> Result<SnapshotProvenance, Error>;
 
 impl<'o> SaveJob<'o> {
     pub fn new(

@@ -7,7 +7,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     formats::bolt::Db,
-    input::container::{Contents, Known},
+    input::container::{Contents, KnownSha256},
     jobs::{
         Input,
         reading::input::archive_error_at,
@@ -110,7 +110,8 @@ impl SnapshotWriter<'_> {
         let compacted =
             if options.compact { Some(self.compact_to_temporary_file()?) } else { None };
         let input = compacted.as_ref().map_or(self.input, |copy| &copy.input);
-        let verified_hashes = if options.compact { None } else { verification.hashed.as_ref() };
+        let verified_hashes =
+            if options.compact { None } else { verification.file_hasher.as_ref() };
         let known_digest = match &compacted {
             Some(copy) => copy.digest,
             None if verified_hashes.is_some() => snapshot::carried_digest(&input.image(), &self.db),
@@ -118,12 +119,12 @@ impl SnapshotWriter<'_> {
         };
 
         let db = input.db()?;
-        let (meta_pages, data_pages) = snapshot::parts(&db)?;
+        let (meta_pages, data_pages) = snapshot::meta_and_data_pages(&db)?;
         let is_input_already_the_snapshot = known_digest.is_some();
         let contents_and_known_hashes = if is_input_already_the_snapshot {
             (Contents::File { bytes: input.bytes(), sha256: None }, verified_hashes.into())
         } else {
-            (Contents::Database { metas: &meta_pages, pages: data_pages }, Known::Nothing)
+            (Contents::Database { metas: &meta_pages, pages: data_pages }, KnownSha256::Nothing)
         };
         let compressed = options.packing.write(
             zstd_level,

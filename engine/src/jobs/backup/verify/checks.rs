@@ -127,8 +127,14 @@ impl InputVerifier<'_> {
 
         let scratch_file = scratch_for(input);
         let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: None };
-        snapshot::verify_in(file_read_passes, &input.image(), Limits::default(), storage, progress)
-            .map_err(|error| input.explain(error))
+        snapshot::verify_with_read_passes(
+            file_read_passes,
+            &input.image(),
+            Limits::default(),
+            storage,
+            progress,
+        )
+        .map_err(|error| input.explain(error))
     }
 
     fn check_compressed_file(
@@ -138,8 +144,11 @@ impl InputVerifier<'_> {
     ) -> Result<(), Error> {
         let mut findings = unpack_result.findings.clone();
         if findings.is_empty() && verification.is_usable() {
-            findings =
-                manifest_facts::compare(self.input, verification.hashed.as_ref(), self.progress)?;
+            findings = manifest_facts::compare(
+                self.input,
+                verification.file_hasher.as_ref(),
+                self.progress,
+            )?;
         }
 
         let is_harmless_note = |finding: &Finding| finding.code == Code::DigestStates;
@@ -196,7 +205,7 @@ fn list_wal_comparison_if_skipped(verification: &mut Verification) {
     let was_compared = verification.checks.iter().any(|check| check.name == AGAINST_WAL);
     if !was_compared {
         let detail = "the db was not compared with a WAL because no usable WAL was found";
-        verification.skip(AGAINST_WAL, detail);
+        verification.add_skipped_check(AGAINST_WAL, detail);
     }
 }
 

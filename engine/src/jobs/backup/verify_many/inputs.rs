@@ -10,7 +10,7 @@ use crate::{
     base::progress::Progress,
     error::Error,
     input::archive::{self, is_local, is_url},
-    input::continuous::Run,
+    input::continuous::ArchiveRun,
     input::datadir::{self, locate},
     input::member,
     input::shelf::{DeltaChain, series_pattern},
@@ -68,7 +68,7 @@ impl InputFinder<'_> {
 
     fn may_be_backup_dir(&self) -> Result<bool, Error> {
         if is_url(self.path) {
-            let object = self.options.each.reading.unpacking.stored(self.path);
+            let object = self.options.each.reading.unpacking.file_metadata(self.path);
             return Ok(matches!(object, Ok(None)));
         }
 
@@ -92,7 +92,7 @@ impl InputFinder<'_> {
 
         for file in backup_dir.companions {
             let is_verified_with_archive =
-                Run::format_of(&file.path).is_some() && includes_archives;
+                ArchiveRun::format_of(&file.path).is_some() && includes_archives;
             if !is_verified_with_archive && !file.is_paired {
                 sidecar_files.push(file);
             }
@@ -127,7 +127,7 @@ impl InputFinder<'_> {
         let input_exists = || {
             is_archive
                 || path.join("member").is_dir()
-                || matches!(unpacking.stored(path), Ok(Some(_)))
+                || matches!(unpacking.file_metadata(path), Ok(Some(_)))
         };
         if !self.is_in_shard(&series) && input_exists() {
             return None;

@@ -89,7 +89,7 @@ fn salvage_here(
     // Open the db without the WAL, which is applied later to the saved db.
     let alone = member::Options {
         no_wal: true,
-        unpacking: options.unpacking.salvaging(),
+        unpacking: options.unpacking.tolerating_damage(),
         ..member::Options::new(options.access)
     };
     Input::open_and_run_once(path, &alone, progress, |input| {

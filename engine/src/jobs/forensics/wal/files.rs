@@ -35,7 +35,7 @@ impl Files {
         let (found, is_alone) = match packed.as_ref().and_then(|packed| packed.located().member) {
             Some((_, member)) => {
                 let files = unpacking.member_files(&member, wal_dir)?;
-                (files.segments, !unpacking.has(&files.db)?)
+                (files.segments, !unpacking.file_exists(&files.db)?)
             }
             None if is_file => (of_file(path), false),
             None => of_directory(path, wal_dir)?,

@@ -228,7 +228,7 @@ impl<'a> Lister<'_, 'a> {
         let newest = found.ok().and_then(|at| self.newest.get(at));
         shown.overridden =
             newest.is_none_or(|it| (it.segment, it.offset) != (number, record.offset));
-        shown.written = (!shown.overridden).then(|| self.changes.written(index));
+        shown.written = (!shown.overridden).then(|| self.changes.write_time_bounds(index));
         let request = self.changes.at(number, record.offset);
         shown.outcome = Some(request.as_ref().map(|it| it.outcome).unwrap_or_default());
         if let Some(request) = request {

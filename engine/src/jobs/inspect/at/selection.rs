@@ -54,7 +54,8 @@ pub fn select_past(
     }
     let is_before = matches!(moment, Moment::Before(_));
     let in_wal = |input: &Input| by_wal(input, time, is_before, progress);
-    let Some(at) = ask(path, &reading.needing(NeededContent::Records), progress, in_wal)?.answer
+    let Some(at) =
+        ask(path, &reading.with_needed_content(NeededContent::Records), progress, in_wal)?.answer
     else {
         return select(path, reading, moment, progress).map_err(|error| match error.next() {
             // The caller has already followed this hint.
@@ -135,7 +136,7 @@ pub(crate) fn select_as(
         return Ok(measured);
     }
     // This state has every revision that is in question.
-    let widest = with(Moment::At(time)).needing(NeededContent::Records);
+    let widest = with(Moment::At(time)).with_needed_content(NeededContent::Records);
     let at =
         ask(path, &widest, progress, |input| by_evidence(input, time, wanted, progress))?.answer;
     Ok(at.map_or(measured, |at| Selected {

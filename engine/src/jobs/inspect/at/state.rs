@@ -43,7 +43,7 @@ impl Input {
         let (db, path) = (self.db()?, &self.located().path);
         // The copy gets new pages and a new digest, which would hide damage.
         verified(self, &self.image(), scratch(None).as_ref(), progress)?;
-        let part = Part { revision: Some(revision), ..Part::whole() };
+        let part = Part { revision: Some(revision), ..Part::all_keys_at_newest_revision() };
         let cut = Cut::part(&Store::new(db), &self.key_space(progress)?, &part, progress)
             .map_err(|error| self.name(error))?;
         let remark = later_leases(revision, self.revisions()?.current, cut.summary().orphans.len());

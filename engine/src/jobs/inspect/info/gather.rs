@@ -161,7 +161,7 @@ fn checksum_state(input: &Input) -> &'static str {
 }
 
 fn read_header(db: &OpenDb<'_>, info: &mut Info) -> Result<(), Error> {
-    let file = db.input.outline().map_or(*db.store.db().meta(), |outline| outline.meta);
+    let file = db.input.still_compressed_db().map_or(*db.store.db().meta(), |outline| outline.meta);
     info.page_size = file.page_size;
     info.txid = file.txid.0;
     info.total_size = file.size_bytes();

@@ -134,7 +134,7 @@ pub fn get<S: Sink<Vec<u8>>>(
         labels: LabelSelector::parse(&options.selector).map_err(refused)?,
         fields: FieldSelector::parse(&options.field_selector).map_err(refused)?,
     };
-    let reading = options.objects.reading.needing(NeededContent::Records);
+    let reading = options.objects.reading.with_needed_content(NeededContent::Records);
     let answer = |store: &Store<'_>| {
         let mut text = begin();
         let Got { text: (), shown, missing, unreadable, encrypted, restoring, flaws, skimmed } =

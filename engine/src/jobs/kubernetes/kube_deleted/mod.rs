@@ -179,7 +179,7 @@ pub fn deleted<T: Send, S: Sink<T>>(
     };
     let reports_coverage = options.past || options.objects.reading.salvage;
     let reading =
-        wanted.reading(&options.objects, options.since).searching_past_if(reports_coverage);
+        wanted.reading(&options.objects, options.since).searching_wal_history_if(reports_coverage);
     let list = |store: &Store<'_>, sources: Sources<'_>, since: Option<(&Clock, i64)>| {
         let Store { input, space, view, layout } = *store;
         let (mut prefixes, mut in_use) = (sources.layout.prefixes.clone(), sources.layout.in_use());

@@ -292,7 +292,7 @@ impl Shower<'_, '_> {
         let compacted = self.search.compacted();
         match (life.deleted, life.deleted_by) {
             (Some(revision), _) if revision > compacted => self.clock.written(revision),
-            (_, Some(index)) => self.search.wal.written(index),
+            (_, Some(index)) => self.search.wal.write_time_bounds(index),
             (Some(revision), None) => self.clock.written(revision),
             // A later deletion would be in the history.
             (None, None) => Bounds {

@@ -88,7 +88,7 @@ impl Input {
 
         if is_page_size_inferred_from_pages {
             error.while_doing("the start of the database is damaged").hint(Hint::Salvage)
-        } else if pages.may_be_image() {
+        } else if pages.may_be_disk_image() {
             error
                 .while_doing("there is no database header at the start of the file")
                 .hint(Hint::DiskImage)

@@ -44,7 +44,7 @@ pub(crate) struct SearchedRevisions {
 impl SearchedRevisions {
     /// `requested` is the revision of the question, where 0 is the latest, and `revision_in_db` the
     /// one at which the db was read.
-    pub(crate) fn of(
+    pub(crate) fn for_request(
         input: &Input,
         key_space: &KeySpace<'_>,
         requested: i64,

@@ -7,7 +7,9 @@ use crate::{
     input::member::Committed,
     input::replay::Commit,
     input::wal_changes::is_only_voter,
-    recovery::join::{CopyFamily, FileChecksum, InputFiles, JoinReport, JoinedDb, ReadableCopy},
+    recovery::join::{
+        FileChecksum, InputFiles, JoinReport, JoinedDb, ReadableCopy, SameHistoryCopies,
+    },
 };
 
 /// The db of a member with all that its WAL adds.
@@ -21,7 +23,7 @@ pub(crate) struct DbFilledFromWal {
     /// Whether the member is the only voter and can read all of its WAL. It then commits every
     /// entry that it has.
     pub commits_every_entry: bool,
-    pub mending: JoinReport,
+    pub join_report: JoinReport,
 }
 
 impl DbFilledFromWal {
@@ -51,7 +53,8 @@ impl DbFilledFromWal {
             }
         }
 
-        let Some(related_copies) = CopyFamily::group_by_history(&readable_copies).pop() else {
+        let Some(related_copies) = SameHistoryCopies::group_by_history(&readable_copies).pop()
+        else {
             return Ok(None);
         };
         let Some(newest_joined_db) = related_copies.join(progress)?.into_iter().next_back() else {
@@ -86,7 +89,7 @@ impl DbFilledFromWal {
             replayed_entry_count: count_entries_after(joined.replay_start_index),
             committed,
             commits_every_entry: is_wal_fully_readable && is_only_voter(wal),
-            mending: joined.join_report,
+            join_report: joined.join_report,
         }
     }
 }

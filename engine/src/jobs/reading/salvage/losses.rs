@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, fmt::Display, ops::RangeInclusive, path::Path};
 use super::{DbFilledFromWal, damage::InputDamage, tail::ReplayPosition};
 use crate::{
     base::collections::set_of,
-    base::finding::{Code, Finding, Place, Severity, counted, listed},
+    base::finding::{Code, Finding, Place, Severity, comma_list_up_to, counted},
     base::{limits::Limits, progress::Progress, source::Source},
     error::Error,
     forensics::salvage::{BucketFrom, Doubt, Report},
@@ -147,7 +147,7 @@ impl LossTracker {
         filled: &DbFilledFromWal,
         omitted_revisions: &BTreeSet<i64>,
     ) {
-        let repair = &filled.mending;
+        let repair = &filled.join_report;
         self.note_records_from_wal(repair.records_only_in_wal);
         self.losses.complete = true;
 
@@ -372,5 +372,5 @@ fn format_ranges<T: Display + PartialEq>(noun: &str, ranges: &[RangeInclusive<T>
             format!("{} to {}", range.start(), range.end())
         }
     });
-    format!("{noun}{plural_suffix} {}", listed(formatted_ranges, MAX_RANGES_PER_MESSAGE))
+    format!("{noun}{plural_suffix} {}", comma_list_up_to(formatted_ranges, MAX_RANGES_PER_MESSAGE))
 }

@@ -41,7 +41,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
 ) -> Result<Opened, Error> {
     let default_unpack_dir = None;
     let reading = Options {
-        unpacking: options.unpacking.salvaging(),
+        unpacking: options.unpacking.tolerating_damage(),
         needed_content: NeededContent::Pages(default_unpack_dir),
         depth: Depth::All,
         ..options.clone()
@@ -49,7 +49,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
     let opened = match member::open(path, &reading, progress) {
         // No WAL is applied to a snapshot whose checksum fails.
         Err(member::Error::Digest { .. }) if reading.wal_dir.is_some() => {
-            let without_wal = reading.for_file();
+            let without_wal = reading.with_only_file_access_options();
             member::open(path, &without_wal, progress)
         }
         result => result,

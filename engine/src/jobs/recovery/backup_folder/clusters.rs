@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use crate::{
     base::collections::{CollectTree, SharedSort},
     base::{ids::MemberId, progress::Progress},
-    input::in_place::Wanted,
+    input::in_place::CompressedScanNeeds,
     input::member::{self, BackupFacts, Opened, Options, SeriesGrouping, group_into_series},
     keyspace::mvcc::{KeySpace, Record},
     keyspace::schema::{Store, members::members},
@@ -97,7 +97,10 @@ fn ends_before(earlier: &Series, later: &Series) -> bool {
 /// the values, which are enough to compare it with another db.
 fn open_latest(series: &Series, options: &Options, progress: &dyn Progress) -> Option<Opened> {
     let latest = series.iter().rfind(|backup| backup.revision.is_some())?;
-    let options = options.needing_outline(Wanted { sums: true, ..Wanted::default() });
+    let options = options.leaving_db_compressed(CompressedScanNeeds {
+        needs_value_checksums: true,
+        ..CompressedScanNeeds::default()
+    });
     member::open(&latest.path, &options, progress).ok()
 }
 
@@ -122,7 +125,9 @@ fn have_common_past(one: &Opened, other: &Opened) -> Option<bool> {
         let item = item.ok()?;
         let Some(twin) = other.bucket()?.item(item.key).ok()? else { continue };
         let (own, twin) = (Record::decode(&item).ok()?.kv, Record::decode(&twin).ok()?.kv);
-        if own.key == twin.key && one.form().is_same(own.value, (other.form(), twin.value)) {
+        if own.key == twin.key
+            && one.value_form().are_records_equal(own.value, (other.value_form(), twin.value))
+        {
             equal += 1;
         } else {
             different += 1;

@@ -11,7 +11,7 @@ use crate::{
     base::collections::CollectTree,
     base::progress::Progress,
     error::{Cause, Error},
-    input::archive::{self, PackedTree, UnappliedKind},
+    input::archive::{self, PackedTree, UnappliedSourceKind},
     input::datadir,
     input::inventory::{Entry, EntryKind, Inventory, Needs},
     input::member::{BackupFacts, Opened, Options, set_times_from_paths},
@@ -59,7 +59,7 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let has_ruin = opened.unapplied.iter().any(|part| part.kind == UnappliedKind::Ruined);
+        let has_ruin = opened.unapplied.iter().any(|part| part.kind == UnappliedSourceKind::Ruined);
         if !has_ruin || opened.files().is_some() || reading.unpacking.has_entry() {
             return None;
         }
@@ -75,7 +75,7 @@ impl BackupFolder {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Option<Self> {
-        let options = reading.for_file();
+        let options = reading.with_only_file_access_options();
         let mut entries = Inventory::new(&reading.unpacking, progress).below(path).ok()?;
         // `etcdctl backup` leaves a member dir without any v3 key, and scripts put a snapshot
         // beside it. `backups_beside_empty_member` returns those snapshots, and such a member dir
@@ -112,8 +112,12 @@ impl BackupFolder {
                 && entry.kind != EntryKind::Unfinished
                 && !is_given(&entry.path)
         });
-        let folder =
-            Self::of_entries(&member.located().path, entries, reading.for_file(), progress)?;
+        let folder = Self::of_entries(
+            &member.located().path,
+            entries,
+            reading.with_only_file_access_options(),
+            progress,
+        )?;
         // If the member was unpacked from an archive, keep its files for as long as the folder lives.
         Some(Self { _tree: reading.unpacking.tree(member.root_dir()), ..folder })
     }

@@ -7,7 +7,7 @@ use std::{
 
 use super::{BackupFolder, Chosen, Preference, sentences::NAMED};
 use crate::{
-    base::finding::{counted, listed},
+    base::finding::{comma_list_up_to, counted},
     base::progress::Progress,
     error::{Cause, Error, ErrorKind, Hint},
     input::datadir::{self, Nearby},
@@ -93,15 +93,15 @@ impl BackupFolder {
             let unusable = siblings.iter().filter(|it| matches!(it.role, SiblingRole::Unusable(_)));
             let paths = Vec::from_iter(unusable.rev().map(|it| it.entry.path.display()));
             if !paths.is_empty() {
-                phrase += &format!(". Newer, but unusable: {}", listed(paths, NAMED));
+                phrase += &format!(". Newer, but unusable: {}", comma_list_up_to(paths, NAMED));
             }
         } else {
             let paths = timeline.backups.iter().rev().map(|backup| backup.path.display());
-            phrase += &format!(", and none is intact: {}", listed(paths, NAMED));
+            phrase += &format!(", and none is intact: {}", comma_list_up_to(paths, NAMED));
         }
         let rivals = self.paths_with_other_writes(&siblings, unaccounted_paths);
         if !rivals.is_empty() {
-            let paths = listed(rivals.iter().map(|path| path.display()), NAMED);
+            let paths = comma_list_up_to(rivals.iter().map(|path| path.display()), NAMED);
             phrase += &format!(". However, {paths} may contain different writes");
             return Recommendation { backup: None, phrase, has_rivals: true };
         }

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::{BackupFolder, clusters, timeline::Timeline};
 use crate::{
-    base::finding::{Code, Finding, Place, counted, listed},
+    base::finding::{Code, Finding, Place, comma_list_up_to, counted},
     error::{Cause, Error},
 };
 
@@ -31,7 +31,7 @@ impl BackupFolder {
         }
         let unusable = timeline.unusable.iter().rev();
         let paths = unusable.map(|position| timeline.backups[*position].path.display());
-        message += &format!(". Damaged or unreadable: {}", listed(paths, NAMED));
+        message += &format!(". Damaged or unreadable: {}", comma_list_up_to(paths, NAMED));
         Finding::warning(Code::BackupChosen, Place::File, message)
     }
 
@@ -46,7 +46,7 @@ impl BackupFolder {
         let message = format!(
             "this directory contains backups of {}, and no data dir indicates which cluster to recover. Specify one backup. The newest backup of each is: {}",
             counted(self.series.len() as u64, "cluster", plural),
-            listed(newest, NAMED)
+            comma_list_up_to(newest, NAMED)
         );
         Error::new(Cause::Option(message.into())).at(&self.path)
     }

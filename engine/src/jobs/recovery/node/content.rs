@@ -22,7 +22,7 @@ pub fn content_of(path: &Path, unpacking: &Unpacking) -> Option<String> {
     if !is_url(path) {
         return of_db(path).or_else(|| of_folder(path, unpacking));
     }
-    match unpacking.stored(path).ok()? {
+    match unpacking.file_metadata(path).ok()? {
         Some(object) => Some(format!("{} {}", object.bytes, object.modified)),
         None => of_folder(path, unpacking),
     }

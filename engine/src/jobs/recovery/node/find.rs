@@ -9,7 +9,7 @@ use super::{Kubelet, Managed, Node, kubelet::CLIENTS, managed, processes};
 use crate::{
     base::{
         edited::Wanted,
-        finding::listed,
+        finding::comma_list_up_to,
         staging::{IoError, parent},
     },
     error::{Error, Hint},
@@ -152,7 +152,7 @@ fn only(kubelet: &Kubelet) -> Result<PathBuf, Error> {
         })),
         several => Err(refused(format!(
             "this node has several etcd instances ({})",
-            listed(several.iter().map(|file| file.display()), 5)
+            comma_list_up_to(several.iter().map(|file| file.display()), 5)
         ))
         .hint(Hint::Manifest)),
     }
@@ -169,7 +169,7 @@ fn in_kubelet(node: Node, name: &str, kubelet: &mut Kubelet) -> Result<Node, Err
     let [pod] = same.as_slice() else {
         return Err(refused(format!(
             "the kubelet may run any of these manifests as the pod {name:?}: {}. Keep only one of them in that directory",
-            listed(same.iter().map(|pod| pod.file.display()), 5)
+            comma_list_up_to(same.iter().map(|pod| pod.file.display()), 5)
         )));
     };
     kubelet.etcd = Some(pod.clone());

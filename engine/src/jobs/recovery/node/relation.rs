@@ -18,7 +18,7 @@ use crate::{
     input::{
         clock::{Processes, Signed},
         datadir::{MemberFiles, raft_identity},
-        member::{Options, began_beside_db},
+        member::{Options, was_wal_recreated_for_existing_db},
     },
     keyspace::schema::MetaRecords,
     recovery::ledger::log_entries::{WalEntries, split_after_index},
@@ -139,7 +139,9 @@ impl<'a> MemberLog<'a> {
 
 /// Whether etcd began `wal` beside the db in `files`, which already had data.
 pub(super) fn has_new_wal(files: &MemberFiles, wal: &Log<'_>, reading: &Options) -> bool {
-    glance(&files.db, reading, |store| Ok(began_beside_db(files, wal, store.db()))) == Some(true)
+    glance(&files.db, reading, |store| {
+        Ok(was_wal_recreated_for_existing_db(files, wal, store.db()))
+    }) == Some(true)
 }
 
 /// When the first segment of the WAL was created. A copy that keeps the times of its files is as old as its original.

@@ -16,7 +16,7 @@ use crate::{
     base::{ids::ClusterId, text::size, time::Time},
     error::{Cause, Error, ErrorKind, Hint},
     formats::wal::SEGMENT_BYTES,
-    input::archive::{HEAD, is_database, real_path},
+    input::archive::{FORMAT_DETECTION_BYTES, is_database, real_path},
     input::datadir::raft_identity,
     input::member::{self, WalOptionsPriority},
     jobs::{
@@ -397,7 +397,7 @@ fn now() -> Time {
 pub(super) fn plain_bytes(path: &Path) -> Option<u64> {
     let bytes = path.metadata().ok().filter(fs::Metadata::is_file)?.len();
     let mut head = Vec::new();
-    os::open_input(path).ok()?.take(HEAD).read_to_end(&mut head).ok()?;
+    os::open_input(path).ok()?.take(FORMAT_DETECTION_BYTES).read_to_end(&mut head).ok()?;
     is_database(&head).then_some(bytes)
 }
 

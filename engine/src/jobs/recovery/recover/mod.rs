@@ -47,7 +47,7 @@ use crate::{
         Input, Words,
         backup::save::{self, SaveJob, Saved},
         inspect::at::{self, At},
-        writing::{manifest_facts::Origin, restore_plan},
+        writing::{manifest_facts::SnapshotProvenance, restore_plan},
     },
     keyspace::{schema::members::Member, snapshot::Verification},
     recovery::diagnose::cluster::KubernetesDistribution,
@@ -331,7 +331,7 @@ impl Found {
         progress: &dyn Progress,
     ) -> Result<Saved, Error> {
         let (state, recovery) = self.state()?;
-        if state.outline().is_some() {
+        if state.still_compressed_db().is_some() {
             return Err(Cause::Option(
                 "the recovered data can only be written to data dirs: to write a snapshot, run the recovery again with a snapshot as the output".into(),
             )
@@ -339,7 +339,8 @@ impl Found {
         }
         let order = SaveJob::new(&self.sources(), out, options, progress)?;
         let state = &state.at_moment(&options.reading, progress)?;
-        let origin = || Origin::of(state, &self.reading, options.packing.created, progress);
+        let origin =
+            || SnapshotProvenance::of(state, &self.reading, options.packing.created, progress);
         if bump == 0 {
             let mut saved = order
                 .verify_and_write(state, &origin)
@@ -352,7 +353,12 @@ impl Found {
         let mut saved = raised(state, revision)
             .and_then(|raised| {
                 order.verify_and_write(&raised, &|| {
-                    Origin::of(&raised, &options.reading, options.packing.created, progress)
+                    SnapshotProvenance::of(
+                        &raised,
+                        &options.reading,
+                        options.packing.created,
+                        progress,
+                    )
                 })
             })
             .map_err(|error| state.replace_with_root_cause(error))?;
@@ -424,7 +430,8 @@ fn is_loss(finding: &Finding) -> bool {
 /// A copy of `state` at the higher `revision`, which is marked as compacted.
 fn raised(state: &Input, revision: i64) -> Result<Input, Error> {
     let unchanged = |error| Cause::Option(format!("the revision cannot be raised: {error}").into());
-    let raised =
-        state.patched_copy(&restored::raised(&state.db()?, revision).map_err(unchanged)?)?;
+    let raised = state.patched_copy(
+        &restored::patch_with_bumped_revision(&state.db()?, revision).map_err(unchanged)?,
+    )?;
     Ok(Input::from_source(&state.located().path, raised))
 }

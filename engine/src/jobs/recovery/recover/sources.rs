@@ -42,7 +42,12 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Opt
             let built = from_wal_alone(recovered)?;
             let files = built.files()?;
             let (db, from) = (files.db.clone(), vec![files.wal_dir.clone()]);
-            Some(Rebuilt { db, db_state: DbState::Damaged, from, entries: built.applied_entries() })
+            Some(Rebuilt {
+                db,
+                db_state: DbState::Damaged,
+                from,
+                entries: built.applied_index_range(),
+            })
         });
     }
     let mut inputs: Vec<&Examined> = examined.iter().collect();
@@ -56,7 +61,7 @@ pub(super) fn rebuilt(examined: &[Examined], recovered: &RecoveryOutcome) -> Opt
     };
     let from: Vec<PathBuf> = inputs.iter().map(source).collect();
     let last_wal = recovered.built_state.as_ref().filter(|_| recovery.logs.len() == 1);
-    let entries = last_wal.and_then(Opened::applied_entries);
+    let entries = last_wal.and_then(Opened::applied_index_range);
     inputs.iter().find_map(|input| input.opened.as_ref()?.rebuilt_from(from.clone(), entries))
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::Serialize;
 
 use crate::{
-    base::{finding::listed, sha256::Digest},
+    base::{finding::comma_list_up_to, sha256::Digest},
     input::member::{Base, DbOnDisk, Opened, WalComparison},
     keyspace::snapshot::Trailer,
 };
@@ -88,8 +88,8 @@ impl InputChecks {
             }
         }
 
-        if let Some(compressed_snapshot) = input.outline() {
-            let uncompressed_snapshot = compressed_snapshot.original(input.bytes());
+        if let Some(compressed_snapshot) = input.still_compressed_db() {
+            let uncompressed_snapshot = compressed_snapshot.full_snapshot_facts(input.bytes());
             self.sha256 = uncompressed_snapshot.digest.or(self.sha256);
         }
     }
@@ -159,7 +159,7 @@ impl InputChecks {
 
         let descriptions = self.performed.iter().map(|check| self.describe_check(*check));
         let max_listed = self.performed.len();
-        let checks = listed(descriptions, max_listed);
+        let checks = comma_list_up_to(descriptions, max_listed);
         match self.undetectable_damage() {
             Some(caveat) => format!("{checks}. {caveat}"),
             None => checks,

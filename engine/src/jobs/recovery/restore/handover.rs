@@ -10,10 +10,10 @@ use crate::{
     base::ids::ClusterId,
     error::{Cause, Error},
     input::member,
-    jobs::{Input, writing::existing_above},
+    jobs::{Input, writing::nearest_existing_ancestor},
     keyspace::mvcc::Record,
     keyspace::schema::{MetaRecords, Store, bucket, members},
-    recovery::restore::{self, Outcome, Plan, Target, warnings_with_highest},
+    recovery::restore::{self, Outcome, Plan, Target, warnings_with_highest_revision},
     recovery::voters::Stored,
 };
 
@@ -78,7 +78,7 @@ impl<'h> ClusterHandover<'h> {
 
     /// The warnings to read before the new cluster starts.
     pub fn warnings(&self, outcome: &Outcome) -> Result<Vec<Finding>, Error> {
-        let data_warnings = warnings_with_highest(
+        let data_warnings = warnings_with_highest_revision(
             self.store,
             self.plan,
             outcome,
@@ -116,7 +116,7 @@ impl<'h> ClusterHandover<'h> {
 }
 
 fn different_owner_warning(input: &Input, plan: &Plan) -> Option<Finding> {
-    let parent_of_new_data_dir = plan.targets().last().map(existing_above);
+    let parent_of_new_data_dir = plan.targets().last().map(nearest_existing_ancestor);
     let mut dirs_to_compare = Vec::from_iter(parent_of_new_data_dir);
 
     let located = input.located();
@@ -125,7 +125,7 @@ fn different_owner_warning(input: &Input, plan: &Plan) -> Option<Finding> {
         dirs_to_compare.push(&located.path);
     }
 
-    plan.other_owner(&dirs_to_compare)
+    plan.owner_mismatch_warning(&dirs_to_compare)
 }
 
 /// Warns if the WAL of the input was outside a member dir.

@@ -8,53 +8,53 @@ use crate::{
     base::{limits::Limits, source::Source, staging::IoError},
     error::Error,
     formats::bolt::{Db, Item, check::used_pages},
-    input::in_place::Outline,
+    input::in_place::StillCompressedDb,
     jobs::{reading::input::archive_error_at, writing::restore_error},
     keyspace::mvcc::{self, Record, ValueForm, abridged::Value},
-    keyspace::rewrite::Filling,
+    keyspace::rewrite::LeafPageFiller,
     keyspace::schema::{Store, bucket},
-    recovery::restore::{Draft, Prepared},
+    recovery::restore::{Prepared, UnverifiedRestoreFiles},
 };
 
 impl DataDirWriter<'_> {
     /// Writes and syncs the first db of `draft`.
     pub(super) fn write_db_from_compressed_snapshot(
         &self,
-        compressed_snapshot: &Outline,
+        compressed_snapshot: &StillCompressedDb,
         prepared: &Prepared<'_, '_>,
-        draft: &mut Draft,
+        draft: &mut UnverifiedRestoreFiles,
     ) -> Result<(), Error> {
         let Self { input, progress, .. } = *self;
         let values = input.values();
         let reuses_prewritten_file = draft.has_adopted;
 
         let db_without_values = prepared
-            .write_around(draft, &|record| values.complete(record), progress)
+            .write_all_but_key_leaves(draft, &|record| values.record_with_value(record), progress)
             .map_err(restore_error)?;
         let Some((leaf_layout, db_file, db_path)) = db_without_values else { return Ok(()) };
         let write_error = |error| IoError::at("write", db_path)(error);
 
-        let prewritten = compressed_snapshot.ahead.as_ref();
+        let prewritten = compressed_snapshot.prewritten_leaves.as_ref();
         let are_values_in_place = reuses_prewritten_file
-            && prewritten.is_some_and(|prewritten| prewritten.has(&leaf_layout));
+            && prewritten.is_some_and(|prewritten| prewritten.matches_layout(&leaf_layout));
         if !are_values_in_place {
-            let Some(value_writer) = Filling::new(&leaf_layout, db_file) else {
+            let Some(value_writer) = LeafPageFiller::new(&leaf_layout, db_file) else {
                 let message =
                     "the records overlap in the output file, or there are too many records";
                 return Err(write_error(io::Error::other(message)).into());
             };
             compressed_snapshot
-                .fill(&value_writer, progress)
+                .copy_records_into(&value_writer, progress)
                 .map_err(archive_error_at(&input.located().path))?;
             value_writer.finish().map_err(write_error)?;
         }
 
-        leaf_layout.write_own(db_file).map_err(write_error)?;
+        leaf_layout.write_records_missing_from_snapshot(db_file).map_err(write_error)?;
         drop(leaf_layout);
 
         self.read_back_while_syncing(db_path, || {
             if let Some(prewritten) = prewritten {
-                prewritten.wait()?;
+                prewritten.wait_until_synced()?;
             }
             db_file.sync_all()
         })
@@ -91,7 +91,7 @@ impl DataDirWriter<'_> {
 
         let (page_check, record_check) = parallel::join(
             || used_pages(&written_db, self.progress),
-            || are_all_records_in_outline(&written_db, source_db),
+            || are_all_records_in_compressed_db(&written_db, source_db),
         );
 
         let are_pages_intact = page_check?.is_some();
@@ -99,7 +99,7 @@ impl DataDirWriter<'_> {
     }
 }
 
-fn are_all_records_in_outline(
+fn are_all_records_in_compressed_db(
     written_db: &Db<'_>,
     source_db: &Db<'_>,
 ) -> Result<bool, mvcc::Error> {

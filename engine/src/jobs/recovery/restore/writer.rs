@@ -16,7 +16,7 @@ use crate::{
     keyspace::rewrite,
     keyspace::schema::Store,
     keyspace::snapshot::{Image, Trailer, Verification, has_right_digest},
-    recovery::restore::{Draft, Outcome, Plan, Prepared, Written},
+    recovery::restore::{Outcome, Plan, Prepared, UnverifiedRestoreFiles, Written},
 };
 
 pub(super) struct DataDirWriter<'r> {
@@ -31,7 +31,7 @@ pub(super) struct DataDirWriter<'r> {
 pub(super) struct VerifiedDraft<'r> {
     pub prepared: Prepared<'r, 'r>,
     /// `None` for a dry run.
-    pub draft: Option<Draft>,
+    pub draft: Option<UnverifiedRestoreFiles>,
     pub verification: Verification,
 }
 
@@ -73,7 +73,7 @@ impl<'r> DataDirWriter<'r> {
     pub fn finish_data_dirs<'p>(
         &self,
         prepared: &'p Prepared<'_, '_>,
-        draft: Option<Draft>,
+        draft: Option<UnverifiedRestoreFiles>,
     ) -> Result<StagedDataDirs<'p>, Error> {
         let Some(mut draft) = draft else {
             let outcome = prepared.outcome(self.progress).map_err(restore_error)?;
@@ -82,7 +82,7 @@ impl<'r> DataDirWriter<'r> {
             return Ok(StagedDataDirs::DryRun(outcome));
         };
 
-        if let Some(compressed_snapshot) = self.input.outline() {
+        if let Some(compressed_snapshot) = self.input.still_compressed_db() {
             self.write_db_from_compressed_snapshot(compressed_snapshot, prepared, &mut draft)?;
         }
         Ok(StagedDataDirs::Written(prepared.finish(draft, self.progress)?))
@@ -95,12 +95,12 @@ impl<'r> DataDirWriter<'r> {
             .prepare_contents(no_record_selection)
             .map_err(|error| self.prefer_verification_error(&self.image_to_verify(), error))?;
 
-        let copy = |progress: &dyn Progress| prepared.draft(progress);
+        let copy = |progress: &dyn Progress| prepared.write_unverified_files(progress);
         let verify = || {
             let no_obsolete_record_set = None;
             let verification = self.verify(&self.image_to_verify(), no_obsolete_record_set)?;
-            let used_pages = verification.used.clone();
-            prepared.note_used(used_pages);
+            let used_pages = verification.used_pages.clone();
+            prepared.set_used_pages(used_pages);
             Ok(verification)
         };
         let (draft, verification) = write_while_verifying(self.progress, copy, verify)?;
@@ -130,11 +130,12 @@ impl<'r> DataDirWriter<'r> {
             .and_then(|obsolete| self.select_records_to_keep(obsolete, &verification));
         let prepared =
             self.prepare_contents(records_to_keep).map_err(prefer_full_verification_error)?;
-        let used_pages = verification.used.clone();
-        prepared.note_used(used_pages);
+        let used_pages = verification.used_pages.clone();
+        prepared.set_used_pages(used_pages);
 
-        let write =
-            |progress: &dyn Progress| (!self.options.dry_run).then(|| prepared.draft(progress));
+        let write = |progress: &dyn Progress| {
+            (!self.options.dry_run).then(|| prepared.write_unverified_files(progress))
+        };
         let verify_checksum = || {
             if defers_checksum && !has_right_digest(&image, self.progress)? {
                 return Err(prefer_full_verification_error(rewrite::Error::Changed.into()));
@@ -154,7 +155,7 @@ impl<'r> DataDirWriter<'r> {
 
     /// Returns a set for the verification to fill, if the restore drops nothing but the history.
     fn new_obsolete_record_set(&self) -> Option<ObsoleteRecords> {
-        let filters_keys_or_revisions = self.plan.selects();
+        let filters_keys_or_revisions = self.plan.filters_keys_or_revisions();
         let drops_only_history = !filters_keys_or_revisions && self.plan.drops_history();
         if self.known_verification.is_some() || !drops_only_history {
             return None;
@@ -206,27 +207,32 @@ impl<'r> DataDirWriter<'r> {
         &self,
         records_to_keep: Option<Cut<'r>>,
     ) -> Result<Prepared<'r, 'r>, Error> {
-        match Prepared::with_cut(self.plan, &self.input.db()?, records_to_keep, self.progress) {
-            Ok(prepared) => Ok(prepared.adopting(self.reusable_unpacked_file())),
+        match Prepared::with_record_selection(
+            self.plan,
+            &self.input.db()?,
+            records_to_keep,
+            self.progress,
+        ) {
+            Ok(prepared) => Ok(prepared.reusing_file_as_first_db(self.reusable_unpacked_file())),
             Err(error) => Err(restore_error(error).while_doing("nothing was written")),
         }
     }
 
     /// The file that reading the input has left, if it can become the first db.
     fn reusable_unpacked_file(&self) -> Option<&'r File> {
-        match self.input.outline() {
+        match self.input.still_compressed_db() {
             Some(compressed_snapshot) => {
-                compressed_snapshot.ahead.as_ref().map(|prewritten| &prewritten.file)
+                compressed_snapshot.prewritten_leaves.as_ref().map(|prewritten| &prewritten.file)
             }
-            None if self.plan.is_copy() => self.input.unpacked()?.linkable.as_ref(),
+            None if self.plan.is_copy() => self.input.unpacked()?.linkable_temp_file.as_ref(),
             None => None,
         }
     }
 
     /// The caller can waive the checksum, but not the structural checks.
     fn image_to_verify(&self) -> Image<'_> {
-        let hashes_from_unpacking = self.input.unpacked().map(|unpacked| &unpacked.hashed);
-        let image = self.input.image().with_hashed(hashes_from_unpacking);
+        let hashes_from_unpacking = self.input.unpacked().map(|unpacked| &unpacked.hashed_prefix);
+        let image = self.input.image().with_hashed_prefix(hashes_from_unpacking);
         if self.options.skip_hash_check { Image::without_trailer(image.database()) } else { image }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use super::{BackupFolder, Examiner, Known, Preference, Slot, earlier};
+use super::{BackupFolder, Examiner, Preference, Slot, UserStatedFacts, earlier};
 use crate::{
     error::Error,
     input::{archive::real_path, datadir},
@@ -41,7 +41,7 @@ impl Examiner<'_> {
     ///
     /// It then tries again with more inputs, if any may help: first the backups inside the data dirs, and then the copies of members in the
     /// folders. They are kept if all can be read, and the new state lacks nothing, is the first one, or has a higher revision.
-    pub fn recovered(&mut self, user_settings: Known) -> Result<Attempt, Error> {
+    pub fn recovered(&mut self, user_settings: UserStatedFacts) -> Result<Attempt, Error> {
         let mut best = self.attempt(user_settings)?;
         for find_inputs in [Self::backups_in_data_dirs, Self::needed_copies] {
             let (more_inputs, old_count) = (find_inputs(self, &best), self.slots.len());
@@ -73,7 +73,7 @@ impl Examiner<'_> {
     ///
     /// The WAL of a restored cluster only continues the data that was restored, which may not be that backup. So such a WAL is
     /// also tried on the result of repeating an earlier recovery, and then on the older backups.
-    fn attempt(&mut self, user_settings: Known) -> Result<Attempt, Error> {
+    fn attempt(&mut self, user_settings: UserStatedFacts) -> Result<Attempt, Error> {
         let first = self.with_best_backup(user_settings)?;
         if let Some(continued) = self.after_earlier_recovery(&first, user_settings)? {
             return Ok(continued);
@@ -93,7 +93,7 @@ impl Examiner<'_> {
     /// writes and a folder has several clusters or a falling revision, the backup with the highest revision and the latest one
     /// are tried too. Such a result is taken if it lacks nothing, or if it has all writes of the inputs themselves while the
     /// first one does not.
-    fn with_best_backup(&mut self, user_settings: Known) -> Result<Attempt, Error> {
+    fn with_best_backup(&mut self, user_settings: UserStatedFacts) -> Result<Attempt, Error> {
         let mut first = self.recovered_with(Preference::Present, user_settings)?;
         // The ledger has a line for each db, WAL or other file that the state was checked against.
         let has_log = recovery(&first).is_some_and(|state| {
@@ -138,7 +138,7 @@ impl Examiner<'_> {
     fn with_restored_backup(
         &mut self,
         first: &Attempt,
-        user_settings: Known,
+        user_settings: UserStatedFacts,
     ) -> Result<Option<Attempt>, Error> {
         let may_identify_backup = recovery(first).is_none_or(|it| it.restored_with_bump.is_some());
         if earlier::is_confirmed(first)
@@ -151,7 +151,7 @@ impl Examiner<'_> {
         for steps_back in 1..count.min(SOURCES) {
             let next = self.recovered_with(
                 Preference::Earlier(steps_back),
-                Known { restored_with_bump: None, ..user_settings },
+                UserStatedFacts { restored_with_bump: None, ..user_settings },
             )?;
             if earlier::is_confirmed(&next) {
                 return Ok(Some(next));

@@ -10,7 +10,7 @@ use std::{
 };
 
 use super::{
-    Examiner, Known, Preference, Slot, WithSiblings,
+    Examiner, Preference, Slot, UserStatedFacts, WithSiblings,
     attempts::{Attempt, is_whole, recovery},
 };
 use crate::{
@@ -139,7 +139,7 @@ impl Examiner<'_> {
     pub(super) fn after_earlier_recovery(
         &mut self,
         first: &Attempt,
-        user_settings: Known,
+        user_settings: UserStatedFacts,
     ) -> Result<Option<Attempt>, Error> {
         // This function is recursive. Only the outermost call resets the count that limits the search.
         if self.search.later.is_empty() {
@@ -176,7 +176,7 @@ impl Examiner<'_> {
                     Self { slots, launch: self.launch.clone(), search: Search::default(), ..*self };
                 let next = examiner.recovered_with(
                     Preference::Present,
-                    Known { restored_with_bump, ..user_settings },
+                    UserStatedFacts { restored_with_bump, ..user_settings },
                 )?;
                 if is_proven || is_confirmed(&next) {
                     return Ok(Some(next));
@@ -192,7 +192,10 @@ impl Examiner<'_> {
 
     /// The options for opening a further file: those of the first input, without the ones about its WAL.
     pub(super) fn reading(&self) -> Options {
-        self.slots.first().map(|slot| slot.reading.for_file()).unwrap_or_default()
+        self.slots
+            .first()
+            .map(|slot| slot.reading.with_only_file_access_options())
+            .unwrap_or_default()
     }
 
     /// Whether `dir`, or the `member` dir in it, is one of the inputs, after resolving links.
@@ -252,7 +255,7 @@ impl Examiner<'_> {
         first: &Attempt,
         member: &Examined,
         older: &[PathBuf],
-        user_settings: Known,
+        user_settings: UserStatedFacts,
     ) -> Result<Option<(PathBuf, Rebuilt)>, Error> {
         let present_paths = Vec::from_iter(
             self.inputs_of_cluster(first, member.facts.cluster).map(|slot| slot.path.as_path()),
@@ -282,7 +285,8 @@ impl Examiner<'_> {
             search,
             ..Self::new(&[], &[], self.progress, &crate::jobs::PlainWords).only_for_state()
         };
-        let attempt = examiner.recovered(Known { restored_with_bump: None, ..user_settings });
+        let attempt =
+            examiner.recovered(UserStatedFacts { restored_with_bump: None, ..user_settings });
         self.search.states = examiner.search.states;
         self.progress.go_on()?;
         // The first attempt has said what is wrong with the caller's inputs.

@@ -19,7 +19,7 @@ use super::backup_folder::{BackupFolder, Preference, WithSiblings, with_newest_b
 use crate::{
     base::progress::Progress,
     error::{Cause, Error, ErrorKind},
-    input::in_place::{Confirm, Note, Wanted},
+    input::in_place::{CompressedScanNeeds, IntegrityLevel, ValueAnnotator},
     input::inventory::{EntryKind, Inventory},
     input::member::{Opened, Options, WalOptionsPriority, retry_while_files_change},
     input::{clock, datadir},
@@ -38,7 +38,7 @@ use crate::{
 
 /// What no file shows.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Known {
+pub(crate) struct UserStatedFacts {
     pub restored_with_bump: Option<u64>,
     pub quota_bytes: Option<u64>,
     /// Whether holes are acceptable.
@@ -76,7 +76,10 @@ impl Slot {
 
     /// A further input at `path`, which was found inside this one. It inherits the options for reading, except those about the WAL.
     fn inner(&self, path: PathBuf) -> Self {
-        Self { found_in: Some(self.path.clone()), ..Self::new(path, self.reading.for_file()) }
+        Self {
+            found_in: Some(self.path.clone()),
+            ..Self::new(path, self.reading.with_only_file_access_options())
+        }
     }
 }
 
@@ -160,7 +163,7 @@ impl<'e> Examiner<'e> {
     fn recovered_with(
         &mut self,
         preference: Preference,
-        user_settings: Known,
+        user_settings: UserStatedFacts,
     ) -> Result<Attempt, Error> {
         self.preference = Some(preference);
         retry_while_files_change(|is_last| {
@@ -303,7 +306,8 @@ impl<'e> Examiner<'e> {
             && member.opened.as_ref().is_some_and(sibling_backups::can_backups_replace_member)
         {
             let slot = self.slots.get_mut(place)?;
-            (slot.folder, slot.reading) = (Some(folder), slot.reading.for_file());
+            (slot.folder, slot.reading) =
+                (Some(folder), slot.reading.with_only_file_access_options());
             return None;
         }
         self.slots[place].siblings = folder.files_passed_over(&member, self.progress);
@@ -394,7 +398,7 @@ impl<'e> Examiner<'e> {
     /// # Errors
     /// If a page turns out to be damaged after the check found it sound, or a file changed.
     pub fn answer(&self, examined: &[Examined]) -> Result<Answer, Error> {
-        Ok(self.compare(examined, Known::default())?.answer)
+        Ok(self.compare(examined, UserStatedFacts::default())?.answer)
     }
 
     /// Compares the `examined` inputs and builds their best state, unpacking compressed snapshots only if necessary.
@@ -406,11 +410,14 @@ impl<'e> Examiner<'e> {
     fn compare_packed(
         &self,
         examined: &mut [Examined],
-        user_settings: Known,
+        user_settings: UserStatedFacts,
     ) -> Result<RecoveryOutcome, Error> {
         let lacks_pages = |result: &RecoveryOutcome| {
             self.needs_pages
-                && result.built_state.as_ref().is_some_and(|built| built.outline().is_some())
+                && result
+                    .built_state
+                    .as_ref()
+                    .is_some_and(|built| built.still_compressed_db().is_some())
         };
         if examined.iter().any(is_packed) {
             match self.compare(examined, user_settings) {
@@ -428,13 +435,13 @@ impl<'e> Examiner<'e> {
 
     /// What to read of a compressed snapshot besides its keys. Checksums are enough to compare values. The values themselves are only kept
     /// for the single input of a recovery, which will be written out. A diagnosis also notes the timestamps in them, to date the revisions.
-    fn wanted(&self) -> Wanted {
-        Wanted {
-            values: !self.diagnoses && self.slots.len() == 1,
-            sums: true,
-            note: self.diagnoses.then_some(clock::note as Note),
+    fn wanted(&self) -> CompressedScanNeeds {
+        CompressedScanNeeds {
+            reads_values: !self.diagnoses && self.slots.len() == 1,
+            needs_value_checksums: true,
+            value_annotator: self.diagnoses.then_some(clock::note as ValueAnnotator),
             // Also verify the SHA-256 digest of the snapshot, if it has one.
-            confirm: Confirm::Digest,
+            integrity_level: IntegrityLevel::TreeAndDigest,
         }
     }
 
@@ -444,7 +451,7 @@ impl<'e> Examiner<'e> {
     fn compare(
         &self,
         examined: &[Examined],
-        Known { restored_with_bump, quota_bytes, salvage }: Known,
+        UserStatedFacts { restored_with_bump, quota_bytes, salvage }: UserStatedFacts,
     ) -> Result<RecoveryOutcome, Error> {
         let reading = self.reading();
         let with_neighbours = self.diagnoses && self.release.is_none();
@@ -502,11 +509,11 @@ impl<'e> Examiner<'e> {
     /// no database is an error. A diagnosis also checks whether the wanted etcd release starts on it.
     fn examine_one(&self, path: &Path, reading: &Options) -> Result<Examined, Error> {
         // With several inputs, the options about the WAL are meant for the members.
-        let file_options = reading.for_file();
+        let file_options = reading.with_only_file_access_options();
         let ignores_wal_options = self.slots.len() > 1
             && WalOptionsPriority::of(path, reading) != WalOptionsPriority::Member;
         let reading = if ignores_wal_options { &file_options } else { reading };
-        let outlined = self.is_in_place.then(|| reading.needing_outline(self.wanted()));
+        let outlined = self.is_in_place.then(|| reading.leaving_db_compressed(self.wanted()));
         let input = Input::open(path, outlined.as_ref().unwrap_or(reading), self.progress)?;
         if input.files().is_none()
             && let Err(error) = input.file_db()
@@ -534,9 +541,14 @@ impl<'e> Examiner<'e> {
 /// the backups is unclear, a trial recovery from the folder finds the files that may have other writes.
 pub(super) fn name_newest(error: Error, reading: &Options, progress: &dyn Progress) -> Error {
     with_newest_backup(error, reading, progress, |folder| {
-        let examiner =
-            Examiner::new(&[folder.to_owned()], &[reading.for_file()], progress, &PlainWords);
-        let (_, recovered) = examiner.only_for_state().recovered(Known::default()).ok()?;
+        let examiner = Examiner::new(
+            &[folder.to_owned()],
+            &[reading.with_only_file_access_options()],
+            progress,
+            &PlainWords,
+        );
+        let (_, recovered) =
+            examiner.only_for_state().recovered(UserStatedFacts::default()).ok()?;
         // The ledger has a line for each file, which `is_open` if the recovered state may lack one of its writes.
         let ledger = recovered.answer.recovery?.ledger.into_iter();
         Some(ledger.filter(|line| line.is_open()).map(|line| line.path.into()).collect())
@@ -561,7 +573,7 @@ fn only_member(slot: &Slot, error: &Error, progress: &dyn Progress) -> Option<Pa
 
 /// Whether `input` is a compressed snapshot that was read without unpacking its db.
 fn is_packed(input: &Examined) -> bool {
-    input.opened.as_ref().is_some_and(|opened| opened.outline().is_some())
+    input.opened.as_ref().is_some_and(|opened| opened.still_compressed_db().is_some())
 }
 
 /// Whether the `recovered` result can be trusted without unpacking the compressed snapshots among the `examined` inputs. The state must
@@ -580,7 +592,7 @@ fn is_undisputed(recovered: &RecoveryOutcome, examined: &[Examined]) -> bool {
 /// If `opened` is a compressed snapshot that was read without unpacking its db, unpacks that db now.
 pub(super) fn require_pages(opened: &mut Opened, progress: &dyn Progress) -> Result<(), Error> {
     opened
-        .replace_outline_with_pages(progress)
+        .replace_with_decompressed_db(progress)
         .map_err(|error| explain_open_error(&opened.located().db, error))
 }
 

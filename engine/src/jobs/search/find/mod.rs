@@ -215,7 +215,7 @@ pub fn find<T, S: Sink<T>>(
         }
         Ok((Found { sink, revision, count, hidden, unopened, lacks_namespace }, damage))
     };
-    let reading = finder.reading(&options.reading).searching_past_if(options.past);
+    let reading = finder.reading(&options.reading).searching_wal_history_if(options.past);
     ask(path, &reading, progress, |input| match search(input, true) {
         Err(error) if options.past && options.revision == 0 => {
             let consequence =

@@ -23,7 +23,7 @@ use crate::{
         pb::wire::KeyValueRef,
         wal::{Log, LoggedEntry, Segment, SegmentName},
     },
-    input::archive::{HEAD, is_database},
+    input::archive::{FORMAT_DETECTION_BYTES, is_database},
     input::datadir::{MemberFiles, foreign},
     input::inventory::{Entry, EntryKind},
     input::member::DbState,
@@ -64,7 +64,7 @@ pub(super) fn search(
     }
     let unpacking = &input.unpacking;
     // The inventory has the content of a folder.
-    let may_be_file = |path: &PathBuf| !matches!(unpacking.stored(path), Ok(None));
+    let may_be_file = |path: &PathBuf| !matches!(unpacking.file_metadata(path), Ok(None));
     let beside_db = |files: &MemberFiles| {
         let segments = files.segments.iter().map(|(_, path)| path);
         let snapfiles = files.snapfiles.iter().map(|(_, path)| path);
@@ -74,7 +74,9 @@ pub(super) fn search(
     };
     paths.extend(files.into_iter().flat_map(beside_db));
     let is_plain = |path: &Path| {
-        let head = unpacking.head(path, HEAD, finder.progress).unwrap_or_default();
+        let head = unpacking
+            .read_first_bytes(path, FORMAT_DETECTION_BYTES, finder.progress)
+            .unwrap_or_default();
         is_database(&head) || foreign(&head).is_some_and(|file| file.is_segment())
     };
     for entry in strays {

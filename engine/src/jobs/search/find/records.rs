@@ -13,7 +13,7 @@ use crate::{
     input::member::{self, NeededContent, WantedChanges},
     jobs::{Input, kubernetes::kube_read::configuration, require_non_negative_revision},
     keyspace::mvcc::{
-        self, KeyIndex, KeySpace, Record, has_prefix, is_readable,
+        self, KeyIndex, KeySpace, Record, has_prefix, is_readable_by_clients,
         log::{Span, changes},
     },
     kubernetes::{
@@ -54,7 +54,7 @@ impl<'f> Finder<'f> {
             true => {
                 reading.with_changes(WantedChanges::of_keys(move |key| has_prefix(key, &prefix)))
             }
-            false => reading.needing(NeededContent::Records),
+            false => reading.with_needed_content(NeededContent::Records),
         }
     }
 
@@ -187,7 +187,7 @@ impl<'f> Finder<'f> {
     }
 
     pub(super) fn wants(&self, key: &[u8]) -> bool {
-        is_readable(key) && has_prefix(key, &self.options.prefix)
+        is_readable_by_clients(key) && has_prefix(key, &self.options.prefix)
     }
 
     /// Whether `key` looks like that of the chosen namespace, or of an object in it.

@@ -232,7 +232,8 @@ impl<V: Content, T> Follower<'_, V, T> {
             let unchecked =
                 shelf.items.get(version.last).filter(|_| self.checked.insert(version.last));
             let Some((_, item)) = unchecked else { continue };
-            let reading = item.reading(&shelf.options.reading).needing(NeededContent::Records);
+            let reading =
+                item.reading(&shelf.options.reading).with_needed_content(NeededContent::Records);
             let digest = |input: &Input| Ok(((), input.find_checksum_mismatch(progress)?));
             let path = &item.deltas().last().unwrap_or(&item.file).path;
             if let Err(why) = whole(

@@ -15,7 +15,7 @@ use crate::{
         kube_history::ObjectName,
     },
     keyspace::mvcc::{
-        self, is_readable,
+        self, is_readable_by_clients,
         log::{Span, changes},
     },
     kubernetes::kube::Encrypted,
@@ -56,7 +56,7 @@ impl Reader<'_> {
         {
             return Ok(answered);
         }
-        ask(path, &reading.needing(NeededContent::Records), self.progress, |input| {
+        ask(path, &reading.with_needed_content(NeededContent::Records), self.progress, |input| {
             self.by_records(input)
         })
     }
@@ -67,7 +67,7 @@ impl Reader<'_> {
         let (mut places, mut bytes) = (Vec::new(), 0);
         let is_whole = container.keys(from, |entry| {
             let is_wanted = self.which.has(entry.key);
-            if is_wanted && is_readable(entry.key) {
+            if is_wanted && is_readable_by_clients(entry.key) {
                 places.push((entry.key.to_vec(), entry.record.clone()));
             }
             bytes += (entry.key.len() + size_of::<(Vec<u8>, Range<u64>)>()) as u64;
@@ -96,7 +96,9 @@ impl Reader<'_> {
         let space = input.key_space(self.progress)?;
         let all = self.writes(&space)?;
         let complete = |records: &[KeyValueRef<'_>]| -> Fetched {
-            Ok(input.values().records(records, self.progress, |kv| Record::from_put(&kv, true))?)
+            Ok(input.values().map_records_with_values(records, self.progress, |kv| {
+                Record::from_put(&kv, true)
+            })?)
         };
         let of = |key: &[u8]| all.get(key).map_or(&[][..], Vec::as_slice);
         let last_put = |key: &&[u8]| Some(of(key).iter().rfind(|it| !it.key.tombstone)?.kv);
@@ -121,7 +123,8 @@ impl Reader<'_> {
         space: &mvcc::KeySpace<'a>,
     ) -> Result<BTreeMap<&'a [u8], Vec<mvcc::Record<'a>>>, Error> {
         let (mut all, which) = (BTreeMap::<_, Vec<_>>::new(), self.which);
-        let is_other = |it: &mvcc::Record<'_>| !which.has(it.kv.key) || !is_readable(it.kv.key);
+        let is_other =
+            |it: &mvcc::Record<'_>| !which.has(it.kv.key) || !is_readable_by_clients(it.kv.key);
         changes(
             space,
             &Span::default(),

@@ -7,7 +7,7 @@ use crate::{
     error::Error,
     formats::bolt::Db,
     input::archive::Recipients,
-    input::continuous::{Base, Run},
+    input::continuous::{ArchiveRun, BaseSnapshot},
     jobs::reading::input::archive_error_at,
     keyspace::schema::{Store, members},
     keyspace::snapshot::Digest,
@@ -33,8 +33,12 @@ impl About {
     }
 
     /// Returns `None` if the note is missing or damaged.
-    pub fn read(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<Option<Self>, Error> {
-        let path = base.about(run);
+    pub fn read(
+        archiver: &Archiver<'_>,
+        run: &ArchiveRun,
+        base: &BaseSnapshot,
+    ) -> Result<Option<Self>, Error> {
+        let path = base.note_path(run);
         let file = archiver.dest.unpacking.bytes(&path, archiver);
         match file.and_then(|file| Ok(file.read(0..MOST_BYTES)?)) {
             Err(error) if error.is_gone() => Ok(None),
@@ -42,9 +46,14 @@ impl About {
         }
     }
 
-    pub fn store(&self, archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), Error> {
+    pub fn store(
+        &self,
+        archiver: &Archiver<'_>,
+        run: &ArchiveRun,
+        base: &BaseSnapshot,
+    ) -> Result<(), Error> {
         let json = serde_json::to_vec(self).expect("strings serialise");
-        archiver.dest.put(&base.about(run), &mut json.as_slice())
+        archiver.dest.put(&base.note_path(run), &mut json.as_slice())
     }
 
     pub fn is_like(&self, other: &Self) -> bool {

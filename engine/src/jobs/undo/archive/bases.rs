@@ -20,12 +20,12 @@ use crate::{
     formats::pb::rpcpb::HashKvResponse,
     input::archive::{Archive, Spool},
     input::container::{self, Contents, DEFAULT_LEVEL},
-    input::continuous::{Base, End, Made, Run, crc_of},
+    input::continuous::{ArchiveRun, ArchivedLogEnd, BaseSnapshot, BaseSnapshotOrigin, crc_of},
     jobs::{
         Input,
         reading::input::archive_error_at,
         writing::{
-            manifest_facts::{Origin, describe},
+            manifest_facts::{SnapshotProvenance, describe},
             scratch_for, verified,
         },
     },
@@ -40,8 +40,8 @@ const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A base in a temporary file, as it will be stored.
 pub(super) struct Packed {
-    pub run: Run,
-    pub base: Base,
+    pub run: ArchiveRun,
+    pub base: BaseSnapshot,
     pub about: About,
     file: Spool,
 }
@@ -72,7 +72,7 @@ impl Packed {
 /// Makes the next base of a run.
 pub(super) struct Maker<'m, 'a> {
     archiver: &'m Archiver<'a>,
-    run: &'m Run,
+    run: &'m ArchiveRun,
     /// Lets the log go on.
     wait: &'m dyn Fn(),
     began: Now,
@@ -81,18 +81,18 @@ pub(super) struct Maker<'m, 'a> {
 }
 
 impl<'m, 'a> Maker<'m, 'a> {
-    pub fn new(archiver: &'m Archiver<'a>, run: &'m Run, wait: &'m dyn Fn()) -> Self {
+    pub fn new(archiver: &'m Archiver<'a>, run: &'m ArchiveRun, wait: &'m dyn Fn()) -> Self {
         Self { archiver, run, wait, began: archiver.now(), about: About::present(archiver) }
     }
 
-    pub fn after(&self, previous: Option<&Base>) -> Result<Packed, Error> {
+    pub fn after(&self, previous: Option<&BaseSnapshot>) -> Result<Packed, Error> {
         let Self { archiver, run, .. } = *self;
-        let is_closed = |base: &Base| {
+        let is_closed = |base: &BaseSnapshot| {
             Archive::open(&base.path(run), archiver.dest.unpacking, archiver)
                 .is_err_and(|error| error.lacks_key())
         };
         let Some(previous) = previous.filter(|base| !is_closed(base)) else {
-            return self.sent(Made::Sent);
+            return self.sent(BaseSnapshotOrigin::Sent);
         };
         // A compaction that runs beside the member's hash can spoil it once.
         let replayed = self.replayed(previous).and_then(|first| {
@@ -103,23 +103,23 @@ impl<'m, 'a> Maker<'m, 'a> {
             Ok(None) => {
                 archiver.report(Incident::Mismatch, "the continuous archive has a different HashKV than the member, so the data archived since the last base snapshot may be wrong. \
                  Taking a snapshot from the member instead. Compare HashKV across all members");
-                self.sent(Made::Mismatch)
+                self.sent(BaseSnapshotOrigin::SentAfterHashMismatch)
             }
             Err(error) if error.archive().is_some_and(|error| error.lacks_key()) => {
-                self.sent(Made::Sent)
+                self.sent(BaseSnapshotOrigin::Sent)
             }
             Err(error) if error.kind() == ErrorKind::Damage => {
                 archiver.report(
                     Incident::Damage,
                     &format!("{error:?}; taking a snapshot from the member"),
                 );
-                self.sent(Made::Sent)
+                self.sent(BaseSnapshotOrigin::Sent)
             }
             Err(error) => Err(error),
         }
     }
 
-    fn sent(&self, made: Made) -> Result<Packed, Error> {
+    fn sent(&self, made: BaseSnapshotOrigin) -> Result<Packed, Error> {
         let applied = Applied::of(&self.archiver.member.status().map_err(unanswered)?)?;
         let snapshot = snapshot(self.archiver)?;
         let taken = self.archiver.now();
@@ -137,17 +137,21 @@ impl<'m, 'a> Maker<'m, 'a> {
             ));
         }
         let time = self.time(index, taken)?;
-        let origin =
-            Origin::of(&snapshot, &self.archiver.options.reading, Some(time), self.archiver)?;
+        let origin = SnapshotProvenance::of(
+            &snapshot,
+            &self.archiver.options.reading,
+            Some(time),
+            self.archiver,
+        )?;
         self.pack(
             &snapshot,
             (index, made),
-            Origin { member_id: Some(applied.identity.member), ..origin },
+            SnapshotProvenance { member_id: Some(applied.identity.member), ..origin },
         )
     }
 
     /// Returns `None` if the archive and the member have different keys.
-    fn replayed(&self, previous: &Base) -> Result<Option<Packed>, Error> {
+    fn replayed(&self, previous: &BaseSnapshot) -> Result<Option<Packed>, Error> {
         let Self { archiver, run, .. } = *self;
         // The member comes first, because it may compact the archive's revision at any time.
         let theirs = archiver.member.hash_kv().map_err(unanswered)?;
@@ -159,7 +163,7 @@ impl<'m, 'a> Maker<'m, 'a> {
         match self.agrees(&space, &theirs)? {
             Some(true) => {}
             Some(false) => return Ok(None),
-            None => return self.sent(Made::Sent).map(Some),
+            None => return self.sent(BaseSnapshotOrigin::Sent).map(Some),
         }
         // A replay only marks a compaction.
         let rewrite = match space.compact_revision() {
@@ -171,12 +175,21 @@ impl<'m, 'a> Maker<'m, 'a> {
         let snapshot = spooled(archiver, |out| {
             Ok(snapshot::compact_stream(&rewrite, out, archiver).map(drop)?)
         })?;
-        let origin =
-            Origin::of(&state, &archiver.options.reading.for_file(), Some(time), archiver)?;
+        let origin = SnapshotProvenance::of(
+            &state,
+            &archiver.options.reading.with_only_file_access_options(),
+            Some(time),
+            archiver,
+        )?;
         state.settle()?;
         drop(rewrite);
         drop(state);
-        self.pack(&snapshot, (index, Made::Replayed), Origin { member_id, ..origin }).map(Some)
+        self.pack(
+            &snapshot,
+            (index, BaseSnapshotOrigin::Replayed),
+            SnapshotProvenance { member_id, ..origin },
+        )
+        .map(Some)
     }
 
     /// A time by which the entry `index` was committed. Readers take it for one of the clock that this entry has.
@@ -213,7 +226,7 @@ impl<'m, 'a> Maker<'m, 'a> {
     }
 
     /// Waits until the store has all that the member has now.
-    fn caught_up(&self) -> Result<End, Error> {
+    fn caught_up(&self) -> Result<ArchivedLogEnd, Error> {
         let (archiver, asked) = (self.archiver, self.archiver.now().running);
         archiver.shared().turn.awaited = Some(asked);
         while archiver.now().since(asked) < PATIENCE {
@@ -235,15 +248,16 @@ impl<'m, 'a> Maker<'m, 'a> {
     fn pack(
         &self,
         snapshot: &Input,
-        (index, made): (u64, Made),
-        origin: Origin,
+        (index, made): (u64, BaseSnapshotOrigin),
+        origin: SnapshotProvenance,
     ) -> Result<Packed, Error> {
         let Self { archiver, run, .. } = *self;
         let hashed =
-            verified(snapshot, &snapshot.image(), scratch_for(snapshot).as_ref(), archiver)?.hashed;
+            verified(snapshot, &snapshot.image(), scratch_for(snapshot).as_ref(), archiver)?
+                .file_hasher;
         let (facts, keys) = describe(
             &snapshot.db()?,
-            Origin { cluster_id: Some(run.cluster), ..origin },
+            SnapshotProvenance { cluster_id: Some(run.cluster), ..origin },
             archiver,
         )?;
         let contents =
@@ -264,11 +278,11 @@ impl<'m, 'a> Maker<'m, 'a> {
             .map_err(&failed)?;
         let about = About { members: members_of(snapshot.db()?)?, ..self.about.clone() };
         snapshot.settle()?;
-        let base = Base {
+        let base = BaseSnapshot {
             index,
             revision: facts.revision,
             time: facts.created,
-            made,
+            origin: made,
             crc,
             is_encrypted: recipients.is_some(),
         };

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use crate::{
     base::time::Time,
-    input::continuous::{STEP, millis},
+    input::continuous::{MIN_CLOCK_JUMP, millis},
 };
 
 pub(super) trait Clock: Sync {
@@ -37,7 +37,7 @@ impl Now {
 
     pub fn has_stepped(self, earlier: Self) -> bool {
         let expected = self.by(earlier);
-        expected.since(self.wall).max(self.wall.since(expected)) > STEP
+        expected.since(self.wall).max(self.wall.since(expected)) > MIN_CLOCK_JUMP
     }
 }
 
@@ -49,7 +49,7 @@ impl Clock for Machine {
         loop {
             let (running, wall) = (self.0.elapsed(), SystemTime::now());
             // A pause between the two readings would look like a step.
-            if self.0.elapsed().saturating_sub(running) < STEP / 10 {
+            if self.0.elapsed().saturating_sub(running) < MIN_CLOCK_JUMP / 10 {
                 return Now { wall: Time::from_millis(millis(wall.into())), running };
             }
         }

@@ -12,7 +12,9 @@ use crate::{
     base::staging::{IoError, Stage, final_name, parent, sync_directory},
     error::Error,
     input::archive::{Stores, Unpacking},
-    input::continuous::{Contents, Piece, Run, pieces, runs},
+    input::continuous::{
+        ArchiveRun, ArchiveRunListing, ArchivedLogFile, list_archive_runs, list_archived_log_files,
+    },
     jobs::{reading::input::archive_error_at, writing::apart},
 };
 
@@ -33,7 +35,7 @@ impl<'d> Dest<'d> {
         // Both spellings of a directory must meet at one lock.
         let path =
             given.to_str().and_then(|url| url.strip_prefix("file://")).map_or(given, Path::new);
-        if path == Path::new("-") || path.is_file() || Run::format_of(path).is_some() {
+        if path == Path::new("-") || path.is_file() || ArchiveRun::format_of(path).is_some() {
             return Err(refused(given, "a continuous archive needs its own directory or prefix"));
         }
         let stores = unpacking.stores_for(path).map_err(archive_error_at(path))?;
@@ -64,20 +66,20 @@ impl<'d> Dest<'d> {
         self.lock.confirm().map_err(archive_error_at(&self.path))
     }
 
-    pub fn runs(&self) -> Result<Vec<Run>, Error> {
-        runs(&self.path, self.unpacking).map_err(archive_error_at(&self.path))
+    pub fn runs(&self) -> Result<Vec<ArchiveRun>, Error> {
+        list_archive_runs(&self.path, self.unpacking).map_err(archive_error_at(&self.path))
     }
 
-    pub fn contents(&self, run: &Run) -> Result<Contents, Error> {
+    pub fn contents(&self, run: &ArchiveRun) -> Result<ArchiveRunListing, Error> {
         run.contents(self.unpacking).map_err(archive_error_at(&run.path))
     }
 
-    pub fn catalog(&self) -> Result<Vec<(Run, Contents)>, Error> {
+    pub fn catalog(&self) -> Result<Vec<(ArchiveRun, ArchiveRunListing)>, Error> {
         self.runs()?.into_iter().map(|run| self.contents(&run).map(|it| (run, it))).collect()
     }
 
-    pub fn pieces(&self, folder: &Path) -> Result<Vec<Piece>, Error> {
-        pieces(folder, self.unpacking).map_err(archive_error_at(folder))
+    pub fn pieces(&self, folder: &Path) -> Result<Vec<ArchivedLogFile>, Error> {
+        list_archived_log_files(folder, self.unpacking).map_err(archive_error_at(folder))
     }
 
     /// Stores a file. A name stands for its content, so one that an earlier attempt has stored is as good.
@@ -121,11 +123,11 @@ impl<'d> Dest<'d> {
     }
 
     /// The directories of `run`, each with what a killed writer has left unfinished.
-    pub fn unfinished(&self, run: &Run) -> Vec<(PathBuf, Vec<PathBuf>)> {
+    pub fn unfinished(&self, run: &ArchiveRun) -> Vec<(PathBuf, Vec<PathBuf>)> {
         if self.is_store() {
             return Vec::new();
         }
-        let list = |path: &Path| self.unpacking.folder(path, true).unwrap_or_default();
+        let list = |path: &Path| self.unpacking.list_folder(path, true).unwrap_or_default();
         let staged = |folder: PathBuf| {
             let files = list(&folder).files.into_iter().map(|file| file.path);
             (folder, files.filter(|file| file.file_name().and_then(final_name).is_some()).collect())
@@ -136,7 +138,7 @@ impl<'d> Dest<'d> {
 
 /// Refuses to turn a folder of other files into an archive: commands would no longer see the backups in it.
 fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
-    let folder = unpacking.folder(path, true).map_err(archive_error_at(path))?;
+    let folder = unpacking.list_folder(path, true).map_err(archive_error_at(path))?;
     let names = folder
         .files
         .iter()
@@ -146,7 +148,7 @@ fn require_own(path: &Path, unpacking: &Unpacking) -> Result<(), Error> {
     let other = names
         .map(|name| name.to_string_lossy())
         .find(|name| ![claim::NAME, ".", "lost+found"].iter().any(|own| name.starts_with(own)));
-    match other.filter(|_| folder.folders.iter().all(|one| Run::format_of(one).is_none())) {
+    match other.filter(|_| folder.folders.iter().all(|one| ArchiveRun::format_of(one).is_none())) {
         Some(name) => Err(refused(
             path,
             format!(

@@ -11,7 +11,7 @@ use super::{
 use crate::{
     base::progress::Progress as _,
     error::Error,
-    input::continuous::{Base, Run},
+    input::continuous::{ArchiveRun, BaseSnapshot},
     jobs::reading::input::archive_error_at,
 };
 
@@ -58,7 +58,7 @@ impl Expirer {
         catalog: &Catalog,
         end: &Cut<'_>,
     ) -> Result<bool, Error> {
-        let Run { path, history, .. } = end.run;
+        let ArchiveRun { path, history_number: history, .. } = end.run;
         if archiver.options.released_histories.contains(history) {
             return Ok(false);
         }
@@ -107,7 +107,11 @@ fn carry_out(archiver: &Archiver<'_>, cuts: &[Cut<'_>]) -> Result<bool, Error> {
     Ok(!batches.is_empty())
 }
 
-fn require_sound(archiver: &Archiver<'_>, run: &Run, base: &Base) -> Result<(), Error> {
+fn require_sound(
+    archiver: &Archiver<'_>,
+    run: &ArchiveRun,
+    base: &BaseSnapshot,
+) -> Result<(), Error> {
     let path = base.path(run);
     match base.is_sound(run, archiver.dest.unpacking, archiver).map_err(archive_error_at(&path))? {
         true => Ok(()),
@@ -127,13 +131,17 @@ pub(super) fn strays(archiver: &Archiver<'_>, catalog: &Catalog) -> Result<bool,
     let later = catalog.iter().skip_while(|(run, _)| Some(&run.path) != own.as_ref()).skip(1);
     let mut any = false;
     for (run, contents) in later.filter(|(run, _)| Some(&run.path) != begun.as_ref()) {
-        let ([], [after]) = (&contents.bases[..], &contents.folders[..]) else { continue };
-        let (cut, pieces) =
-            (Cut { run, contents, kept: None }, archiver.dest.pieces(&run.folder(*after))?);
+        let ([], [after]) = (&contents.bases[..], &contents.log_folder_indexes[..]) else {
+            continue;
+        };
+        let (cut, pieces) = (
+            Cut { run, contents, kept: None },
+            archiver.dest.pieces(&run.log_folder_after(*after))?,
+        );
         if pieces.iter().all(|piece| piece.end.index == *after) {
             archiver.remove(&cut.notes(), Removal::Unfinished)?;
             archiver.remove(&cut.pieces(pieces), Removal::Unfinished)?;
-            [&run.folder(*after), &run.path]
+            [&run.log_folder_after(*after), &run.path]
                 .iter()
                 .for_each(|it| archiver.dest.remove_if_empty(it));
             any = true;

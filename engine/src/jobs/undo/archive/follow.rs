@@ -10,7 +10,7 @@ use crate::{
     base::staging::IoError,
     error::{Cause, Error},
     input::clock::Sender,
-    input::continuous::{Committed, End, Tail, block::Entry},
+    input::continuous::{ArchivedLogEnd, Committed, Tail, block::TimedRaftEntry},
     input::datadir::{RaftIdentity, raft_identity},
 };
 
@@ -88,7 +88,11 @@ impl Follower {
 
     /// Finds the place for a new run: where a current member is. The WAL is first read to its end, because that of an
     /// abandoned data dir with the same ids has the member's index too.
-    pub fn begin(&mut self, mark: &Mark, clock: &dyn Clock) -> Result<Option<End>, Error> {
+    pub fn begin(
+        &mut self,
+        mark: &Mark,
+        clock: &dyn Clock,
+    ) -> Result<Option<ArchivedLogEnd>, Error> {
         if self.read_ahead.is_none() {
             while self.next(None, clock)?.is_some() {}
         }
@@ -100,9 +104,9 @@ impl Follower {
         let (index, term) = (applied.index, applied.term);
         while self.next(Some((index, term)), clock)?.is_some() {}
         self.is_joined = self.last == (index, term);
-        Ok(self.is_joined.then_some(End {
+        Ok(self.is_joined.then_some(ArchivedLogEnd {
             index,
-            current,
+            complete_until: current,
             term,
             request: self.request,
             line: applied.line,
@@ -114,7 +118,7 @@ impl Follower {
         &mut self,
         mark: &Mark,
         clock: &dyn Clock,
-        end: &mut End,
+        end: &mut ArchivedLogEnd,
         block: &mut Vec<u8>,
     ) -> Result<Followed, Error> {
         let applied = mark.applied.map(|applied| (applied.index, applied.term));
@@ -129,7 +133,7 @@ impl Follower {
             let Some(one) = self.next(applied, clock)? else {
                 let has_all = applied.is_none_or(|(index, _)| index <= self.last.0);
                 if let Some(current) = mark.current.filter(|_| has_all && self.is_joined) {
-                    end.current = current;
+                    end.complete_until = current;
                     return Ok(Followed::Current);
                 }
                 return Ok(if has_all { Followed::All } else { Followed::Short });
@@ -141,10 +145,10 @@ impl Follower {
             }
             let Committed { index, term, kind, .. } = one;
             let latest = if applied.is_some() { mark.answered } else { clock.now() }.latest();
-            Entry {
+            TimedRaftEntry {
                 index,
                 term,
-                written: (end.current.min(latest), latest),
+                commit_time_bounds: (end.complete_until.min(latest), latest),
                 kind,
                 data: &one.data,
             }
@@ -155,7 +159,7 @@ impl Follower {
     }
 
     /// Whether `one` is the next entry for the archive, and not one that it has.
-    fn continues(&mut self, one: &Committed, end: &End) -> Result<bool, Break> {
+    fn continues(&mut self, one: &Committed, end: &ArchivedLogEnd) -> Result<bool, Break> {
         match (one.index.checked_sub(end.index), self.is_joined) {
             (None, false) => Ok(false),
             (Some(0), false) if one.term != end.term => Err(Break::Restored),

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     error::{Error, ErrorKind},
-    input::continuous::{Base, Run},
+    input::continuous::{ArchiveRun, BaseSnapshot},
     input::datadir::RaftIdentity,
     jobs::Input,
     keyspace::mvcc::{self, View},
@@ -20,12 +20,12 @@ use crate::{
 pub(super) fn admit(
     archiver: &Archiver<'_>,
     owner: RaftIdentity,
-    runs: &[Run],
+    runs: &[ArchiveRun],
 ) -> Result<(), Error> {
     let (dest, cluster) = (&archiver.dest, owner.cluster);
-    let mut ends: Vec<(&Run, Base)> = Vec::new();
+    let mut ends: Vec<(&ArchiveRun, BaseSnapshot)> = Vec::new();
     for run in runs.iter().rev() {
-        if ends.last().is_none_or(|(later, _)| later.history != run.history) {
+        if ends.last().is_none_or(|(later, _)| later.history_number != run.history_number) {
             ends.extend(dest.contents(run)?.bases.pop().map(|base| (run, base)));
         }
     }
@@ -62,8 +62,8 @@ pub(super) fn admit(
 /// Whether the base `later` is known to have most of the keys with which the run of `end` ends, as after a restore.
 pub(super) fn descends(
     archiver: &Archiver<'_>,
-    end: (&Run, &Base),
-    later: (&Run, &Base),
+    end: (&ArchiveRun, &BaseSnapshot),
+    later: (&ArchiveRun, &BaseSnapshot),
 ) -> Result<bool, Error> {
     let compared = replay::state(archiver, end.0, end.1, None).and_then(|end| {
         overlap(archiver, &end, &replay::state(archiver, later.0, later.1, Some(later.1.index))?)

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     error::Error,
-    input::continuous::{Piece, Run, Step},
+    input::continuous::{ArchiveRun, ArchivedLogFile, ClockChangeNote},
 };
 
 /// A piece that takes this much longer than the interval is worth a warning.
@@ -25,10 +25,10 @@ pub(super) enum Parcel {
     /// Proves the lock. A folder or a run that a deposed writer began would hide the pieces of its successor.
     Fence,
     /// With the reading of the clock after the step.
-    Note(Run, Step, Now),
+    Note(ArchiveRun, ClockChangeNote, Now),
     Piece {
-        run: Run,
-        piece: Piece,
+        run: ArchiveRun,
+        piece: ArchivedLogFile,
         frame: Vec<u8>,
         entry_bytes: u64,
         proven: Option<Duration>,

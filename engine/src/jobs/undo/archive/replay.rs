@@ -10,7 +10,9 @@ use crate::{
         bolt::{Db, patch::Patched},
         pb::entry::Decoded,
     },
-    input::continuous::{Base, Log, Run, Stop, missing},
+    input::continuous::{
+        ArchiveRun, ArchivedLogError, ArchivedLogReader, BaseSnapshot, missing_entries_message,
+    },
     input::member::{self, ReplayStart},
     input::replay::{self, Line, State},
     jobs::{
@@ -29,12 +31,13 @@ const ENTRY_BYTES: usize = 256;
 /// The state of `run` at the entry `to`, or at its end.
 pub(super) fn state(
     archiver: &Archiver<'_>,
-    run: &Run,
-    base: &Base,
+    run: &ArchiveRun,
+    base: &BaseSnapshot,
     to: Option<u64>,
 ) -> Result<Input, Error> {
     let (reading, path) = (&archiver.options.reading, &run.path);
-    let start = ReplayStart::new(run, base.clone(), archiver.dest.contents(run)?.folders.into());
+    let start =
+        ReplayStart::new(run, base.clone(), archiver.dest.contents(run)?.log_folder_indexes.into());
     let mut spool = reading.unpacking.spool().map_err(archive_error_at(path))?;
     {
         let (source, _) =
@@ -43,7 +46,7 @@ pub(super) fn state(
         spool.write_all(base.bytes()).map_err(archive_error_at(path))?;
         base.settle()?;
     }
-    let log = Log::after(base.index, run, &start.chunk_dirs, &reading.unpacking);
+    let log = ArchivedLogReader::after(base.index, run, &start.chunk_dirs, &reading.unpacking);
     let mut rest = Rest { start: &start, log, index: base.index, to };
     loop {
         let source = spool.source(path, reading.access).map_err(archive_error_at(path))?;
@@ -65,7 +68,7 @@ pub(super) fn state(
 /// The entries after `index`.
 struct Rest<'r> {
     start: &'r ReplayStart,
-    log: Log<'r>,
+    log: ArchivedLogReader<'r>,
     index: u64,
     to: Option<u64>,
 }
@@ -84,13 +87,15 @@ impl Rest<'_> {
             archiver.go_on()?;
             let block = match (self.log.next_block(), self.to) {
                 (Ok(Some(block)), _) => block,
-                (Ok(None), Some(to)) => return Err(lost(missing(&start.run, self.index, to))),
+                (Ok(None), Some(to)) => {
+                    return Err(lost(missing_entries_message(&start.run, self.index, to)));
+                }
                 (Ok(None), None) => {
                     self.to = Some(self.index);
                     break;
                 }
-                (Err(Stop::Lost(why)), _) => return Err(lost(why)),
-                (Err(Stop::Failed(path, error)), _) => {
+                (Err(ArchivedLogError::DamagedOrMissingFile(why)), _) => return Err(lost(why)),
+                (Err(ArchivedLogError::ReadFailed(path, error)), _) => {
                     return Err(member::Error::from_archive_error(&path, error));
                 }
             };

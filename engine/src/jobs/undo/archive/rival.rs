@@ -4,7 +4,7 @@ use super::{Incident, claim, refused, shared::Archiver};
 use crate::{
     base::{ids::ClusterId, time::Time},
     error::Error,
-    input::continuous::Run,
+    input::continuous::ArchiveRun,
     jobs::reading::input::archive_error_at,
 };
 
@@ -25,7 +25,7 @@ pub(super) struct Rival {
 pub(super) fn watch(
     archiver: &Archiver<'_>,
     own: ClusterId,
-    runs: &[Run],
+    runs: &[ArchiveRun],
     rival: &mut Option<Rival>,
 ) -> Result<(), Error> {
     let (dest, is_accepted) = (&archiver.dest, archiver.options.accepted_cluster == Some(own));
@@ -36,7 +36,7 @@ pub(super) fn watch(
     // A refused archiver is started again, perhaps just while the lock is free. Earlier releases ignore a name like the lock's.
     let note = dest.path.join(format!("{}-refused-{own}", claim::NAME));
     let is_new = runs.iter().all(|run| run.cluster != own);
-    if !is_new || dest.unpacking.stored(&note).map_err(archive_error_at(&note))?.is_none() {
+    if !is_new || dest.unpacking.file_metadata(&note).map_err(archive_error_at(&note))?.is_none() {
         if !goes_on(archiver, run, rival)? {
             return Ok(());
         } else if is_new {
@@ -55,12 +55,17 @@ pub(super) fn watch(
     ))
 }
 
-fn goes_on(archiver: &Archiver<'_>, run: &Run, rival: &mut Option<Rival>) -> Result<bool, Error> {
+fn goes_on(
+    archiver: &Archiver<'_>,
+    run: &ArchiveRun,
+    rival: &mut Option<Rival>,
+) -> Result<bool, Error> {
     let (dest, cluster) = (&archiver.dest, run.cluster);
     let last = run
-        .last_piece(&dest.contents(run)?, dest.unpacking)
+        .last_log_file(&dest.contents(run)?, dest.unpacking)
         .map_err(archive_error_at(&run.path))?;
-    let (current, now) = (last.map_or(run.started, |piece| piece.end.current), archiver.now().wall);
+    let (current, now) =
+        (last.map_or(run.started, |piece| piece.end.complete_until), archiver.now().wall);
     rival.take_if(|it| it.cluster != cluster);
     let since = (current <= now).then_some(now);
     let seen = rival.get_or_insert(Rival { cluster, current, advances: 0, since });

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     base::{finding::counted, progress::Progress, time::Time},
     error::Error,
-    input::continuous::{End, Run, Step},
+    input::continuous::{ArchiveRun, ArchivedLogEnd, ClockChangeNote},
 };
 
 /// How often a thread that waits looks for work.
@@ -78,11 +78,11 @@ pub(super) struct Turn {
     /// The last run that this turn has begun.
     pub begun: Option<PathBuf>,
     /// How far the store has the log.
-    pub stored: Option<(Run, End)>,
+    pub stored: Option<(ArchiveRun, ArchivedLogEnd)>,
     /// The store has every write that was acknowledged before this.
     pub proven: Option<Duration>,
     /// The notes of that run, and a reading of the clock that the last one describes.
-    pub steps: Vec<Step>,
+    pub steps: Vec<ClockChangeNote>,
     pub noted: Option<Now>,
     /// Since when the WAL cannot be followed.
     pub unfollowed: Option<Duration>,

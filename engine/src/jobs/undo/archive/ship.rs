@@ -15,7 +15,9 @@ use super::{
 use crate::{
     base::{ids::ClusterId, progress::Progress as _, time::Time},
     error::Error,
-    input::continuous::{End, Piece, Run, Step, block::seal},
+    input::continuous::{
+        ArchiveRun, ArchivedLogEnd, ArchivedLogFile, ClockChangeNote, block::seal,
+    },
     jobs::reading::input::archive_error_at,
 };
 
@@ -27,12 +29,12 @@ const PAUSE: Duration = Duration::from_secs(3600);
 
 /// The run that is being written.
 struct Open {
-    run: Run,
+    run: ArchiveRun,
     folder: PathBuf,
     /// Where the last piece ends; `None` before the first.
-    sealed: Option<End>,
+    sealed: Option<ArchivedLogEnd>,
     /// Where `block` ends, and the running time of `end.current`.
-    end: End,
+    end: ArchivedLogEnd,
     proven: Option<Duration>,
     block: Vec<u8>,
 }
@@ -70,30 +72,35 @@ impl Shipper {
     pub fn begin(
         archiver: &Archiver<'_>,
         cluster: ClusterId,
-        stored: Option<(Run, End, Vec<Step>)>,
-        runs: &[Run],
+        stored: Option<(ArchiveRun, ArchivedLogEnd, Vec<ClockChangeNote>)>,
+        runs: &[ArchiveRun],
     ) -> Self {
         let began = archiver.now().running;
         let mut turn = Turn { began, ..Turn::default() };
         let open = stored.map(|(run, mut end, steps)| {
             archiver.note(&format!("continuing {} after entry {}", run.path.display(), end.index));
             let wall = last_time(&end, &steps);
-            end.current = end.current.min(wall);
+            end.complete_until = end.complete_until.min(wall);
             (turn.stored, turn.steps) = (Some((run.clone(), end)), steps);
             turn.noted = Some(Now { wall, running: began });
             // No folder that the last writer may still create is later than this one.
-            let folder = run.folder(end.index);
+            let folder = run.log_folder_after(end.index);
             Open { run, folder, sealed: Some(end), end, proven: None, block: Vec::new() }
         });
         let mut shared = archiver.shared();
         (shared.turn, shared.role) = (turn, Role::Writer);
-        let next = |of: fn(&Run) -> u64| runs.iter().map(of).max().unwrap_or(0).saturating_add(1);
+        let next =
+            |of: fn(&ArchiveRun) -> u64| runs.iter().map(of).max().unwrap_or(0).saturating_add(1);
         let after = runs.iter().map(|run| run.started).max().unwrap_or(Time::from_seconds(0));
         Self {
             cluster,
             follower: None,
             open,
-            next: Next { number: next(|run| run.number), history: next(|run| run.history), after },
+            next: Next {
+                number: next(|run| run.number),
+                history: next(|run| run.history_number),
+                after,
+            },
             outbox: Outbox::default(),
             mark: None,
             asked: None,
@@ -161,12 +168,12 @@ impl Shipper {
             return Ok(());
         };
         let number = shared.turn.steps.last().map_or(1, |last| last.number.saturating_add(1));
-        let step = Step { number, index: end.index, from, to: now.wall, is_measured };
+        let step = ClockChangeNote { number, index: end.index, from, to: now.wall, is_measured };
         shared.clock_steps += usize::from(is_measured || step.is_back());
         drop(shared);
         alert(archiver, &step);
         if let Some(open) = &mut self.open {
-            open.end.current = open.end.current.minus(from.since(now.wall));
+            open.end.complete_until = open.end.complete_until.minus(from.since(now.wall));
         }
         self.outbox.parcels.extend(is_measured.then_some(Parcel::Fence));
         self.outbox.parcels.push_back(Parcel::Note(run, step, now));
@@ -243,19 +250,29 @@ impl Shipper {
         }
     }
 
-    fn begin_run(&mut self, archiver: &Archiver<'_>, end: End, now: Now) -> Result<(), Error> {
+    fn begin_run(
+        &mut self,
+        archiver: &Archiver<'_>,
+        end: ArchivedLogEnd,
+        now: Now,
+    ) -> Result<(), Error> {
         let Next { number, history, after } = self.next;
-        let started = end.current.max(after.plus(Duration::from_millis(1)));
-        let run = Run::new(&archiver.dest.path, (number, history), self.cluster, started);
+        let started = end.complete_until.max(after.plus(Duration::from_millis(1)));
+        let run = ArchiveRun::new(&archiver.dest.path, (number, history), self.cluster, started);
         archiver.note(&format!("beginning {} at entry {}", run.path.display(), end.index));
         archiver.shared().turn.begun = Some(run.path.clone());
         self.next = Next { number: number.saturating_add(1), history, after: started };
-        let (folder, proven) = (run.folder(end.index), Some(now.running));
+        let (folder, proven) = (run.log_folder_after(end.index), Some(now.running));
         self.open =
             Some(Open { run: run.clone(), folder, sealed: None, end, proven, block: Vec::new() });
         self.seal(archiver)?;
-        let step =
-            Step { number: 1, index: end.index, from: now.wall, to: now.wall, is_measured: false };
+        let step = ClockChangeNote {
+            number: 1,
+            index: end.index,
+            from: now.wall,
+            to: now.wall,
+            is_measured: false,
+        };
         self.outbox.parcels.push_back(Parcel::Note(run, step, now));
         Ok(())
     }
@@ -263,11 +280,13 @@ impl Shipper {
     fn end_run(&mut self, archiver: &Archiver<'_>, why: Break) -> Result<(), Error> {
         self.seal(archiver)?;
         self.follower = None;
-        let Some(Open { run: Run { history, .. }, end, .. }) = self.open.take() else {
+        let Some(Open { run: ArchiveRun { history_number: history, .. }, end, .. }) =
+            self.open.take()
+        else {
             return Ok(());
         };
         self.next.history = history.saturating_add(u64::from(why == Break::Restored));
-        let End { index, current, .. } = end;
+        let ArchivedLogEnd { index, complete_until: current, .. } = end;
         match why {
             Break::Gap => archiver.report(Incident::Gap { after: index }, &format!(
                 "the WAL does not continue after entry {index}, because it was purged or the leader sent a snapshot. The continuous \
@@ -294,11 +313,11 @@ impl Shipper {
         let frame = seal(&open.run, (after, &open.end), &open.block, recipients.as_ref())
             .map_err(archive_error_at(&open.folder))?;
         if std::mem::take(&mut archiver.shared().turn.needs_folder) || open.sealed.is_none() {
-            open.folder = open.run.folder(after);
+            open.folder = open.run.log_folder_after(after);
             self.outbox.parcels.push_back(Parcel::Fence);
         }
         let entry_bytes = std::mem::take(&mut open.block).len() as u64;
-        let piece = Piece::new(&open.folder, after, open.end, frame.len() as u64);
+        let piece = ArchivedLogFile::new(&open.folder, after, open.end, frame.len() as u64);
         let (run, proven) = (open.run.clone(), open.proven);
         self.outbox.parcels.push_back(Parcel::Piece { run, piece, frame, entry_bytes, proven });
         (open.sealed, self.sealed_at) = (Some(open.end), archiver.now().running);
@@ -308,16 +327,16 @@ impl Shipper {
 }
 
 /// The last time that the writers of a run have stored. After a step back, the piece with the latest time is not the last.
-fn last_time(end: &End, steps: &[Step]) -> Time {
+fn last_time(end: &ArchivedLogEnd, steps: &[ClockChangeNote]) -> Time {
     let idle = || steps.iter().filter(|step| step.index >= end.index);
     match idle().next_back() {
-        Some(last) if idle().any(Step::is_back) => last.to,
-        last => last.map_or(end.current, |last| last.to.max(end.current)),
+        Some(last) if idle().any(ClockChangeNote::is_back) => last.to,
+        last => last.map_or(end.complete_until, |last| last.to.max(end.complete_until)),
     }
 }
 
-fn alert(archiver: &Archiver<'_>, step: &Step) {
-    let Step { from, to, .. } = *step;
+fn alert(archiver: &Archiver<'_>, step: &ClockChangeNote) {
+    let ClockChangeNote { from, to, .. } = *step;
     let is_long = to.since(from).saturating_sub(archiver.options.interval) > PAUSE;
     let text = match (step.is_back(), step.is_measured) {
         (true, _) => format!(

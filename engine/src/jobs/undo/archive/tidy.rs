@@ -24,7 +24,9 @@ use crate::{
     base::collections::SharedSort,
     base::progress::Progress as _,
     error::Error,
-    input::continuous::{Base, Made, Piece, Run, uncovered},
+    input::continuous::{
+        ArchiveRun, ArchivedLogFile, BaseSnapshot, BaseSnapshotOrigin, group_by_covering_file,
+    },
     jobs::reading::input::archive_error_at,
 };
 
@@ -33,8 +35,8 @@ const PAUSES: (Duration, Duration) = (Duration::from_secs(1), Duration::from_sec
 
 /// The newest base of a run.
 struct Newest {
-    run: Run,
-    base: Option<Base>,
+    run: ArchiveRun,
+    base: Option<BaseSnapshot>,
     about: Option<About>,
 }
 
@@ -109,7 +111,8 @@ impl Tidier {
         }
         self.unsent.as_mut().map_or(Ok(()), |packed| packed.store(archiver))?;
         let Some(Packed { run, base, about, .. }) = self.unsent.take() else { return Ok(None) };
-        let (Base { index, revision, .. }, from_member) = (&base, base.made != Made::Replayed);
+        let (BaseSnapshot { index, revision, .. }, from_member) =
+            (&base, base.origin != BaseSnapshotOrigin::Replayed);
         let from = if from_member {
             "the member"
         } else {
@@ -164,7 +167,9 @@ impl Tidier {
             let mut shared = archiver.shared();
             (shared.oldest, shared.gaps) =
                 (bases().next().map(|base| base.time), catalog.len().saturating_sub(1));
-            shared.mismatches = bases().filter(|base| base.made == Made::Mismatch).count();
+            shared.mismatches = bases()
+                .filter(|base| base.origin == BaseSnapshotOrigin::SentAfterHashMismatch)
+                .count();
         }
         // If somebody has removed the base, the run needs a new one.
         self.newest.take_if(|newest| bases().all(|base| Some(base) != newest.base.as_ref()));
@@ -172,8 +177,9 @@ impl Tidier {
     }
 
     fn merge_all(&mut self, archiver: &Archiver<'_>, catalog: &Catalog) -> Result<(), Error> {
-        let folders =
-            catalog.iter().flat_map(|(run, it)| it.folders.iter().map(|after| run.folder(*after)));
+        let folders = catalog.iter().flat_map(|(run, it)| {
+            it.log_folder_indexes.iter().map(|after| run.log_folder_after(*after))
+        });
         let folders = Vec::from_iter(folders);
         self.merged =
             folders.iter().filter_map(|folder| self.merged.remove_entry(folder)).collect();
@@ -222,7 +228,7 @@ impl Tidier {
             pieces = archiver.dest.pieces(folder)?;
         }
         let mut covered = Vec::new();
-        for (whole, parts) in uncovered(pieces) {
+        for (whole, parts) in group_by_covering_file(pieces) {
             if !parts.is_empty() && self.read(archiver, &whole)?.is_some() {
                 covered.extend(parts.into_iter().map(|part| part.path));
             }
@@ -233,14 +239,18 @@ impl Tidier {
     }
 
     /// Returns `None` for a damaged piece, which stays as it is.
-    fn read(&mut self, archiver: &Archiver<'_>, piece: &Piece) -> Result<Option<Vec<u8>>, Error> {
+    fn read(
+        &mut self,
+        archiver: &Archiver<'_>,
+        piece: &ArchivedLogFile,
+    ) -> Result<Option<Vec<u8>>, Error> {
         archiver.go_on()?;
         let bytes =
-            piece.read_sound(archiver.dest.unpacking).map_err(archive_error_at(&piece.path))?;
+            piece.read_if_intact(archiver.dest.unpacking).map_err(archive_error_at(&piece.path))?;
         if bytes.is_none() {
             archiver.report(
                 Incident::Damage,
-                &format!("{}; a new base snapshot will be created", piece.damaged()),
+                &format!("{}; a new base snapshot will be created", piece.damage_message()),
             );
             self.has_damage = true;
         }

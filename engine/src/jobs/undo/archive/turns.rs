@@ -14,7 +14,7 @@ use super::{
 use crate::{
     base::ids::ClusterId,
     error::{Cause, Error},
-    input::{continuous::Run, datadir::raft_identity},
+    input::{continuous::ArchiveRun, datadir::raft_identity},
     jobs::reading::input::archive_error_at,
 };
 
@@ -96,13 +96,13 @@ impl Candidate {
         self.knows(owner.cluster, &runs).then(|| begin(archiver, owner.cluster, &runs)).transpose()
     }
 
-    fn knows(&self, cluster: ClusterId, runs: &[Run]) -> bool {
+    fn knows(&self, cluster: ClusterId, runs: &[ArchiveRun]) -> bool {
         runs.is_empty()
             || self.compared == Some(cluster)
             || runs.iter().any(|run| run.cluster == cluster)
     }
 
-    fn runs(&self, archiver: &Archiver<'_>) -> Result<Vec<Run>, Error> {
+    fn runs(&self, archiver: &Archiver<'_>) -> Result<Vec<ArchiveRun>, Error> {
         let runs = archiver.dest.runs()?;
         // Below an empty mount point, a new archive would fill the wrong disk.
         if runs.is_empty() && self.has_stored {
@@ -143,7 +143,11 @@ fn wait(archiver: &Archiver<'_>, seen: Seen) -> Result<(), Error> {
     Ok(())
 }
 
-fn begin(archiver: &Archiver<'_>, cluster: ClusterId, runs: &[Run]) -> Result<Shipper, Error> {
+fn begin(
+    archiver: &Archiver<'_>,
+    cluster: ClusterId,
+    runs: &[ArchiveRun],
+) -> Result<Shipper, Error> {
     let (dest, mut stored) = (&archiver.dest, None);
     for run in runs.iter().rev() {
         for (folder, files) in dest.unfinished(run) {
@@ -153,8 +157,9 @@ fn begin(archiver: &Archiver<'_>, cluster: ClusterId, runs: &[Run]) -> Result<Sh
         }
         let contents = dest.contents(run)?;
         if stored.is_none() {
-            let last =
-                run.last_piece(&contents, dest.unpacking).map_err(archive_error_at(&run.path))?;
+            let last = run
+                .last_log_file(&contents, dest.unpacking)
+                .map_err(archive_error_at(&run.path))?;
             stored = last.map(|piece| (run.clone(), piece.end, contents.steps.clone()));
         }
         let Some(base) = contents.bases.last().filter(|_| stored.is_some()) else { continue };

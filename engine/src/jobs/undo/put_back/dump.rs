@@ -41,7 +41,9 @@ struct DumpedKey {
 
 /// Whether the file at `path` is text that begins like a JSON object.
 pub fn is_dump(path: &Path, unpacking: &Unpacking, progress: &dyn Progress) -> bool {
-    let head = archive::is_file(path).then(|| unpacking.head(path, HEAD_BYTES, progress)).flatten();
+    let head = archive::is_file(path)
+        .then(|| unpacking.read_first_bytes(path, HEAD_BYTES, progress))
+        .flatten();
     let text = edited::lossy_text(&head.unwrap_or_default());
     text.trim_start().starts_with('{') && !text.trim_end_matches('\0').contains('\0')
 }

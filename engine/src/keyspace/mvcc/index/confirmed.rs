@@ -104,7 +104,12 @@ pub(super) mod tests {
         let store = Store::new(Db::from_bytes(file.get_ref(), Default::default()).unwrap());
         let kept = |blind| {
             BLIND.set(blind);
-            let cut = Cut::live(&store, &KeySpace::open(&store)?, &Part::whole(), &Silent);
+            let cut = Cut::keeping_live_records(
+                &store,
+                &KeySpace::open(&store)?,
+                &Part::all_keys_at_newest_revision(),
+                &Silent,
+            );
             cut.map(|cut| cut.summary().keys_kept)
         };
 

@@ -6,7 +6,7 @@ use serde_json::Value;
 use super::{Layout, Question, Run, Stored, ahead, refused};
 use crate::{
     error::Error,
-    input::in_place::Values,
+    input::in_place::ValueReader,
     jobs::{
         kubernetes::kube::{Flawed, Flaws, decode},
         kubernetes::kube_read::{self, BATCH},
@@ -27,7 +27,7 @@ const MOST_CHECKED: usize = 10_000;
 pub(super) enum Objects<'o> {
     Stored {
         view: &'o View<'o>,
-        values: Values<'o>,
+        values: ValueReader<'o>,
         runs: &'o [Run<'o>],
     },
     /// They were read from the WAL.
@@ -113,7 +113,7 @@ impl<'a> Selection<'a> {
     fn each_compressed(
         &self,
         view: &View<'_>,
-        values: Values<'_>,
+        values: ValueReader<'_>,
         runs: &[Run<'_>],
         take: &mut impl FnMut(Checked) -> Result<(), Error>,
     ) -> Result<(), Error> {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::{
     base::time::Time,
-    input::continuous::{Base, STEP},
+    input::continuous::{BaseSnapshot, MIN_CLOCK_JUMP},
 };
 
 /// So many entries, or so many bytes of them, bring a new base. A restore holds them in memory.
@@ -38,7 +38,7 @@ pub enum Supplier {
 }
 
 pub fn base(
-    newest: Option<&Base>,
+    newest: Option<&BaseSnapshot>,
     since: SinceBase,
     now: Time,
     every: Duration,
@@ -47,7 +47,7 @@ pub fn base(
     let entries = since.last_index.saturating_sub(base.index);
     let is_long = entries >= BASE_ENTRIES || since.entry_bytes >= BASE_BYTES;
     // A base from the future has no age to wait for.
-    let is_old = now.since(base.time) >= every || base.time.since(now) > STEP;
+    let is_old = now.since(base.time) >= every || base.time.since(now) > MIN_CLOCK_JUMP;
     (entries > 0 && (is_long || is_old || since.has_damage)).then_some(Supplier::Archive)
 }
 

@@ -7,18 +7,20 @@ use std::{path::PathBuf, time::Duration};
 
 use crate::{
     base::time::Time,
-    input::continuous::{Base, Contents, Piece, Run, Step},
+    input::continuous::{
+        ArchiveRun, ArchiveRunListing, ArchivedLogFile, BaseSnapshot, ClockChangeNote,
+    },
 };
 
 /// The runs of an archive, the oldest first.
-pub type Catalog = [(Run, Contents)];
+pub type Catalog = [(ArchiveRun, ArchiveRunListing)];
 
 /// What stays of a run: a base and all after it, or nothing.
 #[derive(Clone, Copy, Debug)]
 pub struct Cut<'c> {
-    pub run: &'c Run,
-    pub contents: &'c Contents,
-    pub kept: Option<&'c Base>,
+    pub run: &'c ArchiveRun,
+    pub contents: &'c ArchiveRunListing,
+    pub kept: Option<&'c BaseSnapshot>,
 }
 
 /// The newest base that is older than `keep`. `now` is by the clock of the last note.
@@ -30,7 +32,7 @@ pub fn horizon(catalog: &Catalog, now: Time, keep: Duration) -> Option<Cut<'_>> 
     for (at, (run, contents)) in catalog.iter().enumerate() {
         for base in &contents.bases {
             highest = highest.max(base.time);
-            let precedes = |(run, step): &(usize, &Step)| {
+            let precedes = |(run, step): &(usize, &ClockChangeNote)| {
                 (*run, step.index, step.to) <= (at, base.index, base.time)
             };
             let (earlier, later) =
@@ -48,7 +50,11 @@ pub fn horizon(catalog: &Catalog, now: Time, keep: Duration) -> Option<Cut<'_>> 
 }
 
 /// The time from `start` to `now` without the `steps`.
-fn running<'s>(start: Time, steps: impl Iterator<Item = &'s Step>, now: Time) -> Duration {
+fn running<'s>(
+    start: Time,
+    steps: impl Iterator<Item = &'s ClockChangeNote>,
+    now: Time,
+) -> Duration {
     let (sum, last) = steps.fold((Duration::ZERO, start), |(sum, start), step| {
         (sum.saturating_add(step.from.since(start)), step.to)
     });
@@ -57,9 +63,10 @@ fn running<'s>(start: Time, steps: impl Iterator<Item = &'s Step>, now: Time) ->
 
 /// The last base of each history before that of `horizon`.
 pub fn ends<'c>(catalog: &'c Catalog, horizon: &Cut<'_>) -> Vec<Cut<'c>> {
-    let histories = catalog.chunk_by(|(one, _), (next, _)| one.history == next.history);
+    let histories =
+        catalog.chunk_by(|(one, _), (next, _)| one.history_number == next.history_number);
     let earlier = histories.take_while(|runs| runs.iter().all(|(run, _)| run != horizon.run));
-    let end = |(run, contents): &'c (Run, Contents)| {
+    let end = |(run, contents): &'c (ArchiveRun, ArchiveRunListing)| {
         contents.bases.last().map(|base| Cut { run, contents, kept: Some(base) })
     };
     earlier.filter_map(|runs| runs.iter().rev().find_map(end)).collect()
@@ -67,13 +74,16 @@ pub fn ends<'c>(catalog: &'c Catalog, horizon: &Cut<'_>) -> Vec<Cut<'c>> {
 
 /// The cuts up to `horizon` that spare the `pinned` ends, the oldest first. Each group relies on the base of its last cut.
 pub fn cuts<'c>(catalog: &'c Catalog, horizon: Cut<'c>, pinned: &[Cut<'c>]) -> Vec<Vec<Cut<'c>>> {
-    let up_to = |end: Cut<'c>, is_chosen: &dyn Fn(&Run) -> bool| {
+    let up_to = |end: Cut<'c>, is_chosen: &dyn Fn(&ArchiveRun) -> bool| {
         let earlier = catalog.iter().take_while(|(run, _)| run != end.run);
         let chosen = earlier.filter(|(run, _)| is_chosen(run));
         Vec::from_iter(chosen.map(|(run, contents)| Cut { run, contents, kept: None }).chain([end]))
     };
-    let free = up_to(horizon, &|run| pinned.iter().all(|end| end.run.history != run.history));
-    let others = pinned.iter().map(|end| up_to(*end, &|run| run.history == end.run.history));
+    let free = up_to(horizon, &|run| {
+        pinned.iter().all(|end| end.run.history_number != run.history_number)
+    });
+    let others =
+        pinned.iter().map(|end| up_to(*end, &|run| run.history_number == end.run.history_number));
     [free].into_iter().chain(others).collect()
 }
 
@@ -89,11 +99,11 @@ impl Cut<'_> {
 
     /// The folders that may have old pieces.
     pub fn folders(&self) -> Vec<PathBuf> {
-        let old = self.contents.folders.iter().filter(|after| self.is_old(**after));
-        old.map(|after| self.run.folder(*after)).collect()
+        let old = self.contents.log_folder_indexes.iter().filter(|after| self.is_old(**after));
+        old.map(|after| self.run.log_folder_after(*after)).collect()
     }
 
-    pub fn pieces(&self, listed: Vec<Piece>) -> Vec<PathBuf> {
+    pub fn pieces(&self, listed: Vec<ArchivedLogFile>) -> Vec<PathBuf> {
         listed.into_iter().filter(|it| self.is_old(it.end.index)).map(|it| it.path).collect()
     }
 

@@ -46,7 +46,7 @@ pub fn judge(gathered: &Gathered<'_>) -> Answer {
     let recovery = gathered.chosen().and_then(recovery_with_default_settings);
     let divergence =
         DataDivergence::between_data_dirs(gathered.facts, gathered.survey, gathered.contents)
-            .into_confirmed();
+            .none_if_all_agree();
     let checked = CheckedDecision { recovery, divergence, ..CheckedDecision::default() };
     let no_wal_members = &[];
     build_answer(gathered, &checked, &RecoverySettings::default(), no_wal_members)

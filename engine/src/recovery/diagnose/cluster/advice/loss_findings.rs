@@ -5,7 +5,7 @@ use super::{
     words::{describe_range, key_list},
 };
 use crate::{
-    base::finding::{Code, Finding, Place, counted, joined_with_and, listed},
+    base::finding::{Code, Finding, Place, comma_list_up_to, counted, joined_with_and},
     recovery::input_index::InputIndex,
     recovery::{
         diagnose::cluster::choice::{
@@ -118,7 +118,7 @@ struct FilesWithSameLoss {
 fn describe_losses(file_reports: &[LedgerLine]) -> Vec<LossDescription> {
     let mut descriptions = Vec::new();
     for FilesWithSameLoss { mut loss, paths } in group_files_by_loss(file_reports) {
-        loss.path = listed(paths.iter(), MAX_LISTED_PATHS);
+        loss.path = comma_list_up_to(paths.iter(), MAX_LISTED_PATHS);
         descriptions.push(LossDescription {
             is_certain: loss.status == LedgerStatus::LeftOut,
             text: loss.in_words(),

@@ -131,7 +131,7 @@ fn check_cluster_step(
     if let Some(choice) =
         checked.choices.iter().find(|choice| members.contains(&choice.input_with_last_entry))
     {
-        for &input in &choice.inputs_to_pass {
+        for &input in &choice.inputs_for_recover_command {
             let is_backup = gathered.facts.for_input(input).is_some_and(|facts| facts.is_file);
             if is_backup && !members.contains(&input) {
                 inputs.push(input);
@@ -151,10 +151,9 @@ fn check_each_timeline_steps(
     let mut steps = candidate_state_steps(gathered, checked);
     for timeline in timelines {
         let inputs = input_indexes(timeline);
-        let is_covered_by_choice = checked
-            .choices
-            .iter()
-            .any(|choice| inputs.iter().all(|input| choice.inputs_to_pass.contains(input)));
+        let is_covered_by_choice = checked.choices.iter().any(|choice| {
+            inputs.iter().all(|input| choice.inputs_for_recover_command.contains(input))
+        });
         if !is_covered_by_choice {
             let why = format!(
                 "check {} alone if you want to continue that timeline. Keep copies of the other \

@@ -10,7 +10,7 @@ use super::{
     task::Task,
 };
 use crate::{
-    base::{finding::listed, shell},
+    base::{finding::comma_list_up_to, shell},
     recovery::{
         diagnose::cluster::{
             choice::{best_state::Recovery, final_checks::CheckedDecision},
@@ -152,7 +152,10 @@ impl PossibleLossAdvisor<'_> {
 
         let why = format!(
             "leave out {} if you know that the other inputs are newer",
-            listed(omitted.iter().map(|argument| argument.path.display()), MAX_LISTED_PATHS)
+            comma_list_up_to(
+                omitted.iter().map(|argument| argument.path.display()),
+                MAX_LISTED_PATHS
+            )
         );
         Some(step_with_loss_warning(why, self.repeated_command(&kept)))
     }
@@ -215,7 +218,7 @@ impl PossibleLossAdvisor<'_> {
         let why = format!(
             "move {} away if you know that the recovered data is newer. The next recovery attempt \
              will skip the WAL entries that you moved",
-            listed(&paths, MAX_LISTED_PATHS)
+            comma_list_up_to(&paths, MAX_LISTED_PATHS)
         );
         Some(step_with_loss_warning(
             why,
@@ -268,7 +271,7 @@ impl PossibleLossAdvisor<'_> {
 
         let why = format!(
             "leave out {} if you know that the recovered data is correct",
-            listed(omitted_paths, MAX_LISTED_PATHS)
+            comma_list_up_to(omitted_paths, MAX_LISTED_PATHS)
         );
         Some(step_with_loss_warning(why, self.repeated_command(&narrowed_arguments)))
     }

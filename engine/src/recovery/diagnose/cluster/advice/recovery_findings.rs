@@ -94,7 +94,7 @@ fn unproven_restore_finding(
              was restored. This recovery assumes that the backup was {backup_path}"
         )
     };
-    let is_bump_zero_or_round = restore.is_usual;
+    let is_bump_zero_or_round = restore.is_bump_zero_or_round;
     match restore.bump {
         Some(bump) if is_bump_zero_or_round => message += &format!(", with a bump of {bump}"),
         Some(bump) => {
@@ -109,13 +109,13 @@ fn unproven_restore_finding(
         }
     }
 
-    let matching_revisions_in_wal = restore.explained;
+    let matching_revisions_in_wal = restore.explained_revision_count;
     let is_confirmed_by_wal = matching_revisions_in_wal > 0;
     if !is_confirmed_by_wal && !is_backup_proven && is_proven_complete(recovery) {
         message += ". No WAL entry confirms that this backup was restored. If the restore used a \
             different backup, the recovered keys and values are wrong";
     }
-    let unexplained_comparisons = restore.doubts as u64;
+    let unexplained_comparisons = restore.unexplained_revision_count as u64;
     if unexplained_comparisons > 0 {
         message += &format!(
             ". In the WAL, {} a revision that the key never had",

@@ -28,7 +28,7 @@ use super::{
 };
 use crate::{
     base::{finding::joined_with_and, ids::MemberId},
-    input::replay::restored::Unsure,
+    input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::{
         choice::final_checks::{CheckedDecision, REVISION_BUMP_UNIT, RecoveryObstacle},
         comparison::{
@@ -317,7 +317,7 @@ fn add_save_and_compare_steps(
 fn restore_source_step(
     gathered: &Gathered<'_>,
     given: &RecoverySettings,
-    restore_problem: Unsure,
+    restore_problem: UncertainRestore,
 ) -> Step {
     let mut task =
         recover_task(gathered, given, EarlierBump::Placeholder, "recovered", REVISION_BUMP_UNIT);
@@ -325,8 +325,10 @@ fn restore_source_step(
         "recover with the backup that the cluster was restored from, and omit all other backups"
             .to_owned();
 
-    let wal_contradicts_backups =
-        matches!(restore_problem, Unsure::Doubts(_) | Unsure::Contradicted(_));
+    let wal_contradicts_backups = matches!(
+        restore_problem,
+        UncertainRestore::UnexplainedRevisions(_) | UncertainRestore::OtherStartRevision(_)
+    );
     if wal_contradicts_backups && let Task::Recover { paths, .. } = &mut task {
         let backups = paths.extract_if(.., |path| {
             gathered.facts.iter().any(|input| input.is_file && input.path == *path)

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::{
-        finding::{Code, counted, listed},
+        finding::{Code, comma_list_up_to, counted},
         ids::MemberId,
     },
     recovery::{
@@ -156,7 +156,7 @@ fn recovery_sentence(
         paths.dedup();
         format!(
             "the recovered data may not include every write from {}",
-            listed(paths, MAX_LISTED_PATHS)
+            comma_list_up_to(paths, MAX_LISTED_PATHS)
         )
     } else if overall_verdict(gathered, checked) == Verdict::RecoverableWithLoss {
         "later writes may be missing from all of these files".to_owned()

@@ -124,7 +124,7 @@ pub(super) fn candidate_state_steps(
 ) -> Vec<Step> {
     let mut steps = Vec::new();
     for choice in &checked.choices {
-        let omits_an_input = choice.inputs_to_pass.len() < gathered.facts.len();
+        let omits_an_input = choice.inputs_for_recover_command.len() < gathered.facts.len();
         if omits_an_input {
             let why = format!(
                 "check {} alone if you want to continue with that data. Keep copies of the other \
@@ -133,7 +133,10 @@ pub(super) fn candidate_state_steps(
             );
             steps.push(step_with_loss_warning(
                 why,
-                gathered.command_line(&doctor_task_limited_to(gathered, &choice.inputs_to_pass)),
+                gathered.command_line(&doctor_task_limited_to(
+                    gathered,
+                    &choice.inputs_for_recover_command,
+                )),
             ));
         }
     }

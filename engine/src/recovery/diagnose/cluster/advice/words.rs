@@ -1,7 +1,7 @@
 //! Small pieces of sentences.
 
 use crate::{
-    base::finding::{counted, first_of},
+    base::finding::{counted, join_first_of_total},
     recovery::diagnose::compare::Difference,
 };
 
@@ -26,7 +26,11 @@ pub(super) fn append_sentence(text: &str, sentence: &str) -> String {
 /// none. They are the first of `count` keys in total.
 pub(super) fn key_list(count: u64, keys: &[Vec<u8>]) -> String {
     let keys: Vec<String> = keys.iter().map(|key| key.escape_ascii().to_string()).collect();
-    if keys.is_empty() { String::new() } else { format!(" ({})", first_of(count, &keys)) }
+    if keys.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", join_first_of_total(count, &keys))
+    }
 }
 
 /// Says how many keys differ, and names the first ones. If the first differing revision is unknown,

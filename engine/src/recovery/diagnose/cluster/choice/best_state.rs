@@ -163,7 +163,7 @@ pub struct Choice {
     pub(crate) input_with_last_entry: InputIndex,
     /// The inputs of `paths`.
     #[serde(skip)]
-    pub(crate) inputs_to_pass: Vec<InputIndex>,
+    pub(crate) inputs_for_recover_command: Vec<InputIndex>,
 }
 
 /// Writes that an input holds and the best state lacks.

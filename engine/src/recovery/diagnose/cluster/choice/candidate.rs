@@ -10,7 +10,7 @@ use crate::{
     input::member::{self, Opened, Options},
     input::replay::{
         self, Base,
-        restored::{self, Origin, Unsure},
+        restored::{self, InferredRestore, UncertainRestore},
     },
     keyspace::mvcc,
     keyspace::schema::Store,
@@ -42,7 +42,7 @@ pub(crate) struct RecoveryCandidate {
     pub built: Option<BuiltState>,
     pub applied_entry_count: u64,
     /// What the first WAL continues, if a restore created it.
-    pub restore_origin: Option<Origin>,
+    pub restore_origin: Option<InferredRestore>,
     pub repaired_damage: Vec<Finding>,
     pub remaining_damage: Vec<Finding>,
     /// Set if it is joined from several copies. `db_input` then only stands for it.
@@ -75,7 +75,7 @@ impl RecoveryCandidate {
             built: None,
             applied_entry_count: inputs
                 .opened(input)
-                .and_then(Opened::entries_applied)
+                .and_then(Opened::applied_entry_count)
                 .unwrap_or_default(),
             restore_origin: None,
             repaired_damage: Vec::new(),
@@ -166,7 +166,10 @@ impl RecoveryCandidate {
                 facts: Facts { state, ..facts.clone() },
             });
         } else if facts.recovery_methods() == [Way::NoWal] {
-            let without_wal = Options { no_wal: true, ..inputs.settings.read_options.for_file() };
+            let without_wal = Options {
+                no_wal: true,
+                ..inputs.settings.read_options.with_only_file_access_options()
+            };
             let opened = member::open(&facts.path, &without_wal, inputs.progress)?;
             candidate.built = Some(BuiltState { opened, facts: facts.clone() });
         }
@@ -222,7 +225,7 @@ impl RecoveryCandidate {
     pub fn from_backup_and_restored_wal(
         inputs: &RecoveryInputs<'_>,
         wal_input: InputIndex,
-    ) -> Result<Option<Result<Self, Unsure>>, AgainstError> {
+    ) -> Result<Option<Result<Self, UncertainRestore>>, AgainstError> {
         let Some(raft_files) = inputs.opened(wal_input).and_then(Opened::raft_files) else {
             return Ok(None);
         };
@@ -232,7 +235,7 @@ impl RecoveryCandidate {
         let backups = distinct_backups_newest_first(inputs)?;
         let backup_dbs: Vec<_> =
             backups.iter().filter_map(|backup| backup.opened.database().ok()).collect();
-        let origin = match restored::origin(
+        let origin = match restored::infer_restore(
             &backup_dbs,
             &wal,
             inputs.settings.restore_revision_bump(),
@@ -245,12 +248,12 @@ impl RecoveryCandidate {
             Ok(Err(_)) | Err(_) => return Ok(None),
         };
 
-        let restored_backup_position = origin.backup;
+        let restored_backup_position = origin.backup_index;
         let Some(backup) = backups.get(restored_backup_position) else { return Ok(None) };
         let options = inputs.reopen_options(backup.index);
         let Some(replayed) = backup.opened.copy_with_wal_after_restore(
             wal_dir,
-            origin.start,
+            origin.start_revision,
             &options,
             inputs.progress,
         )?

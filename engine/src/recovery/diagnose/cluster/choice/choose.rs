@@ -292,7 +292,7 @@ impl RecoveryDecision {
         {
             // Keep only the histories: a quorum or a most up-to-date WAL has no meaning across
             // them.
-            self.survey = Survey::with_kinship_only(histories, inputs.facts.len());
+            self.survey = Survey::with_history_groups_only(histories, inputs.facts.len());
         }
     }
 }
@@ -325,6 +325,6 @@ fn describe_choice(
         ledger: proposal.ledger.lines.clone(),
         db_input: candidate.db_input,
         input_with_last_entry: candidate.input_with_last_entry(),
-        inputs_to_pass,
+        inputs_for_recover_command: inputs_to_pass,
     })
 }

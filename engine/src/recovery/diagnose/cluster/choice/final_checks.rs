@@ -11,7 +11,7 @@ use super::{
 use crate::{
     base::finding::{Code, Finding, Place},
     input::member::Opened,
-    input::replay::restored::{Origin, Unsure},
+    input::replay::restored::{InferredRestore, UncertainRestore},
     keyspace::mvcc::{self, Cut, KeyName, View},
     keyspace::rewrite::Rewrite,
     keyspace::schema::{MetaRecords, Store},
@@ -41,7 +41,7 @@ pub(crate) enum RecoveryObstacle {
     /// These inputs could not be read, and may hold more.
     UnreadableInputs(Vec<InputIndex>),
     /// The log of this input comes from a restore, and cannot be applied.
-    AmbiguousRestore(InputIndex, Unsure),
+    AmbiguousRestore(InputIndex, UncertainRestore),
     /// The chosen member's db and its log give different states.
     DbAndWalDisagree,
     /// No key was ever written to the state.
@@ -56,7 +56,7 @@ pub(crate) struct CheckedDecision {
     /// A newer state with holes.
     pub salvage: Option<Recovery>,
     pub obstacle: Option<RecoveryObstacle>,
-    pub restore_origin: Option<Origin>,
+    pub restore_origin: Option<InferredRestore>,
     /// The entries that the state lacks or may lack, also those that were never acknowledged.
     pub missing_entries: Vec<(Alone, Held)>,
     /// The states among which the user must choose.
@@ -373,8 +373,8 @@ fn choose_revision_bump(proposal: &RecoveryProposal, recovered_revision: i64) ->
 
 /// Returns a finding if the WAL of a restored cluster seems to have been replayed on the wrong
 /// backup, or with the wrong `--bump-revision`. The user may have specified both.
-fn check_for_wrong_backup_or_bump(origin: Origin) -> Option<Finding> {
-    if let Some(bump) = origin.better_bump {
+fn check_for_wrong_backup_or_bump(origin: InferredRestore) -> Option<Finding> {
+    if let Some(bump) = origin.bump_shown_by_wal {
         let message = format!(
             "the transaction conditions in the WAL suggest a revision bump of {bump} instead of \
              the specified value, so some replayed transactions may have taken the wrong branch"
@@ -382,7 +382,11 @@ fn check_for_wrong_backup_or_bump(origin: Origin) -> Option<Finding> {
         return Some(Finding::damage(Code::RestoreUnknown, Place::File, message));
     }
 
-    let Origin { doubts: mismatches, explained: matches, .. } = origin;
+    let InferredRestore {
+        unexplained_revision_count: mismatches,
+        explained_revision_count: matches,
+        ..
+    } = origin;
     if mismatches < MIN_SUSPICIOUS_MISMATCHES || mismatches <= matches {
         return None;
     }
@@ -405,10 +409,11 @@ fn measure_db_without_history(
     let Ok(db) = opened.database() else { return Ok(None) };
     let Some(key_space) = open_key_space(opened)? else { return Ok(None) };
 
-    let all_keys = mvcc::Part::whole();
-    let live_records = Cut::live(&Store::new(db), &key_space, &all_keys, inputs.progress)?;
+    let all_keys = mvcc::Part::all_keys_at_newest_revision();
+    let live_records =
+        Cut::keeping_live_records(&Store::new(db), &key_space, &all_keys, inputs.progress)?;
     let measurement = Rewrite::with_cut(db, live_records).and_then(|rewrite| {
-        let db_for_running_etcd = rewrite.for_server();
+        let db_for_running_etcd = rewrite.optimized_for_etcd_startup();
         db_for_running_etcd.measure(inputs.progress)
     });
     inputs.progress.go_on()?;

@@ -7,10 +7,10 @@ use super::{
     proposal::RecoveryProposal,
 };
 use crate::{
-    base::finding::{Code, Finding, Place, Severity, listed},
+    base::finding::{Code, Finding, Place, Severity, comma_list_up_to},
     base::parallel,
     base::source::Source,
-    forensics::salvage::overwritten,
+    forensics::salvage::keys_with_overwritten_values,
     formats::pb::wire::EntryRef,
     input::replay::matching::outcomes::Outcomes,
     input::{clock::Clock, datadir::Located, member::Opened},
@@ -22,7 +22,7 @@ use crate::{
     },
     recovery::diagnose::{AgainstError, Diagnosis, Verdict, Way, replayed::has_emptied_leaf},
     recovery::input_index::{InputIndex, PerInput},
-    recovery::join::{CopyFamily, FileChecksum, InputFiles, JoinedDb, ReadableCopy},
+    recovery::join::{FileChecksum, InputFiles, JoinedDb, ReadableCopy, SameHistoryCopies},
 };
 
 /// Maximum number of keys in one sentence.
@@ -69,7 +69,7 @@ pub(super) fn find_overwritten_values(
     candidate: &RecoveryCandidate,
 ) -> Result<Option<Finding>, mvcc::Error> {
     let has_checksum = inputs.opened(candidate.db_input).is_some_and(|input| {
-        let is_compressed_snapshot = input.outline().is_some();
+        let is_compressed_snapshot = input.still_compressed_db().is_some();
         input.is_snapshot() || is_compressed_snapshot || input.is_continuous_archive()
     });
     if has_checksum || !inputs.facts.iter().any(has_damage) {
@@ -78,12 +78,13 @@ pub(super) fn find_overwritten_values(
 
     let Some(opened) = candidate.opened(inputs) else { return Ok(None) };
     let Some(key_space) = open_key_space(opened)? else { return Ok(None) };
-    let affected_keys = overwritten(opened.bytes(), &key_space, inputs.progress)?;
+    let affected_keys = keys_with_overwritten_values(opened.bytes(), &key_space, inputs.progress)?;
     if affected_keys.is_empty() {
         return Ok(None);
     }
 
-    let key_list = listed(affected_keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS);
+    let key_list =
+        comma_list_up_to(affected_keys.iter().map(|key| key.escape_ascii()), MAX_LISTED_KEYS);
     let message = format!(
         "a sector of {} appears to be overwritten, affecting the value of {key_list}",
         inputs.display_path(candidate.db_input)
@@ -115,7 +116,7 @@ pub(super) fn join_damaged_inputs(
     progress.go_on().map_err(mvcc::Error::from)?;
 
     let mut proposals = Vec::new();
-    for history in CopyFamily::group_by_history(&copies) {
+    for history in SameHistoryCopies::group_by_history(&copies) {
         let has_suspected_input = history
             .positions_sharing_raft_log()
             .any(|copy| suspected.includes(readable_inputs[copy].facts));
@@ -151,7 +152,8 @@ fn can_piece_inputs_together(inputs: &RecoveryInputs<'_>) -> bool {
 
     // A compressed snapshot that was read without its values cannot fill any gap. The caller
     // unpacks it, and asks again.
-    let is_any_still_compressed = inputs.all_opened().any(|input| input.opened.outline().is_some());
+    let is_any_still_compressed =
+        inputs.all_opened().any(|input| input.opened.still_compressed_db().is_some());
     let is_any_running = inputs.facts.iter().any(|input| input.running);
 
     !is_any_still_compressed && !is_any_running

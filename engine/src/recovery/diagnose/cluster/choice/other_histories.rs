@@ -128,7 +128,9 @@ pub(super) fn find_diverged_histories(
 
     let dirs_by_history: Vec<Vec<InputIndex>> = dir_choices
         .iter()
-        .map(|choice| choice.inputs_to_pass.iter().copied().filter(is_data_dir).collect())
+        .map(|choice| {
+            choice.inputs_for_recover_command.iter().copied().filter(is_data_dir).collect()
+        })
         .collect();
     Some(Kinship::from_histories(&dirs_by_history, splits))
 }

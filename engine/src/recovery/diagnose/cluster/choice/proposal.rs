@@ -86,7 +86,7 @@ impl RecoveryProposal {
 
     /// Whether this state was joined from damaged inputs, and lacks data of which none of them has
     /// an intact copy.
-    pub fn has_holes(&self) -> bool {
+    pub fn has_missing_data(&self) -> bool {
         self.candidate.join_report.as_ref().is_some_and(|report| !report.missing_data.is_empty())
     }
 
@@ -97,7 +97,9 @@ impl RecoveryProposal {
 
     /// If so, no other state can be better.
     pub fn is_complete_and_intact(&self) -> bool {
-        !self.has_suspected_damage && !self.has_holes() && self.possible_losses().next().is_none()
+        !self.has_suspected_damage
+            && !self.has_missing_data()
+            && self.possible_losses().next().is_none()
     }
 
     pub fn ledger_lines_of(&self, input: InputIndex) -> impl Iterator<Item = &LedgerLine> {
@@ -172,7 +174,7 @@ fn build_ledger(
         is_restore_confirmed,
         joined_entries,
     };
-    let file_access_options = inputs.settings.read_options.for_file();
+    let file_access_options = inputs.settings.read_options.with_only_file_access_options();
     let ledger_result = Ledger::check_inputs(
         &state,
         &inputs.to_ledger_inputs(),

@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     base::collections::SharedSort,
-    input::replay::restored::Unsure,
+    input::replay::restored::UncertainRestore,
     recovery::diagnose::cluster::comparison::{
         contents::Contents,
         facts::{EMPTY_STORE_REVISION, Facts, LogFacts},
@@ -48,7 +48,7 @@ pub(crate) struct ProposalSearch<'p> {
 #[derive(Clone, Copy)]
 pub(crate) struct AmbiguousRestore {
     pub wal_input: InputIndex,
-    pub cause: Unsure,
+    pub cause: UncertainRestore,
 }
 
 impl<'p> ProposalSearch<'p> {
@@ -291,7 +291,7 @@ fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstE
         if may_have_hidden_damage { SuspectedInputs::All } else { SuspectedInputs::VisiblyDamaged };
     let mut joined_proposals = join_damaged_inputs(inputs, suspected_inputs)?;
     joined_proposals
-        .shared_sort_by_key(|joined| (joined.has_holes(), Reverse(joined.recency(inputs))));
+        .shared_sort_by_key(|joined| (joined.has_missing_data(), Reverse(joined.recency(inputs))));
 
     for joined in joined_proposals {
         let mut earlier_proposals = search.proposals.iter().chain(&search.salvage);
@@ -304,7 +304,7 @@ fn propose_joined_copies(search: &mut ProposalSearch<'_>) -> Result<(), AgainstE
             continue;
         }
 
-        if joined.has_holes() {
+        if joined.has_missing_data() {
             search.salvage = Some(joined);
         } else {
             search.proposals.push(joined);
@@ -331,7 +331,7 @@ struct ProposalRank {
 fn rank_proposal(inputs: &RecoveryInputs<'_>, proposal: &RecoveryProposal) -> ProposalRank {
     ProposalRank {
         recency: proposal.recency(inputs),
-        has_no_holes: !proposal.has_holes(),
+        has_no_holes: !proposal.has_missing_data(),
         looks_intact: !may_be_damaged(proposal),
         possible_loss_count: Reverse(proposal.possible_losses().count()),
     }

@@ -11,7 +11,7 @@ use crate::{
     base::progress::Progress,
     formats::{bolt::Bucket, pb::requestpb::KeyWrite, wal::Log},
     input::member::Opened,
-    keyspace::mvcc::{Error, KeySpace, Record, View, is_readable},
+    keyspace::mvcc::{Error, KeySpace, Record, View, is_readable_by_clients},
     keyspace::schema::{Revision, Store},
     recovery::input_index::InputIndex,
 };
@@ -431,7 +431,7 @@ impl Held {
 
             let record = Record::decode(&item)?;
             later_revisions.insert(record.key.revision.main);
-            if is_readable(record.kv.key) {
+            if is_readable_by_clients(record.kv.key) {
                 changed_keys.insert(record.kv.key.to_vec());
             }
         }

@@ -78,7 +78,7 @@ impl DataDivergence {
             divergence.regroup_with_snapshots(inputs, survey)?;
         }
 
-        Ok(divergence.into_confirmed())
+        Ok(divergence.none_if_all_agree())
     }
 
     /// Combines `contents`, the grouping of the data dirs by equal data, with what is needed to
@@ -107,7 +107,7 @@ impl DataDivergence {
 
     /// Returns `self` if the inputs fall into several groups with different data, and `None` if no
     /// divergence was found.
-    pub fn into_confirmed(self) -> Option<Self> {
+    pub fn none_if_all_agree(self) -> Option<Self> {
         self.contents.has_differing_groups().then_some(self)
     }
 
@@ -258,7 +258,7 @@ impl DataDivergence {
     pub fn has_distant_snapshots(&self) -> bool {
         self.contents.differences.iter().any(|pair| {
             let raft_points = pair.inputs().map(|input| self.snapshot_points.get(&input));
-            matches!(raft_points, [Some(a), Some(b)] if !a.is_near(b))
+            matches!(raft_points, [Some(a), Some(b)] if !a.is_at_similar_raft_index(b))
         })
     }
 
@@ -280,7 +280,7 @@ impl DataDivergence {
         let mut unattributed_snapshots = 0;
         for &input in group {
             let is_outdated_snapshot = self.snapshot_points.get(&input).is_some_and(|snapshot| {
-                newest_snapshot.is_some_and(|newest| !snapshot.is_near(newest))
+                newest_snapshot.is_some_and(|newest| !snapshot.is_at_similar_raft_index(newest))
             });
             if is_outdated_snapshot {
                 continue;
@@ -487,7 +487,7 @@ fn infer_raft_point(
     let max_writes = applied_index.saturating_sub(bootstrap_entries as u64);
 
     let examined = inputs.examined.for_input(content.input());
-    let used_pages = examined.and_then(|input| input.verification.as_ref()?.used.as_ref());
+    let used_pages = examined.and_then(|input| input.verification.as_ref()?.used_pages.as_ref());
     let meta_page_count = 2;
     let has_no_free_page =
         used_pages.is_some_and(|pages| pages.gaps().all(|gap| gap.end <= meta_page_count));

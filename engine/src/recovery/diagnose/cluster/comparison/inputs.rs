@@ -136,7 +136,7 @@ impl<'i> RecoveryInputs<'i> {
     /// directory that the user gave for this input, if any.
     pub fn reopen_options(&self, input: InputIndex) -> Options {
         let wal_dir = self.facts.for_input(input).and_then(|facts| facts.given_wal_dir.clone());
-        let file_access_options = self.settings.read_options.for_file();
+        let file_access_options = self.settings.read_options.with_only_file_access_options();
         Options { wal_dir, ..file_access_options }
     }
 }

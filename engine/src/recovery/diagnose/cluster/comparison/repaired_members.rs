@@ -163,7 +163,7 @@ fn comparable_applied_index(opened: &Opened) -> Option<u64> {
 
     // Some members apply a transaction that others refuse, and a removed member applies nothing
     // more.
-    let all_members_apply_entries_alike = replay.divergent.is_empty();
+    let all_members_apply_entries_alike = replay.divergent_transactions.is_empty();
     let was_member_removed = replay.removed_self.is_some();
     let must_members_agree = all_members_apply_entries_alike && !was_member_removed;
     must_members_agree.then(|| replay.applied_to())

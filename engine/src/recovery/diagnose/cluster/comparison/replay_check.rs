@@ -11,7 +11,7 @@ use crate::{
     formats::pb::wire::EntryRef,
     formats::wal::Log,
     input::member::Opened,
-    input::replay::{Base, Line, Rerun, require_kin},
+    input::replay::{Base, InMemoryReplay, Line, require_kin},
     keyspace::mvcc::{self, KeyIndex},
     keyspace::snapshot::Image,
     recovery::diagnose::{
@@ -319,9 +319,9 @@ impl ReplayCheck<'_> {
             last_index_in_file: newer_wal_replay.map_or(u64::MAX, |replay| replay.consistent_index),
             are_leases_comparable: self.are_leases_comparable(etcd_release),
         };
-        let rerun = Rerun {
+        let rerun = InMemoryReplay {
             base: &older_db.store,
-            restored_at: revision_after_restore,
+            restored_start_revision: revision_after_restore,
             entries,
             log: route.last_wal,
             line: etcd_release,
@@ -344,7 +344,7 @@ impl ReplayCheck<'_> {
             && newer_db.meta.term.is_some()
             && older_db.meta.term.is_some();
         let is_newer_wal_fully_applied =
-            self.newer.report().is_some_and(|replay| replay.is_at_end());
+            self.newer.report().is_some_and(|replay| replay.has_applied_whole_wal());
         let has_later_writes =
             newer_db.key_space.current_revision() > older_db.key_space.current_revision();
 

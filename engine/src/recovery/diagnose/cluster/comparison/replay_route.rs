@@ -108,7 +108,7 @@ impl<'a> ReplayRoute<'a> {
             Vec::from_iter(consecutive_entries.into_iter().map(|logged| logged.entry));
 
         let is_only_voter = input.report().is_some_and(|replay| replay.target.alone);
-        let last_overridden_index = wal.last_overridden(is_only_voter);
+        let last_overridden_index = wal.last_index_overridden_by_force(is_only_voter);
         entries.retain(|entry| Some(entry.index) > last_overridden_index);
         if entries.is_empty() {
             return None;
@@ -215,7 +215,7 @@ impl<'a> ReplayRoute<'a> {
         let is_last_put = |write: KeyWrite<'_>| {
             let KeyWrite::Put(put) = write else { return false };
             put.key == last_record.kv.key
-                && db.key_space.form().value(last_record.kv.value).is(&put.value)
+                && db.key_space.value_form().value(last_record.kv.value).is(&put.value)
         };
         let contains_last_put = |entry: &EntryRef<'_>| {
             decode_entry(entry).operations().any(|operation| is_last_put(operation.change))

@@ -45,7 +45,7 @@ pub(crate) struct RaftPoint {
 impl RaftPoint {
     /// Whether two dbs can have been captured at about the same time. As a heuristic, their
     /// consistent indexes may differ by 64 entries plus a tenth of the lower index.
-    pub fn is_near(&self, other: &Self) -> bool {
+    pub fn is_at_similar_raft_index(&self, other: &Self) -> bool {
         let min_tolerated_entries = 64;
         let tenth_of_shorter_log = self.index.min(other.index) / 10;
         self.index.abs_diff(other.index) <= min_tolerated_entries + tenth_of_shorter_log
@@ -67,7 +67,7 @@ impl RaftPoint {
         if self.index == later.index {
             earlier_term == later_term
         } else {
-            earlier_term <= later_term && self.is_near(later)
+            earlier_term <= later_term && self.is_at_similar_raft_index(later)
         }
     }
 }
@@ -257,7 +257,8 @@ fn last_shared_revision(
     for item in old_view.prefix(PREFIX_OF_ALL_KEYS) {
         let (key, Record { kv: old_kv, .. }) = item?;
         let Some(Record { kv: new_kv, .. }) = new_view.get(key)? else { continue };
-        let is_same_record = old.form().comparable(old_kv) == new.form().comparable(new_kv);
+        let is_same_record =
+            old.value_form().comparable(old_kv) == new.value_form().comparable(new_kv);
         if is_same_record {
             shared_revision = shared_revision.max(old_kv.mod_revision);
         } else if old_kv.create_revision == new_kv.create_revision
@@ -294,8 +295,8 @@ fn has_same_last_write(
         let revisions_since_record = new_keys.current_revision().abs_diff(record.key.revision.main);
         if revisions_since_record <= entries_between
             && record.kv.key == last_old_write.kv.key
-            && new_keys.form().value(record.kv.value)
-                == old_keys.form().value(last_old_write.kv.value)
+            && new_keys.value_form().value(record.kv.value)
+                == old_keys.value_form().value(last_old_write.kv.value)
         {
             return Ok(true);
         }

@@ -277,7 +277,7 @@ impl Survey {
     /// determine the quorum and choose the input to recover from.
     fn from_logs_and_data(facts: &[Facts], contents: &Contents) -> Self {
         let kinship = group_by_cluster_and_history(facts, contents);
-        let mut survey = Self::with_kinship_only(kinship, facts.len());
+        let mut survey = Self::with_history_groups_only(kinship, facts.len());
 
         if survey.has_single_history() {
             survey.find_quorum_and_choose(facts);
@@ -288,7 +288,7 @@ impl Survey {
 
     /// For one history, the caller fills in the other fields. For several, they stay empty, because
     /// they have no meaning across histories.
-    pub(crate) fn with_kinship_only(kinship: Kinship, input_count: usize) -> Self {
+    pub(crate) fn with_history_groups_only(kinship: Kinship, input_count: usize) -> Self {
         Self {
             floor: Floor::default(),
             kinship,
