@@ -47,6 +47,7 @@ pub(crate) use leftovers::unused_data_warnings;
 pub(crate) use logical_damage::find_logical_damage;
 pub use member::{diagnose, log_findings};
 pub use permissions::MissingPermission;
+#[cfg(feature = "kube")]
 pub(crate) use permissions::ServerUser;
 pub(crate) use records::fingerprint;
 pub use server_start::{ServerStart, StartOutcome};

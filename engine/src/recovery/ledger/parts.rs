@@ -130,8 +130,8 @@ impl<'a> DbAndWal<'a> {
             let are_keys_on_separate_pages =
                 matches!(key_bucket_root, Some(bolt::bucket::Root::Page(_)));
             let is_fully_unpacked = opened.still_compressed_db().is_none();
-            let has_file_checksum = opened.is_snapshot();
-            if are_keys_on_separate_pages && is_fully_unpacked && !has_file_checksum {
+            let has_file_checksum = || opened.is_snapshot();
+            if are_keys_on_separate_pages && is_fully_unpacked && !has_file_checksum() {
                 self.raw_db_file = Some(opened.bytes());
             }
             self.db = Some(db);
