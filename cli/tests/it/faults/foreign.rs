@@ -7,7 +7,7 @@ use etcdsnap_engine::{bolt::Db, limits::Limits};
 
 use crate::{
     inspect::facts::{case, etcdsnap, json, text, unpack},
-    support::program::{ETCDSNAP, etcdsnap_command, guarded_command},
+    support::program::{copy_etcdsnap, etcdsnap_command, guarded_command},
     support::sweep::sampled,
 };
 
@@ -26,7 +26,7 @@ fn missing_permissions_are_reported_as_such() {
     let data = dir.path().join("data");
     let program = dir.path().join("etcdsnap");
     set_mode(dir.path(), 0o755);
-    fs::copy(ETCDSNAP, &program).unwrap();
+    copy_etcdsnap(&program);
     // Root can read everything. Other users cannot search a directory with mode 0700 or 0000.
     let root = rustix::process::geteuid().is_root();
     let run = |args: &[&str]| {

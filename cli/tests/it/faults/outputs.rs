@@ -17,7 +17,7 @@ use serde_json::Value;
 
 use crate::{
     inspect::facts::{etcdsnap, json, state, text, unpack},
-    support::program::{ETCDSNAP, etcdsnap_command, guarded_command},
+    support::program::{ETCDSNAP, copy_etcdsnap, etcdsnap_command, guarded_command},
 };
 
 /// Returns every command that writes a file, with the arguments before the output path.
@@ -398,7 +398,7 @@ fn a_dry_run_detects_missing_write_permissions() {
     let as_nobody = |words: &[&str]| {
         let program = dir.path().join("etcdsnap");
         if !program.exists() {
-            fs::copy(ETCDSNAP, &program).unwrap();
+            copy_etcdsnap(&program);
         }
         let mut command = guarded_command("setpriv");
         command.args(["--reuid", "65534", "--clear-groups", "--"]).arg(program).args(words);

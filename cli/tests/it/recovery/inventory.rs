@@ -9,7 +9,7 @@ use crate::{
     backup::parts::sh,
     inspect::facts::case,
     recovery::recover::{said, shown},
-    support::program::{ETCDSNAP, guarded_command},
+    support::program::{copy_etcdsnap, guarded_command},
 };
 
 /// The statuses of the ledger's lines for the path with this `end`.
@@ -142,7 +142,7 @@ fn what_cannot_be_read_is_named() {
     let first = &said(dir, "doctor data", 1)["next"][0];
     assert_eq!(state(&said(dir, arguments(first), 0)).0, 33);
 
-    fs::copy(ETCDSNAP, dir.join("etcdsnap")).unwrap();
+    copy_etcdsnap(&dir.join("etcdsnap"));
     said(dir, "restore backup/snapshot.db --data-dir intact", 0);
     // A shell cannot expand a pattern in a directory that its user may not list.
     let full_snapshot = fs::read_dir(dir.join("chain"))
