@@ -129,6 +129,11 @@ impl<'a> KeySpace<'a> {
     pub fn last_record(&self) -> i64 {
         self.last_record
     }
+
+    /// Returns 0 if there is no record.
+    pub(crate) fn revision_of_last_record(&self) -> i64 {
+        self.last_record
+    }
 }
 
 /// Whether clients can read `key`. A restore that raises the revision writes an empty key, which they cannot.

@@ -203,6 +203,11 @@ impl Plan {
         !self.contents.compact && !self.filters_keys_or_revisions() && !self.drops_history()
     }
 
+    /// Whether the db is written again record by record, instead of being copied.
+    pub(crate) fn rewrites_db(&self) -> bool {
+        !self.is_copy()
+    }
+
     /// Whether the options choose among the keys or their revisions.
     pub(crate) fn filters_keys_or_revisions(&self) -> bool {
         let Contents { revision, orphans, keys, .. } = &self.contents;

@@ -1,11 +1,13 @@
-//! Numbers the different contents that the puts of a WAL write.
+//! Assigns an id to each distinct content in a WAL. The content of a put is its key, lease and
+//! value.
 //!
-//! A lookup in a large hash table waits for memory. So each record is looked up once, and all other
-//! facts about a content are in lists that have the order of the WAL.
+//! Lookups in a large hash table are slow because they miss the CPU cache. So each db record is
+//! looked up only once, to get its id. Everything else is stored in vectors that are indexed by
+//! this id. Ids are assigned in WAL order, so these vectors are read almost sequentially.
 
 use hashbrown::HashMap;
 
-/// Stands for one combination of a key, a lease and a value.
+/// Identifies a content. Puts with the same key, lease and value have the same id.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct ContentId(usize);
 
@@ -33,7 +35,7 @@ impl LoggedContents {
         self.ids.get(&digest).copied()
     }
 
-    /// The ascending numbers of the entries that put this content.
+    /// Returns the numbers of the WAL entries that put this content, in ascending order.
     pub fn writers(&self, id: ContentId) -> &[i64] {
         self.writers[id.0].as_slice()
     }
@@ -43,7 +45,7 @@ impl LoggedContents {
     }
 }
 
-/// One value for each content.
+/// Maps each [`ContentId`] to a `T`.
 pub(super) struct ContentTable<T>(Vec<T>);
 
 impl<T: Copy> ContentTable<T> {
@@ -56,7 +58,8 @@ impl<T: Copy> ContentTable<T> {
     }
 }
 
-/// Ascending numbers of entries. Nearly always there is one, which needs no allocation.
+/// A sorted list of WAL entry numbers. Most lists have a single number, so that case is stored
+/// without a heap allocation.
 pub(super) enum EntryNumbers {
     One(i64),
     Many(Vec<i64>),
@@ -65,7 +68,7 @@ pub(super) enum EntryNumbers {
 impl EntryNumbers {
     pub fn add(&mut self, number: i64) {
         match self {
-            // Both branches of a transaction can write the same.
+            // Both branches of a transaction may contain the same put. List its entry only once.
             _ if self.as_slice().last() == Some(&number) => {}
             Self::One(first) => *self = Self::Many(vec![*first, number]),
             Self::Many(all) => all.push(number),
