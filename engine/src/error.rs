@@ -137,6 +137,12 @@ pub enum Hint {
     EmptyValues,
 }
 
+impl Hint {
+    pub(crate) fn suggests_searching_wal(self) -> bool {
+        matches!(self, Self::Past | Self::PastVersions)
+    }
+}
+
 /// Why a job failed. Its text is a sentence for users. Its debug text also has the reasons behind it, such as the error of
 /// the operating system; a program prints that text if its `main` returns the error.
 pub struct Error(Box<Inner>);
@@ -243,6 +249,15 @@ impl Error {
         }))
     }
 
+    /// Creates the error for a request that cannot be fulfilled as it was made.
+    pub(crate) fn refusal(message: impl Into<Cow<'static, str>>) -> Self {
+        Self::new(Cause::Option(message.into()))
+    }
+
+    pub(crate) fn is_refusal(&self) -> bool {
+        matches!(self.cause(), Cause::Option(_))
+    }
+
     /// Adds the path, unless the error already has one.
     #[must_use]
     pub fn at(mut self, path: &Path) -> Self {
@@ -255,6 +270,11 @@ impl Error {
     pub fn while_doing(mut self, context: impl Into<Cow<'static, str>>) -> Self {
         self.0.context = context.into();
         self
+    }
+
+    /// Puts `prefix` between the path and the cause in the message.
+    pub(crate) fn with_message_prefix(self, prefix: &'static str) -> Self {
+        self.while_doing(prefix)
     }
 
     /// Adds what the user can do next.
@@ -286,6 +306,10 @@ impl Error {
             Cause::Source(source::Error::Changed { .. }) => true,
             _ => false,
         }
+    }
+
+    pub(crate) fn is_due_to_changed_files(&self) -> bool {
+        self.has_moved()
     }
 
     /// Returns the cause if it is about an archive or an object store.

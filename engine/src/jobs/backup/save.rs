@@ -17,7 +17,7 @@ use super::node_files;
 pub use super::replaced::KeptBackup;
 use crate::{
     base::{finding::Finding, progress::Progress},
-    error::{Cause, Error},
+    error::Error,
     input::member::{self, Committed},
     input::shelf::Suspect,
     input::v2store::Summary,
@@ -135,9 +135,9 @@ pub(in crate::jobs) fn save_to_writer(
     options: &Options,
     progress: &dyn Progress,
 ) -> Result<Saved, Error> {
-    let outlet = Outlet::of_writer(out, options.dry_run);
-    let zstd_level = options.packing.level_for(&outlet.output.path)?;
-    let job = SaveJob::for_outlet(outlet, zstd_level, options, progress)?;
+    let destination = Outlet::of_writer(out, options.dry_run);
+    let zstd_level = options.packing.level_for(&destination.output.path)?;
+    let job = SaveJob::for_destination(destination, zstd_level, options, progress)?;
     open_and_save(path, &job)
 }
 
@@ -159,11 +159,11 @@ fn open_and_save(path: &Path, job: &SaveJob<'_>) -> Result<Saved, Error> {
 fn save_under_given_name(input: &Input, job: &SaveJob<'_>) -> Result<Saved, Error> {
     let SaveJob { options, progress, .. } = *job;
     let member_id = input.raft_identity(&options.reading).map(|identity| identity.member);
-    let find_origin =
+    let read_provenance =
         || SnapshotProvenance::of(input, &options.reading, options.packing.created, progress);
 
     job.write_keeping_backup_with_higher_revision(input, member_id, || {
-        job.verify_and_write(input, &find_origin)
+        job.verify_and_write(input, &read_provenance)
     })
 }
 
@@ -175,27 +175,28 @@ fn save_under_generated_name(
     let SaveJob { options, progress, .. } = *job;
 
     // A copy of a compressed snapshot keeps its time.
-    let is_wal_applied = input.report().is_some();
-    let copied_metadata = match input.manifest() {
+    let is_wal_applied = input.wal_replay().is_some();
+    let metadata_of_copied_snapshot = match input.manifest() {
         Some(manifest) if !is_wal_applied => Some(&manifest.facts),
         _ => None,
     };
-    let created =
-        copied_metadata.map_or_else(|| options.packing.time(), |metadata| metadata.created);
+    let created = metadata_of_copied_snapshot
+        .map_or_else(|| options.packing.time(), |metadata| metadata.created);
 
     let identity = input.raft_identity(&options.reading);
-    let cluster_id = copied_metadata
+    let cluster_id = metadata_of_copied_snapshot
         .and_then(|metadata| metadata.cluster_id)
         .or(identity.map(|identity| identity.cluster))
         .ok_or_else(|| unknown_cluster_id_error(&job.outlet.output.path))?;
-    let member_id = copied_metadata
+    let member_id = metadata_of_copied_snapshot
         .and_then(|metadata| metadata.member_id)
         .or(identity.map(|identity| identity.member));
 
+    let distrust_mark_in_input_name = Suspect::of(input_path);
     let reason_to_distrust = if has_corrupt_alarm(input, member_id) {
         Some(Suspect::Corrupt)
     } else {
-        Suspect::of(input_path)
+        distrust_mark_in_input_name
     };
     let file_name = job.generate_file_name(input, created, cluster_id, reason_to_distrust)?;
 
@@ -204,7 +205,7 @@ fn save_under_generated_name(
             SnapshotProvenance::of(input, &options.reading, Some(created), progress)
         })
     };
-    let must_keep_creation_time = copied_metadata.is_some();
+    let must_keep_creation_time = metadata_of_copied_snapshot.is_some();
     if must_keep_creation_time {
         write(&job.with_file_name(file_name)?, created)
     } else {
@@ -214,10 +215,14 @@ fn save_under_generated_name(
 
 fn unknown_cluster_id_error(output_dir: &Path) -> Error {
     let message = "the input does not contain its cluster id, so the snapshot cannot be named automatically: specify a file name instead of a directory";
-    Error::new(Cause::Option(message.into())).at(output_dir)
+    Error::refusal(message).at(output_dir)
 }
 
 /// Whether `out` names a folder or a prefix, in which a snapshot gets a name of its own.
 pub fn is_shelf(out: &Path) -> bool {
+    has_trailing_slash(out)
+}
+
+fn has_trailing_slash(out: &Path) -> bool {
     out.as_os_str().as_encoded_bytes().ends_with(b"/")
 }

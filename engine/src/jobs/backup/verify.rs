@@ -8,7 +8,7 @@ use serde::{Serialize, Serializer};
 
 pub(super) use self::checks::check_node_files;
 use self::checks::{InputVerifier, add_findings_from_opening};
-use super::moments;
+use super::moments::verify as verify_continuous_archive;
 #[cfg(feature = "kube")]
 use super::node_files;
 #[cfg(feature = "kube")]
@@ -27,6 +27,8 @@ use crate::{
 /// The name of the check of the tar beside a backup.
 pub(super) const NODE_FILES_CHECK: &str = "node-files";
 
+const UNUSED_FILES_CHECK: &str = "strays";
+
 /// Selects the checks.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
@@ -36,6 +38,12 @@ pub struct Options {
     /// Whether to list the comparison of the db with its WAL among the checks even if there is no
     /// WAL to compare it with. A member's db is always compared.
     pub against_log: bool,
+}
+
+impl Options {
+    fn reports_skipped_wal_comparison(&self) -> bool {
+        self.against_log
+    }
 }
 
 /// The checks of an input and their findings.
@@ -94,13 +102,13 @@ impl Verified {
 
     /// Whether the data is sound, whatever has become of the node files beside it.
     pub(crate) fn has_intact_data(&self) -> bool {
-        let is_about_node_files = |finding: &Finding| {
+        let is_about_kubernetes_certs_or_config = |finding: &Finding| {
             matches!(finding.code, Code::NodeFiles | Code::NodeAuthority | Code::NodeKey)
         };
 
         let mut damage =
             self.findings.iter().filter(|finding| finding.severity == Severity::Damage);
-        damage.all(is_about_node_files)
+        damage.all(is_about_kubernetes_certs_or_config)
     }
 
     /// Describes an input that cannot be read, which counts as not sound.
@@ -127,9 +135,9 @@ pub fn verify(
 ) -> Result<Answered<Verified>, Error> {
     require_enough_memory(|| {
         if let Some(verification) =
-            verify_bundle_or_continuous_archive(path, &options.reading, progress)?
+            verify_node_config_tar_or_continuous_archive(path, &options.reading, progress)?
         {
-            return Ok(Answered::unread(path, Verified::new(path, verification)));
+            return Ok(Answered::without_input_state(path, Verified::new(path, verification)));
         }
 
         let verify_all_checksums = IntegrityLevel::TreeDigestAndPageChecksums;
@@ -149,7 +157,7 @@ pub fn verify(
 
 /// Verifies the inputs that are not opened as one db: a bundle of node files, and a continuous
 /// archive. Returns `None` for all others.
-fn verify_bundle_or_continuous_archive(
+fn verify_node_config_tar_or_continuous_archive(
     path: &Path,
     reading: &member::Options,
     progress: &dyn Progress,
@@ -162,10 +170,9 @@ fn verify_bundle_or_continuous_archive(
         return node_files::check(path, no_store_to_compare, unpacking, progress).map(Some);
     }
 
-    let is_continuous_archive = unpacking.cached_multi_file_backup(path).is_none()
-        && member::is_continuous(path, unpacking);
-    if is_continuous_archive {
-        return moments::verify(path, reading, progress).map(Some);
+    let is_packed_in_tar_or_zip = unpacking.cached_multi_file_backup(path).is_some();
+    if !is_packed_in_tar_or_zip && member::is_continuous(path, unpacking) {
+        return verify_continuous_archive(path, reading, progress).map(Some);
     }
 
     Ok(None)
@@ -181,14 +188,14 @@ fn verify_opened_input(
 
     // Only unpacking has shown what the file is.
     if input.is_continuous_archive() {
-        let mut verification = moments::verify(path, &options.reading, progress)?;
+        let mut verification = verify_continuous_archive(path, &options.reading, progress)?;
         add_findings_from_opening(input, &mut verification);
         return Ok(Verified::new(path, verification));
     }
 
     let verifier = InputVerifier { path, input, options, progress };
     let no_earlier_db_verification = None;
-    let mut verification = verifier.check_data_and_node_files(no_earlier_db_verification)?;
+    let mut verification = verifier.check_data_and_node_config_tar(no_earlier_db_verification)?;
 
     // If a file cannot be read, only damage is a certain answer.
     let read_error = verifier.check_unused_files(&mut verification)?;
@@ -216,15 +223,18 @@ pub(in crate::jobs) fn run_checks_after_db(
     reading: &member::Options,
     progress: &dyn Progress,
 ) -> Result<Verification, Error> {
-    let options = Options { reading: reading.clone(), against_log: false };
+    let reports_skipped_wal_comparison = false;
+    let options = Options { reading: reading.clone(), against_log: reports_skipped_wal_comparison };
     let verifier =
         InputVerifier { path: &input.located().path, input, options: &options, progress };
-    let mut verification = verifier.check_data_and_node_files(Some(db_verification))?;
+    let mut verification = verifier.check_data_and_node_config_tar(Some(db_verification))?;
 
     let read_error = verifier.check_unused_files(&mut verification)?;
     if read_error.is_some() {
-        verification
-            .add_skipped_check("strays", "not checked: a file in the data dir cannot be read");
+        verification.add_skipped_check(
+            UNUSED_FILES_CHECK,
+            "not checked: a file in the data dir cannot be read",
+        );
     }
 
     add_findings_from_opening(input, &mut verification);

@@ -16,7 +16,7 @@ use crate::{
         finding::{Finding, Severity},
         progress::Progress,
     },
-    error::{Cause, Error, ErrorKind, Hint},
+    error::{Cause, Error, ErrorKind},
     input::archive::{self, Archive},
     input::container::{Container, Facts},
     input::datadir::Kind,
@@ -101,14 +101,14 @@ impl StateRead {
             kube: super::coverage::Coverage::default(),
             path: input.located().path.clone(),
             running: input.is_running(),
-            report: input.report().cloned(),
+            report: input.wal_replay().cloned(),
             rebuilt: input.rebuilt(),
             losses: input.losses().cloned(),
             coverage: None,
-            lacking: input.lacking(),
+            lacking: input.wal_damage(),
             may_be_cut: truncated_wal_warning(input).is_some(),
             without_restored: count_requests_needing_restored_data(input),
-            db_alone: input.located().member.is_some() && input.files().is_none(),
+            db_alone: input.located().member.is_some() && input.member_files().is_none(),
             archive_damage: input
                 .unpacked()
                 .map(|unpacked| unpacked.checked.findings.clone())
@@ -156,15 +156,17 @@ impl StateRead {
         if !findings.is_empty() {
             json.serialize_entry("inputFindings", &findings)?;
         }
-        if let Some(rebuilt) = &self.rebuilt {
-            json.serialize_entry("rebuilt", rebuilt)?;
+        if let Some(db_rebuild) = &self.rebuilt {
+            json.serialize_entry("rebuilt", db_rebuild)?;
         }
         if let Some(losses) = &self.losses {
             // A list, because a comparison has two inputs.
-            json.serialize_entry("losses", std::slice::from_ref(losses))?;
+            let losses_per_input = std::slice::from_ref(losses);
+            json.serialize_entry("losses", losses_per_input)?;
         }
         if let Some(coverage) = &self.coverage {
-            json.serialize_entry("coverage", std::slice::from_ref(coverage))?;
+            let searched_history_per_input = std::slice::from_ref(coverage);
+            json.serialize_entry("coverage", searched_history_per_input)?;
         }
 
         json.end()
@@ -177,7 +179,7 @@ impl StateRead {
 }
 
 fn count_requests_needing_restored_data(input: &Input) -> Option<u64> {
-    let is_from_wal_alone = input.report()?.base == Base::Empty;
+    let is_from_wal_alone = input.wal_replay()?.base == Base::Empty;
     if !is_from_wal_alone {
         return None;
     }
@@ -195,6 +197,10 @@ impl<T> Answered<T> {
 
     /// Creates an answer about an input at `path` that could not be read.
     pub fn unread(path: &Path, answer: T) -> Self {
+        Self::without_input_state(path, answer)
+    }
+
+    pub(crate) fn without_input_state(path: &Path, answer: T) -> Self {
         let state = StateRead { path: path.to_path_buf(), ..StateRead::default() };
         Self { answer, committed: Committed::default(), state }
     }
@@ -210,22 +216,22 @@ impl<T, F: IntoIterator<Item = Finding>> Answered<(T, F)> {
     }
 }
 
-/// Opens `path` and answers `question` about it. Tries again if the files change meanwhile: a
+/// Opens `path` and answers `query` about it. Tries again if the files change meanwhile: a
 /// running server commits only now and then, and its files do not change between two commits.
 ///
 /// # Errors
-/// If the path cannot be opened, if the files changed during every attempt, or if `question` fails.
+/// If the path cannot be opened, if the files changed during every attempt, or if `query` fails.
 pub fn ask<T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: impl Fn(&Input) -> Result<T, Error>,
+    query: impl Fn(&Input) -> Result<T, Error>,
 ) -> Result<Answered<T>, Error> {
     let mut answer = None;
-    let answered = open_and_run_question(path, options, progress, &mut |input| {
-        // Free the answer of an earlier attempt first.
-        drop(answer.take());
-        answer = Some(question(input)?);
+    let answered = run_query_retrying_if_files_change(path, options, progress, &mut |input| {
+        let answer_of_earlier_attempt = answer.take();
+        drop(answer_of_earlier_attempt);
+        answer = Some(query(input)?);
         Ok(())
     })?;
 
@@ -233,29 +239,29 @@ pub fn ask<T>(
     Ok(Answered { answer: answer.expect("the last question has succeeded"), committed, state })
 }
 
-/// The work of [`ask`], which is compiled only once. `question` stores its answer itself.
-fn open_and_run_question(
+/// The work of [`ask`], which is compiled only once. `query` stores its answer itself.
+fn run_query_retrying_if_files_change(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: &mut dyn FnMut(&Input) -> Result<(), Error>,
+    query: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
     let mut coverage = None;
-    let question_with_coverage = &mut |input: &Input| {
+    let query_with_coverage = &mut |input: &Input| {
         // Some questions write files.
         fail_if_memory_ran_out()?;
-        question(input)?;
+        query(input)?;
         coverage = HistoryCoverage::read(input, options, progress)?;
         Ok(())
     };
 
     let mut answered = require_enough_memory(|| {
         if options.salvage {
-            return salvage_and_run_question(path, options, progress, question_with_coverage);
+            return salvage_and_run_query(path, options, progress, query_with_coverage);
         }
 
         let open_input = || open_shared(path, options, progress).map(Input);
-        let (input, answer) = ask_until_unchanged(open_input, question_with_coverage)
+        let (input, answer) = ask_until_unchanged(open_input, query_with_coverage)
             .map_err(|error| explain_open_error(path, error))?;
         attach_input_state(&input, options, answer)
     })?;
@@ -264,23 +270,23 @@ fn open_and_run_question(
     Ok(answered)
 }
 
-fn salvage_and_run_question(
+fn salvage_and_run_query(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: &mut dyn FnMut(&Input) -> Result<(), Error>,
+    query: &mut dyn FnMut(&Input) -> Result<(), Error>,
 ) -> Result<Answered<()>, Error> {
     let open = |options: &Options| salvage::open_or_salvage(path, options, progress);
     let mut attempt = || -> Result<_, Error> {
         let input = Input(open_shared_by(path, options, &open)?);
-        let answer = question(&input);
-        input.settle()?;
+        let answer = query(&input);
+        input.require_unchanged_since_opening()?;
         Ok((input, answer))
     };
 
     let (input, answer) = retry_while_files_change(|is_last_attempt| {
         let result = attempt();
-        let have_files_changed = result.as_ref().is_err_and(Error::has_moved);
+        let have_files_changed = result.as_ref().is_err_and(Error::is_due_to_changed_files);
         if have_files_changed && !is_last_attempt { None } else { Some(result) }
     })?;
 
@@ -291,22 +297,21 @@ fn salvage_and_run_question(
 /// A missing namespace or revision may be among the lost records.
 fn attribute_error_to_lost_records(input: &Input, error: Error) -> Error {
     let may_mean_not_found =
-        matches!(error.cause(), Cause::Option(_) | Cause::KeySpace(mvcc::Error::Future { .. }));
-    let may_lack_records = input.has_holes();
-    if !may_mean_not_found || !may_lack_records {
+        error.is_refusal() || matches!(error.cause(), Cause::KeySpace(mvcc::Error::Future { .. }));
+    if !may_mean_not_found || !input.may_lack_records() {
         return error;
     }
 
     let incomplete = Error::new(Cause::Incomplete(error.to_string()));
     let original_hint = error.next();
     match original_hint {
-        Some(hint @ (Hint::Past | Hint::PastVersions)) => incomplete.hint(hint),
+        Some(hint) if hint.suggests_searching_wal() => incomplete.hint(hint),
         _ => incomplete,
     }
 }
 
-/// Like [`ask`], for a question that reads only a few records: it uses the db before all records
-/// are verified. If `question` meets damage or its answer `is_suspicious`, and the WAL can replace
+/// Like [`ask`], for a query that reads only a few records: it uses the db before all records
+/// are verified. If `query` meets damage or its answer `is_suspicious`, and the WAL can replace
 /// the db, verifies all records and asks again.
 ///
 /// # Errors
@@ -315,35 +320,35 @@ pub fn ask_about_few<T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: impl Fn(&Input) -> Result<T, Error>,
+    query: impl Fn(&Input) -> Result<T, Error>,
     is_suspicious: impl Fn(&T) -> bool,
 ) -> Result<Answered<T>, Error> {
     if options.salvage {
-        return ask(path, options, progress, question);
+        return ask(path, options, progress, query);
     }
 
-    let quick_check_options = Options { depth: Depth::Small, ..options.clone() };
-    let open_input = || open_shared(path, &quick_check_options, progress).map(Input);
+    let without_verifying_all_records = Options { depth: Depth::Small, ..options.clone() };
+    let open_input = || open_shared(path, &without_verifying_all_records, progress).map(Input);
     let (input, answer) = require_enough_memory(|| {
-        ask_until_unchanged(open_input, &question).map_err(|error| explain_open_error(path, error))
+        ask_until_unchanged(open_input, &query).map_err(|error| explain_open_error(path, error))
     })?;
 
     let may_be_damaged = match &answer {
         Ok(answer) => is_suspicious(answer),
-        Err(error) => error.kind() == ErrorKind::Damage || input.not_replayed().is_some(),
+        Err(error) => error.kind() == ErrorKind::Damage || input.wal_replay_failure().is_some(),
     };
     let may_need_rebuild_from_wal = may_be_damaged && input.is_replaceable();
     if may_need_rebuild_from_wal {
         drop(input);
-        return ask(path, options, progress, question);
+        return ask(path, options, progress, query);
     }
 
     attach_input_state(&input, options, answer)
 }
 
-/// Answers `question` about a compressed snapshot without unpacking it. Returns `None` if the
+/// Answers `query` about a compressed snapshot without unpacking it. Returns `None` if the
 /// caller must use [`ask`] instead: the input is anything else, its manifest or seek table is
-/// damaged, or `question` returns `None`.
+/// damaged, or `query` returns `None`.
 ///
 /// # Errors
 /// If the file cannot be read or decrypted, or changes meanwhile.
@@ -351,9 +356,9 @@ pub(crate) fn ask_without_decompressing<T>(
     path: &Path,
     options: &Options,
     progress: &dyn Progress,
-    question: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
+    query: impl FnOnce(&Container, &Facts, Kind) -> std::io::Result<Option<T>>,
 ) -> Result<Option<Answered<T>>, Error> {
-    if needs_full_open(path, options) {
+    if needs_more_than_compressed_snapshot(path, options) {
         return Ok(None);
     }
 
@@ -367,12 +372,13 @@ pub(crate) fn ask_without_decompressing<T>(
         };
         let Some(manifest) = container.manifest() else { return Ok(None) };
 
-        let answer = question(&container, &manifest.facts, archive.kind())?;
+        let answer = query(&container, &manifest.facts, archive.kind())?;
         archive.check()?;
 
         let committed =
             Committed { entries_uncommitted: 0, revision_committed: Some(manifest.facts.revision) };
-        Ok(answer.map(|answer| Answered { committed, ..Answered::unread(path, answer) }))
+        Ok(answer
+            .map(|answer| Answered { committed, ..Answered::without_input_state(path, answer) }))
     };
 
     match open_and_answer() {
@@ -382,8 +388,9 @@ pub(crate) fn ask_without_decompressing<T>(
     }
 }
 
-fn needs_full_open(path: &Path, options: &Options) -> bool {
-    if options.requires_wal() || options.salvage || !options.time_warnings.is_empty() {
+fn needs_more_than_compressed_snapshot(path: &Path, options: &Options) -> bool {
+    let must_warn_about_requested_time = !options.time_warnings.is_empty();
+    if options.requires_wal() || options.salvage || must_warn_about_requested_time {
         return true;
     }
 
@@ -417,8 +424,8 @@ pub(crate) fn add_path_and_hint(input: &Input, error: Error) -> Error {
     }
 
     match error.into_cause() {
-        Cause::KeySpace(error) => input.name(error),
-        Cause::Bolt(error) => input.explain(error),
+        Cause::KeySpace(error) => input.add_context_to_mvcc_error(error),
+        Cause::Bolt(error) => input.add_context_to_bolt_error(error),
         cause => cause.into(),
     }
 }
@@ -430,7 +437,7 @@ pub(crate) fn add_path_and_hint(input: &Input, error: Error) -> Error {
 pub(crate) fn require_non_negative_revision(revision: i64) -> Result<i64, Error> {
     if revision < 0 {
         let message = format!("invalid revision {revision}: must not be negative");
-        return Err(Cause::Option(message.into()).into());
+        return Err(Error::refusal(message));
     }
     Ok(revision)
 }

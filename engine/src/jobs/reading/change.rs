@@ -125,7 +125,11 @@ impl FromWal {
 
     /// Whether the change is proven to have happened.
     pub fn took_effect(&self) -> bool {
-        self.outcome != Outcome::Unknown
+        !self.is_outcome_unknown()
+    }
+
+    pub(crate) fn is_outcome_unknown(&self) -> bool {
+        self.outcome == Outcome::Unknown
     }
 }
 
@@ -196,7 +200,7 @@ impl Change {
     ) -> Self {
         let is_deletion = record.key.tombstone;
         let revision = record.key.revision.main;
-        let raft_entry = clock.made_by(revision);
+        let entry_that_wrote_revision = clock.made_by(revision);
 
         let may_be_uncommitted = committed.lacks(revision);
         Self {
@@ -206,8 +210,8 @@ impl Change {
             key: included.key.then(|| record.kv.key.into()),
             record: (!is_deletion).then(|| Record::from_db_record(record, included.value)),
             written: clock.written(revision),
-            raft_index: raft_entry.map(|entry| entry.index),
-            proposer: raft_entry.and_then(|entry| entry.proposer),
+            raft_index: entry_that_wrote_revision.map(|entry| entry.index),
+            proposer: entry_that_wrote_revision.and_then(|entry| entry.proposer),
             uncommitted: may_be_uncommitted,
             missing_versions: 0,
             version_guessed: false,
@@ -266,8 +270,7 @@ impl ChangeDescriber<'_> {
 
         // In a salvaged db, a record may have the revision of another request.
         let is_confirmed_by_wal = merged.wal_details.is_some();
-        let may_db_lack_records = self.input.has_holes();
-        let is_revision_reliable = is_confirmed_by_wal || !may_db_lack_records;
+        let is_revision_reliable = is_confirmed_by_wal || !self.input.may_lack_records();
         if is_revision_reliable
             && let Some(request) = self.wal_history.request_of_revision(change.revision)
         {
@@ -287,13 +290,14 @@ fn add_details_of_wal_only_change(
     change.from_wal = Some(FromWal::from_details(wal_details));
     change.uncommitted = wal_details.outcome == Outcome::PossiblyUncommitted;
     change.lease_ended = wal_details.revokes_lease;
-    change.proposer = None;
+    let unknown_proposer = None;
+    change.proposer = unknown_proposer;
 
     if wal_details.is_value_unknown {
         change.record = None;
     }
-    let is_range_deletion = !wal_details.range_end.is_empty();
-    if is_range_deletion {
+    let must_show_start_of_deleted_range = !wal_details.range_end.is_empty();
+    if must_show_start_of_deleted_range {
         change.key = Some(key.into());
     }
 }

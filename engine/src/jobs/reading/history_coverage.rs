@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::Serialize;
 
-use super::{json, past::last_listed_index};
+use super::{json, past::last_index_of_requested_state};
 use crate::{
     base::{collections::SharedSort as _, progress::Progress},
     error::Error,
@@ -85,7 +85,8 @@ impl HistoryCoverage {
                 ..lost_records
             });
         }
-        let may_any_revision_lack_records = opened.has_holes() && !has_only_lost_end_of_wal(opened);
+        let may_any_revision_lack_records =
+            opened.may_lack_records() && !has_only_lost_end_of_wal(opened);
         if may_any_revision_lack_records {
             // A revision with one surviving record may have had more.
             gaps.push(lost_records);
@@ -96,7 +97,8 @@ impl HistoryCoverage {
     }
 
     fn from_wal(opened: &Opened, wal: &WalExtent) -> Self {
-        let last_index = wal.entries.last.min(last_listed_index(opened).unwrap_or(u64::MAX));
+        let last_index =
+            wal.entries.last.min(last_index_of_requested_state(opened).unwrap_or(u64::MAX));
         let mut coverage = Self {
             entries: Some(CoveredRange { last: last_index, ..wal.entries }),
             first_entry_written: wal.first_written,
@@ -105,13 +107,14 @@ impl HistoryCoverage {
             ..Self::default()
         };
         if let Some(gap) = gap_after_last_entry(opened, wal) {
-            coverage.gaps.extend(wal.uncommitted_at_end);
+            let entries_whose_commit_may_be_lost = wal.uncommitted_at_end;
+            coverage.gaps.extend(entries_whose_commit_may_be_lost);
             coverage.gaps.push(gap);
         }
 
-        let is_db_intact = !opened.has_holes();
+        let is_db_intact = !opened.may_lack_records();
         if is_db_intact
-            && let Some(replay) = opened.report()
+            && let Some(replay) = opened.wal_replay()
             && let Some(db_revisions) = uncompacted_revisions(opened)
         {
             coverage.fill_gaps_from_db(db_revisions, replay.applied_to());
@@ -160,14 +163,13 @@ fn uncompacted_revisions(opened: &Opened) -> Option<CoveredRange<i64>> {
 fn has_only_lost_end_of_wal(opened: &Opened) -> bool {
     let is_salvaged_without_lost_pages =
         opened.losses().is_some_and(|losses| losses.lost_pages == Some(0));
-    let is_wal_unapplied = opened.report().is_none();
-    is_salvaged_without_lost_pages
-        && is_wal_unapplied
-        && opened.committed_index_after_wal().is_some()
+    let is_wal_unapplied = opened.wal_replay().is_none();
+    let ends_before_committed_index = || opened.committed_index_after_wal().is_some();
+    is_salvaged_without_lost_pages && is_wal_unapplied && ends_before_committed_index()
 }
 
 fn lost_entries_after_db(opened: &Opened) -> Option<HistoryGap> {
-    let last_known_index = match opened.report() {
+    let last_known_index = match opened.wal_replay() {
         Some(replay) => Some(replay.applied_to()),
         None => {
             let db_index = opened.meta_on_disk().and_then(|meta| meta.consistent_index);
@@ -175,7 +177,7 @@ fn lost_entries_after_db(opened: &Opened) -> Option<HistoryGap> {
         }
     };
 
-    let is_known_truncated = match opened.report() {
+    let is_known_truncated = match opened.wal_replay() {
         Some(replay) => replay.ends_at_damage(),
         None => has_only_lost_end_of_wal(opened),
     };
@@ -209,9 +211,10 @@ fn gap_after_last_entry(opened: &Opened, wal: &WalExtent) -> Option<HistoryGap> 
 /// Whether the files show that entries may have followed the last readable one.
 fn may_wal_be_truncated(opened: &Opened) -> bool {
     let Some(wal) = opened.raft_files().map(|files| files.as_log()) else { return false };
-    let part_after_damage = wal.behind.as_ref();
+    let part_after_damage = wal.detached_records_after_gap();
 
-    let is_damage_lossless = opened.lacking().is_some_and(|Lacking(damage)| damage.bridged);
+    let is_damage_lossless =
+        opened.wal_damage().is_some_and(|Lacking(damage)| damage.is_lossless());
     let ends_in_damage = match part_after_damage {
         Some(part) => part.ends_damaged || (part.entries.is_empty() && !is_damage_lossless),
         None => matches!(wal.end, LogEnd::Damaged(..)) && !is_damage_lossless,

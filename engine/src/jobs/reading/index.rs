@@ -90,14 +90,15 @@ impl KeyRange {
     }
 
     /// The places of these keys in the index, without the empty key that a revision bump writes.
-    pub fn positions_in_index(&self, keys: &Past<'_, '_>) -> Result<Range<usize>, mvcc::Error> {
+    pub fn positions_in_index(
+        &self,
+        sorted_keys_at_revision: &Past<'_, '_>,
+    ) -> Result<Range<usize>, mvcc::Error> {
         const LOWEST_NON_EMPTY_KEY: &[u8] = &[0];
-        let start: &[u8] = if mvcc::is_readable_by_clients(&self.start) {
-            &self.start
-        } else {
-            LOWEST_NON_EMPTY_KEY
-        };
-        keys.places(start, self.end.as_deref())
+        let starts_at_revision_bump_key = !mvcc::is_readable_by_clients(&self.start);
+        let start: &[u8] =
+            if starts_at_revision_bump_key { LOWEST_NON_EMPTY_KEY } else { &self.start };
+        sorted_keys_at_revision.places(start, self.end.as_deref())
     }
 }
 

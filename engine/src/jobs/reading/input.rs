@@ -98,11 +98,11 @@ impl Input {
     /// As [`member::open`] and [`Opened::continued`].
     pub fn open_again(
         path: &Path,
-        request: &Again,
+        replay_request: &Again,
         options: &Options,
         progress: &dyn Progress,
     ) -> Result<Opened, Error> {
-        let other_members_wal = request.lent.as_ref();
+        let other_members_wal = replay_request.lent.as_ref();
         let applies_own_wal_first = other_members_wal.is_some_and(|wal| wal.after_own);
         let first_wal_dir = match other_members_wal {
             Some(wal) if !applies_own_wal_first => Some(wal.wal_dir.clone()),
@@ -110,7 +110,9 @@ impl Input {
             _ => options.wal_dir.clone(),
         };
 
-        let options = Options { wal_dir: first_wal_dir, to: request.to, ..options.clone() };
+        let last_index_to_apply = replay_request.to;
+        let options =
+            Options { wal_dir: first_wal_dir, to: last_index_to_apply, ..options.clone() };
         let opened = Self::open(path, &options, progress)?.into_opened();
 
         match other_members_wal {
@@ -138,13 +140,21 @@ impl Input {
             return Ok(self.database()?);
         }
 
-        if let Some(reason) = self.not_replayed()
-            && !self.is_only_partly_unpacked()
-        {
+        self.require_fully_unpacked()?;
+        if let Some(reason) = self.wal_replay_failure() {
             return Err(self.wal_not_applied_error(reason));
         }
 
-        self.file_db()
+        self.db_even_if_wal_is_unapplied()
+    }
+
+    fn require_fully_unpacked(&self) -> Result<(), Error> {
+        match self.unpacked() {
+            Some(unpacked) if self.is_only_partly_unpacked() => {
+                Err(self.damage_error(unpacked.checked.findings.clone()).hint(Hint::Salvage))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn is_only_partly_unpacked(&self) -> bool {
@@ -157,17 +167,17 @@ impl Input {
     /// If the file does not exist, is not a database that can be opened, or its archive has lost a
     /// part of it.
     pub fn file_db(&self) -> Result<Db<'_>, Error> {
-        if let Some(unpacked) = self.unpacked()
-            && unpacked.checked.has_loss
-        {
-            return Err(self.damage_error(unpacked.checked.findings.clone()).hint(Hint::Salvage));
-        }
+        self.db_even_if_wal_is_unapplied()
+    }
+
+    pub(crate) fn db_even_if_wal_is_unapplied(&self) -> Result<Db<'_>, Error> {
+        self.require_fully_unpacked()?;
 
         if self.db_state() == Some(DbState::Missing)
-            && let Some(reason) = self.not_replayed()
+            && let Some(reason) = self.wal_replay_failure()
         {
             let error = Error::new(reason.clone()).at(&self.located().db);
-            return Err(error.while_doing("the file does not exist"));
+            return Err(error.with_message_prefix("the file does not exist"));
         }
 
         if datadir::is_tar(self.bytes())
@@ -176,7 +186,7 @@ impl Input {
             return Err(error);
         }
 
-        self.database().map_err(|error| self.explain(error))
+        self.database().map_err(|error| self.add_context_to_bolt_error(error))
     }
 
     /// Refuses a salvage that found no record. Its empty db says nothing about the member's keys.
@@ -225,9 +235,9 @@ impl Input {
         let original: &Opened = self.with_all_revisions();
         let image = original.image();
         let is_data_dir = original.located().member.is_some();
-        let has_chunk_checksums =
+        let is_compressed_with_chunk_checksums =
             original.unpacked().is_some_and(|unpacked| unpacked.manifest.is_some());
-        let needs_no_sha256_check = is_data_dir || has_chunk_checksums;
+        let needs_no_sha256_check = is_data_dir || is_compressed_with_chunk_checksums;
         if needs_no_sha256_check || has_right_digest(&image, progress)? {
             return Ok(None);
         }
@@ -245,16 +255,16 @@ impl Input {
     /// As [`Input::sound_db`]. The errors of `job` are part of its result.
     pub(crate) fn scan_with_page_check<T>(
         &self,
-        file_read_passes: Passes,
+        page_cache_policy: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<T, Error> {
         if !self.read_cache.has_readable_pages()
-            && let Some(checked_scan) =
-                self.try_scan_during_page_check(file_read_passes, progress, &job)?
+            && let Some(scan_of_intact_pages) =
+                self.try_scan_during_page_check(page_cache_policy, progress, &job)?
         {
             self.read_cache.note_readable_pages();
-            return Ok(checked_scan.result);
+            return Ok(scan_of_intact_pages.result);
         }
 
         let checked_db = self.sound_db(progress)?;
@@ -268,7 +278,7 @@ impl Input {
     /// As [`Input::db`].
     pub(crate) fn try_scan_during_page_check<T>(
         &self,
-        file_read_passes: Passes,
+        page_cache_policy: Passes,
         progress: &dyn Progress,
         job: impl Fn(&Db<'_>) -> T,
     ) -> Result<Option<Regular<T>>, Error> {
@@ -279,7 +289,9 @@ impl Input {
             return Ok(None);
         }
 
-        Ok(check_during(&db, bucket::KEY.as_bytes(), &file_read_passes.into(), progress, job))
+        let result_if_pages_proved_intact =
+            check_during(&db, bucket::KEY.as_bytes(), &page_cache_policy.into(), progress, job);
+        Ok(result_if_pages_proved_intact)
     }
 
     /// Returns the key space at `revision`, or at the latest revision if it is `None`.
@@ -289,8 +301,9 @@ impl Input {
     /// damaged.
     pub fn view(&self, revision: Option<i64>, progress: &dyn Progress) -> Result<View<'_>, Error> {
         let key_space = KeySpace::open(&Store::new(self.sound_db(progress)?))
-            .map_err(|error| self.name(error))?;
-        View::at(&key_space, revision, progress).map_err(|error| self.name(error))
+            .map_err(|error| self.add_context_to_mvcc_error(error))?;
+        View::at(&key_space, revision, progress)
+            .map_err(|error| self.add_context_to_mvcc_error(error))
     }
 
     /// Returns the key space of the database, after checking the page tree.
@@ -323,14 +336,14 @@ impl Input {
     /// # Errors
     /// If entries are missing.
     pub fn require_whole(&self) -> Result<(), Error> {
-        self.require_all_entries().map_err(|error| error.while_doing("nothing was written"))
+        self.require_all_entries().map_err(|error| error.with_message_prefix("nothing was written"))
     }
 
     /// Like [`Input::require_whole`], for a caller that writes nothing.
     pub(crate) fn require_all_entries(&self) -> Result<(), Error> {
         self.require_complete_backup_series()?;
 
-        let Some(missing_entries) = self.lacking() else { return Ok(()) };
+        let Some(missing_entries) = self.wal_damage() else { return Ok(()) };
         let member::Lacking(wal_damage) = &missing_entries;
         let last_intact_index = wal_damage.good_to;
         let stop_before_damage = Hint::GoOnTo(last_intact_index);
@@ -346,7 +359,10 @@ impl Input {
 
         let damage = self.remarks().iter().filter(|finding| finding.severity == Severity::Damage);
         let stop_before_damage = match self.archived() {
-            Some(continuous_archive) => Hint::PiecesTo(continuous_archive.index),
+            Some(continuous_archive) => {
+                let last_intact_raft_index = continuous_archive.index;
+                Hint::PiecesTo(last_intact_raft_index)
+            }
             None => Hint::DeltasTo(last_intact_revision),
         };
         Err(self.damage_error(damage.cloned().collect()).hint(stop_before_damage))
@@ -360,7 +376,8 @@ impl Input {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<(), Error> {
-        self.require_whole()?;
+        self.require_all_entries()
+            .map_err(|error| error.with_message_prefix("nothing was written"))?;
 
         let Some(wal_comparison) = find_logical_damage(self, reading, progress)? else {
             return Ok(());
@@ -371,12 +388,15 @@ impl Input {
             return Ok(());
         }
 
-        Err(self.damage_error(findings).while_doing("nothing was written").hint(Hint::Recover))
+        Err(self
+            .damage_error(findings)
+            .with_message_prefix("nothing was written")
+            .hint(Hint::Recover))
     }
 
     /// Returns whether a server has the files open.
     pub fn is_running(&self) -> bool {
-        let is_running = match self.files() {
+        let is_running = match self.member_files() {
             Some(member_files) => datadir::is_running(member_files),
             None => {
                 let only_db =
@@ -432,8 +452,8 @@ impl Input {
     /// Returns raft's configuration by the log. Without a log, returns the db's copy in `meta`,
     /// which is out of date after a restore.
     pub(crate) fn conf_state(&self, meta: &MetaRecords) -> Option<ConfState> {
-        let wal_replay = self.report();
-        let from_wal = wal_replay.map(Report::applied_conf).filter(|conf| !conf.voters.is_empty());
+        let from_wal =
+            self.wal_replay().map(Report::applied_conf).filter(|conf| !conf.voters.is_empty());
         from_wal.cloned().or_else(|| meta.conf_state.clone())
     }
 
@@ -448,7 +468,12 @@ impl Input {
     /// # Errors
     /// If a file changed or a byte could not be read.
     pub fn settle(&self) -> Result<(), Error> {
-        self.check().map_err(|error| explain_open_error(&self.located().db, error))
+        self.require_unchanged_since_opening()
+    }
+
+    /// See [`Input::settle`].
+    pub(crate) fn require_unchanged_since_opening(&self) -> Result<(), Error> {
+        self.check_files_unchanged().map_err(|error| explain_open_error(&self.located().db, error))
     }
 
     /// Publishes a file that was made from this input, after [`Input::settle`].
@@ -456,7 +481,15 @@ impl Input {
     /// # Errors
     /// As [`Input::settle`] and `Staged::publish`.
     pub fn publish<T>(&self, staged: Staged<T>, progress: &dyn Progress) -> Result<T, Error> {
-        self.settle()?;
+        self.publish_output_if_unchanged(staged, progress)
+    }
+
+    pub(crate) fn publish_output_if_unchanged<T>(
+        &self,
+        staged: Staged<T>,
+        progress: &dyn Progress,
+    ) -> Result<T, Error> {
+        self.require_unchanged_since_opening()?;
         Ok(staged.publish(progress)?)
     }
 }

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use crate::{
     base::progress::{Progress, Silent},
-    error::{Cause, Error},
+    error::Error,
     input::archive::Unpacking,
     input::inventory::{Entry, EntryKind, Inventory},
     input::member::{Opened, Options},
@@ -22,9 +22,8 @@ pub(crate) fn backups_beside_empty_member(
 ) -> Vec<PathBuf> {
     let unpacking = &reading.unpacking;
     let member_dir = if path.ends_with("member") { path.to_owned() } else { path.join("member") };
-    if !unpacking.is_member(&member_dir)
-        || possible_backups_beside(&member_dir, unpacking).is_empty()
-    {
+    let has_member_files = unpacking.is_member(&member_dir);
+    if !has_member_files || possible_backups_beside(&member_dir, unpacking).is_empty() {
         return Vec::new();
     }
 
@@ -53,7 +52,8 @@ pub(crate) fn can_backups_replace_member(member: &Opened) -> bool {
     }
 
     let may_hold_other_data = |file: &Entry| {
-        let is_backup = file.bytes.is_some() && backups.contains(&file.path);
+        let is_file_of_known_size = file.bytes.is_some();
+        let is_backup = is_file_of_known_size && backups.contains(&file.path);
         let was_set_aside_on_request = file.kind == EntryKind::SetAside;
         file.may_hold_data() && !was_set_aside_on_request && !is_backup
     };
@@ -78,7 +78,7 @@ impl Opened {
     /// Without a db, the state does not show whether keys were written.
     fn unapplied_wal_implies_keys(&self) -> bool {
         let Some(raft_files) = self.raft_files() else { return false };
-        let is_wal_applied = self.report().is_some();
+        let is_wal_applied = self.wal_replay().is_some();
         if is_wal_applied {
             return false;
         }
@@ -103,6 +103,6 @@ impl Input {
             "no key was ever written to this data dir, which may be a backup of the v2 API; the keys are probably in {}",
             backups.join(" or ")
         );
-        Err(Error::new(Cause::Option(message.into())).at(&self.located().path))
+        Err(Error::refusal(message).at(&self.located().path))
     }
 }

@@ -5,7 +5,7 @@ use std::{fs::File, io::Read as _, path::Path};
 use crate::{
     base::edited::{self, Wanted},
     base::staging::IoError,
-    error::{Cause, Error},
+    error::Error,
     kubernetes::{manifest::Kind, yaml},
 };
 
@@ -17,7 +17,7 @@ const MAX_TEXT_BYTES: u64 = 1 << 20;
 /// # Errors
 /// If the file cannot be read, is too long, or is of another kind.
 pub(crate) fn read_config_file(path: &Path, expected_kind: Wanted) -> Result<String, Error> {
-    let invalid_file = |message: String| Error::new(Cause::Option(message.into())).at(path);
+    let invalid_file = |message: String| Error::refusal(message).at(path);
 
     let mut bytes = Vec::new();
     let file = File::open(path).map_err(IoError::at("open", path))?;
@@ -30,8 +30,8 @@ pub(crate) fn read_config_file(path: &Path, expected_kind: Wanted) -> Result<Str
         return Err(invalid_file(format!("longer than 1 MiB: not {}", expected_kind.name())));
     }
 
-    if let Some(text) = edited::text(&bytes) {
-        return Ok(text);
+    if let Some(valid_unicode_text) = edited::text(&bytes) {
+        return Ok(valid_unicode_text);
     }
     decode_ignoring_invalid_comments(&bytes)
         .map_err(|line| invalid_file(format!("line {line} is not UTF-8: save the file as UTF-8")))

@@ -62,7 +62,7 @@ impl Change {
             if let Some(range_end) = &from_wal.range_end {
                 message += &format!(" up to {}", String::from_utf8_lossy(range_end));
             }
-            if !from_wal.took_effect() {
+            if from_wal.is_outcome_unknown() {
                 message += " (outcome unknown)";
             }
         }

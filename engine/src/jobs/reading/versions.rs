@@ -41,16 +41,16 @@ pub(crate) struct VersionGapDetector<'a> {
     hasher: DefaultHashBuilder,
     compact_revision: i64,
     /// The first revision of the list, if it does not begin with the first record.
-    first_revision: Option<i64>,
+    scan_start_revision: Option<i64>,
 }
 
 impl<'a> VersionGapDetector<'a> {
-    pub(crate) fn new(compact_revision: i64, first_revision: Option<i64>) -> Self {
+    pub(crate) fn new(compact_revision: i64, scan_start_revision: Option<i64>) -> Self {
         Self {
             last_versions: HashTable::new(),
             hasher: DefaultHashBuilder::default(),
             compact_revision,
-            first_revision,
+            scan_start_revision,
         }
     }
 
@@ -70,8 +70,10 @@ impl<'a> VersionGapDetector<'a> {
             let history_is_never_complete = i64::MAX;
             return count_missing_versions(previous, record, history_is_never_complete);
         }
-        match self.first_revision {
-            Some(first_revision) => count_missing_versions(previous, record, first_revision),
+        match self.scan_start_revision {
+            Some(scan_start_revision) => {
+                count_missing_versions(previous, record, scan_start_revision)
+            }
             None => count_versions_missing_from_db(previous, record, self.compact_revision),
         }
     }
@@ -141,9 +143,16 @@ pub(crate) fn count_versions_missing_from_db(
     record: &Record<'_>,
     compact_revision: i64,
 ) -> u64 {
-    let needs_previous = record.kv.version > 1 && record.key.revision.main > compact_revision;
-    let missing = count_missing_versions(previous, record, compact_revision);
-    if needs_previous && previous.is_none() { missing.max(1) } else { missing }
+    let must_db_have_previous_version =
+        record.kv.version > 1 && record.key.revision.main > compact_revision;
+    let is_previous_version_lost = must_db_have_previous_version && previous.is_none();
+
+    let missing_by_version_numbers = count_missing_versions(previous, record, compact_revision);
+    if is_previous_version_lost {
+        missing_by_version_numbers.max(1)
+    } else {
+        missing_by_version_numbers
+    }
 }
 
 #[cfg(test)]

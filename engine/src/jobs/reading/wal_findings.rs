@@ -12,7 +12,7 @@ use crate::{
 /// Everything that an answer about `opened` must say about its WAL.
 pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
     let findings = [
-        opened.lacking().map(|missing_entries| missing_entries.finding()),
+        opened.wal_damage().map(|missing_entries| missing_entries.finding()),
         truncated_wal_warning(opened),
         unapplied_wal_finding(opened),
         missing_restored_db_finding(opened),
@@ -23,7 +23,7 @@ pub(super) fn wal_findings(opened: &Opened) -> Vec<Finding> {
 
 /// The keys of such a db may be readable, but they are older than the WAL.
 pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
-    let wal_replay = opened.report();
+    let wal_replay = opened.wal_replay();
     let is_unapplied = opened.db_state() == Some(DbState::Damaged)
         && wal_replay.is_none()
         && !opened.is_salvaged();
@@ -33,14 +33,14 @@ pub(crate) fn unapplied_wal_finding(opened: &Opened) -> Option<Finding> {
 }
 
 fn missing_restored_db_finding(opened: &Opened) -> Option<Finding> {
-    let is_from_wal_alone = opened.report()?.base == Base::Empty;
+    let is_from_wal_alone = opened.wal_replay()?.base == Base::Empty;
     let lacks_db = is_from_wal_alone && opened.wal()?.restored.is_some();
     let message = "this WAL was created by a restore, so it does not contain any data from before the restore";
     lacks_db.then(|| Finding::damage(Code::RestoredLog, Place::File, message))
 }
 
 fn skipped_entries_finding(opened: &Opened) -> Option<Finding> {
-    let report = opened.report().filter(|report| report.unsynced > 0)?;
+    let report = opened.wal_replay().filter(|report| report.unsynced > 0)?;
     let entries = counted(report.unsynced, "entry", "entries");
     let message = format!("skipped {entries} after a zeroed sector in the WAL, as etcd would");
     Some(Finding::warning(Code::UnsyncedWal, Place::File, message))

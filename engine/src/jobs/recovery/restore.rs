@@ -1,8 +1,8 @@
 //! Restores an input into new data dirs, on which etcd starts.
 
 mod checked;
+mod from_compressed;
 mod handover;
-mod outlined;
 #[cfg(test)]
 mod tests;
 mod writer;
@@ -194,11 +194,11 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     // An archive is unpacked next to the first db, and becomes that db if it can. Keys that are
     // left out stay off that disk.
     let filters_keys_or_revisions = plan.filters_keys_or_revisions();
-    let may_unpack_beside_db =
+    let can_unpacked_file_become_output_db =
         !filters_keys_or_revisions && !plan.contents.compact && !options.dry_run;
     let unpack_dir = match plan.first_db() {
-        Some(db_path) if may_unpack_beside_db => {
-            Some(nearest_existing_ancestor(&db_path).to_path_buf())
+        Some(output_db_path) if can_unpacked_file_become_output_db => {
+            Some(nearest_existing_ancestor(&output_db_path).to_path_buf())
         }
         _ => None,
     };
@@ -209,15 +209,12 @@ fn reading_options_for_plan(plan: &Plan, options: &Options) -> member::Options {
     } else {
         let verify_without_sha256 = IntegrityLevel::PageTree;
         let verify_with_sha256 = IntegrityLevel::TreeAndDigest;
-        let confirm =
+        let integrity_level =
             if options.skip_hash_check { verify_without_sha256 } else { verify_with_sha256 };
         let reads_values = !options.dry_run;
-        let in_place_read = CompressedScanNeeds {
-            reads_values,
-            integrity_level: confirm,
-            ..CompressedScanNeeds::default()
-        };
-        NeededContent::CompressedScan(in_place_read, unpack_dir)
+        let scan_without_unpacking =
+            CompressedScanNeeds { reads_values, integrity_level, ..CompressedScanNeeds::default() };
+        NeededContent::CompressedScan(scan_without_unpacking, unpack_dir)
     };
 
     let revision_or_latest = plan.contents.revision.unwrap_or_default();
@@ -279,32 +276,34 @@ pub(crate) fn restore_opened_input(
     progress: &dyn Progress,
 ) -> Result<Restored, Error> {
     let store = Store::new(input.db()?);
-    let handover =
-        ClusterHandover::new(input, &options.reading, &store, plan, &options.plan, known)?;
+    let new_cluster_options = &options.plan;
+    let startup_advisor =
+        ClusterHandover::new(input, &options.reading, &store, plan, new_cluster_options, known)?;
     let input_summary = InputSummary::read(input, options, known);
 
     let writer =
-        DataDirWriter { input, plan, options, known_verification: known.verification, progress };
+        DataDirWriter { input, plan, options, earlier_verification: known.verification, progress };
     let VerifiedDraft { prepared, draft, verification } = writer.verify_input_and_write_draft()?;
     let staged = writer.finish_data_dirs(&prepared, draft)?;
 
     // These read the input, so they run before its last check and before anything gets its name.
-    let is_kubernetes_without_revision_bump = handover.is_kubernetes_without_revision_bump()?;
-    let warnings = handover.warnings(staged.outcome())?;
+    let is_kubernetes_without_revision_bump =
+        startup_advisor.is_kubernetes_without_revision_bump()?;
+    let warnings = startup_advisor.warnings(staged.outcome())?;
 
-    input.settle()?;
+    input.require_unchanged_since_opening()?;
     let outcome = staged.publish(progress)?;
 
     let finished =
         FinishedRestore { outcome, verification, warnings, is_kubernetes_without_revision_bump };
-    Ok(describe_restore(finished, input_summary, handover, plan, options))
+    Ok(describe_restore(finished, input_summary, startup_advisor, plan, options))
 }
 
 /// Must be read before anything is written: an unpacked input then gets new meta pages and loses
 /// its checksum. Its other pages stay as they are.
 struct InputSummary {
     v2_store: Summary,
-    committed: Committed,
+    commit_status: Committed,
     checks: InputChecks,
     state: StateRead,
 }
@@ -313,7 +312,7 @@ impl InputSummary {
     fn read(input: &Input, options: &Options, known: &KnownInputFacts<'_>) -> Self {
         Self {
             v2_store: input.read_v2_summary(),
-            committed: input.committed(),
+            commit_status: input.committed(),
             checks: match known.checks {
                 Some(checks) => checks.clone(),
                 None => InputChecks::performed_on(input, options.skip_hash_check),
@@ -333,7 +332,7 @@ struct FinishedRestore {
 fn describe_restore(
     finished: FinishedRestore,
     input: InputSummary,
-    handover: ClusterHandover<'_>,
+    startup_advisor: ClusterHandover<'_>,
     plan: &Plan,
     options: &Options,
 ) -> Restored {
@@ -349,7 +348,7 @@ fn describe_restore(
 
     Restored {
         dry_run: options.dry_run,
-        restored: handover.data_dirs(&outcome),
+        restored: startup_advisor.data_dirs(&outcome),
         cluster_id: plan.cluster.id,
         members: plan.cluster.members.clone(),
         revision: outcome.revision,
@@ -357,7 +356,7 @@ fn describe_restore(
         source_revision: outcome.source_revision,
         compact_revision: outcome.compact_revision,
         entries_replayed: input.state.entries_applied().unwrap_or_default(),
-        committed: input.committed,
+        committed: input.commit_status,
         v2: input.v2_store,
         verified: input.checks.describe(),
         checked: input.checks.to_vec(),
@@ -366,7 +365,7 @@ fn describe_restore(
         planned: Planned::new(outcome.files, outcome.space),
         findings: warnings,
         owner: plan.effective_owner(),
-        old_cluster: handover.old_cluster,
+        old_cluster: startup_advisor.old_cluster,
         db_bytes: outcome.db_bytes,
         is_unraised_kubernetes: is_kubernetes_without_revision_bump,
         state: input.state,

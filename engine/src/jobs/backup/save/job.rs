@@ -2,12 +2,12 @@
 
 use std::path::Path;
 
-use super::{Options, Saved, WrittenSnapshot, is_shelf, writer::SnapshotWriter};
+use super::{Options, Saved, WrittenSnapshot, has_trailing_slash, writer::SnapshotWriter};
 #[cfg(feature = "kube")]
 use crate::jobs::backup::node_files;
 use crate::{
     base::{ids::ClusterId, large_file::ReadBack, progress::Progress, staging::Filesystem},
-    error::{Cause, Error},
+    error::Error,
     input::{
         archive::is_local,
         shelf::{GeneratedName, Suspect},
@@ -50,34 +50,34 @@ impl<'o> SaveJob<'o> {
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
         let zstd_level = options.packing.level_for(out)?;
-        let outlet =
+        let destination =
             Outlet::find(input_paths, out, &options.reading.unpacking, options.dry_run, progress)?;
-        Self::for_outlet(outlet, zstd_level, options, progress)
+        Self::for_destination(destination, zstd_level, options, progress)
     }
 
-    pub(super) fn for_outlet(
-        mut outlet: Outlet<'o>,
+    pub(super) fn for_destination(
+        mut destination: Outlet<'o>,
         zstd_level: Option<i32>,
         options: &'o Options,
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
-        refuse_replacing_kept_backup(&outlet.output)?;
+        refuse_replacing_kept_backup(&destination.output)?;
 
-        let is_encrypted = options.packing.recipients.is_some();
-        if is_encrypted {
+        let must_keep_plaintext_off_disk = options.packing.recipients.is_some();
+        if must_keep_plaintext_off_disk {
             options.reading.unpacking.plaintext.keep_secret();
         }
 
         #[cfg(feature = "kube")]
-        node_files::require_output(&outlet.output, options)?;
+        node_files::require_output(&destination.output, options)?;
 
         if options.read_back {
-            outlet.read_back = ReadBack::All;
+            destination.read_back = ReadBack::All;
         }
 
         Ok(Self {
-            output_filesystem: outlet.filesystem(),
-            outlet,
+            output_filesystem: destination.filesystem(),
+            outlet: destination,
             zstd_level,
             is_output_a_directory: false,
             suspect: None,
@@ -93,15 +93,14 @@ impl<'o> SaveJob<'o> {
         options: &'o Options,
         progress: &'o dyn Progress,
     ) -> Result<Self, Error> {
-        let has_trailing_slash = is_shelf(out);
-        if !has_trailing_slash {
+        if !has_trailing_slash(out) {
             return Self::new(input_paths, out, options, progress);
         }
 
         // Creating it could hide a mount that is missing.
         if is_local(out) && !out.is_dir() {
             let message = "the directory does not exist: create or mount it, or remove the trailing slash to write a file";
-            return Err(Error::new(Cause::Option(message.into())).at(out));
+            return Err(Error::refusal(message).at(out));
         }
 
         let placeholder_name = GeneratedName {
@@ -122,11 +121,11 @@ impl<'o> SaveJob<'o> {
     pub fn verify_and_write(
         &self,
         input: &Input,
-        find_origin: FindOrigin<'_>,
+        read_provenance: FindOrigin<'_>,
     ) -> Result<Saved, Error> {
-        let Self { outlet, options, progress, .. } = self;
+        let Self { outlet: destination, options, progress, .. } = self;
         let writer =
-            SnapshotWriter { input, db: input.db()?, outlet, options, progress: *progress };
+            SnapshotWriter { input, db: input.db()?, destination, options, progress: *progress };
 
         // Read the WAL before the output is published, because that checks that it did not change.
         let _cached_before_publishing = input.read_v2_summary();
@@ -134,14 +133,14 @@ impl<'o> SaveJob<'o> {
         let (written, verification) = if options.dry_run {
             writer.verify_and_measure()?
         } else if let Some(zstd_level) = self.zstd_level {
-            match compress_unhashed(self, input, find_origin)? {
+            match compress_unhashed(self, input, read_provenance)? {
                 Some(compressed) => compressed,
-                None => writer.write_compressed(zstd_level, find_origin)?,
+                None => writer.write_compressed(zstd_level, read_provenance)?,
             }
-        } else if outlet.output.file.is_some() {
-            writer.write_plain_file()?
+        } else if destination.output.file.is_some() {
+            writer.write_uncompressed_file()?
         } else {
-            writer.write_plain_stream()?
+            writer.write_uncompressed_stream()?
         };
 
         self.finish(input, &written, verification)
@@ -163,7 +162,7 @@ impl<'o> SaveJob<'o> {
             if is_output_size_known {
                 required_space.check()?;
             }
-            input.settle()?;
+            input.require_unchanged_since_opening()?;
         }
 
         let state = StateRead::of(input);

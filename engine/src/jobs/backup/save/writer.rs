@@ -41,7 +41,7 @@ struct CompactedCopy {
 pub(super) struct SnapshotWriter<'s> {
     pub input: &'s Input,
     pub db: Db<'s>,
-    pub outlet: &'s Outlet<'s>,
+    pub destination: &'s Outlet<'s>,
     pub options: &'s Options,
     pub progress: &'s dyn Progress,
 }
@@ -52,8 +52,8 @@ fn scratch_file_in_temp_dir() -> Option<File> {
 }
 
 impl SnapshotWriter<'_> {
-    fn verify_input(&self, scratch_file: Option<&File>) -> Result<Verification, Error> {
-        verified(self.input, &self.input.image(), scratch_file, self.progress)
+    fn verify_input(&self, verification_spill_file: Option<&File>) -> Result<Verification, Error> {
+        verified(self.input, &self.input.image(), verification_spill_file, self.progress)
     }
 
     pub fn verify_and_measure(&self) -> Result<(WrittenSnapshot, Verification), Error> {
@@ -77,11 +77,11 @@ impl SnapshotWriter<'_> {
     }
 
     /// Verifies the input before writing, because bytes written to a stream cannot be taken back.
-    pub fn write_plain_stream(&self) -> Result<(WrittenSnapshot, Verification), Error> {
-        let Self { input, db, outlet, options, progress } = *self;
+    pub fn write_uncompressed_stream(&self) -> Result<(WrittenSnapshot, Verification), Error> {
+        let Self { input, db, destination, options, progress } = *self;
         let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
 
-        let (written, _) = outlet.write(input, snapshot::length(&db), progress, |stream| {
+        let (written, _) = destination.write(input, snapshot::length(&db), progress, |stream| {
             if options.compact {
                 let (compacted, file_digest) =
                     snapshot::rewrite_to_stream(&Rewrite::new(db), stream, progress)?;
@@ -101,43 +101,45 @@ impl SnapshotWriter<'_> {
     pub fn write_compressed(
         &self,
         zstd_level: i32,
-        find_origin: FindOrigin<'_>,
+        read_provenance: FindOrigin<'_>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let Self { outlet, options, progress, .. } = *self;
+        let Self { destination, options, progress, .. } = *self;
         let verification = self.verify_input(scratch_file_in_temp_dir().as_ref())?;
-        let origin = find_origin()?;
+        let provenance = read_provenance()?;
 
         let compacted =
             if options.compact { Some(self.compact_to_temporary_file()?) } else { None };
         let input = compacted.as_ref().map_or(self.input, |copy| &copy.input);
-        let verified_hashes =
+        let hashes_of_input_file =
             if options.compact { None } else { verification.file_hasher.as_ref() };
-        let known_digest = match &compacted {
+        let reusable_trailer_digest = match &compacted {
             Some(copy) => copy.digest,
-            None if verified_hashes.is_some() => snapshot::carried_digest(&input.image(), &self.db),
+            None if hashes_of_input_file.is_some() => {
+                snapshot::carried_digest(&input.image(), &self.db)
+            }
             None => None,
         };
 
         let db = input.db()?;
         let (meta_pages, data_pages) = snapshot::meta_and_data_pages(&db)?;
-        let is_input_already_the_snapshot = known_digest.is_some();
+        let is_input_already_the_snapshot = reusable_trailer_digest.is_some();
         let contents_and_known_hashes = if is_input_already_the_snapshot {
-            (Contents::File { bytes: input.bytes(), sha256: None }, verified_hashes.into())
+            (Contents::File { bytes: input.bytes(), sha256: None }, hashes_of_input_file.into())
         } else {
             (Contents::Database { metas: &meta_pages, pages: data_pages }, KnownSha256::Nothing)
         };
         let compressed = options.packing.write(
             zstd_level,
-            (input, origin),
+            (input, provenance),
             contents_and_known_hashes,
-            outlet,
+            destination,
             progress,
         )?;
 
         let written = WrittenSnapshot {
             bytes: compressed.bytes,
             snapshot_bytes: snapshot::length(&db),
-            digest: compressed.trailer.or(known_digest),
+            digest: compressed.trailer.or(reusable_trailer_digest),
             file_digest: compressed.file_digest,
         };
         Ok((written, verification))
@@ -151,7 +153,7 @@ impl SnapshotWriter<'_> {
         let mut temporary_file = reading.unpacking.spool().map_err(archive_error_at(path))?;
         let compacted =
             snapshot::compact_stream(&Rewrite::new(self.db), &mut temporary_file, self.progress)?;
-        self.input.settle()?;
+        self.input.require_unchanged_since_opening()?;
 
         let source = temporary_file.source(path, reading.access).map_err(archive_error_at(path))?;
         Ok(CompactedCopy { input: Input::from_source(path, source), digest: compacted.digest })
@@ -159,51 +161,67 @@ impl SnapshotWriter<'_> {
 
     /// Verifies the input while writing, because the file gets its name only after both have
     /// succeeded.
-    pub fn write_plain_file(&self) -> Result<(WrittenSnapshot, Verification), Error> {
-        let scratch_file = scratch(self.outlet.output.file.as_deref());
+    pub fn write_uncompressed_file(&self) -> Result<(WrittenSnapshot, Verification), Error> {
+        let verification_spill_file = scratch(self.destination.output.file.as_deref());
 
         if self.options.compact {
-            self.compact_to_output_file(scratch_file.as_ref())
+            self.compact_to_output_file(verification_spill_file.as_ref())
         } else {
-            self.copy_to_output_file(scratch_file.as_ref())
+            self.copy_to_output_file(verification_spill_file.as_ref())
         }
     }
 
     fn compact_to_output_file(
         &self,
-        scratch_file: Option<&File>,
+        verification_spill_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let Outlet { output, read_back, .. } = self.outlet;
+        let Outlet { output, read_back: read_back_extent, .. } = self.destination;
         let rewrite = Rewrite::new(self.db);
 
         let write = |progress: &dyn Progress| {
-            snapshot::rewrite_to_file(&rewrite, Form::Snapshot, &output.path, *read_back, progress)
+            snapshot::rewrite_to_file(
+                &rewrite,
+                Form::Snapshot,
+                &output.path,
+                *read_back_extent,
+                progress,
+            )
         };
-        let (staged_file, verification) =
-            write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
-        let (compacted, file_digest) = self.input.publish(staged_file?, self.progress)?;
+        let (staged_file, verification) = write_while_verifying(self.progress, write, || {
+            self.verify_input(verification_spill_file)
+        })?;
+        let (compacted, file_digest) =
+            self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
 
         Ok((WrittenSnapshot::plain(compacted.bytes, compacted.digest, file_digest), verification))
     }
 
     fn copy_to_output_file(
         &self,
-        scratch_file: Option<&File>,
+        verification_spill_file: Option<&File>,
     ) -> Result<(WrittenSnapshot, Verification), Error> {
-        let Outlet { output, read_back, .. } = self.outlet;
+        let Outlet { output, read_back: read_back_extent, .. } = self.destination;
         let db = &self.db;
 
         let image = self.input.image();
         let has_trailing_bytes = image.behind() != 0;
-        let known_digest =
+        let reusable_trailer_digest =
             if has_trailing_bytes { None } else { snapshot::carried_digest(&image, db) };
 
         let write = |progress: &dyn Progress| {
-            snapshot::copy_to_file(db, known_digest, &output.path, *read_back, progress)
+            snapshot::copy_to_file(
+                db,
+                reusable_trailer_digest,
+                &output.path,
+                *read_back_extent,
+                progress,
+            )
         };
-        let (staged_file, verification) =
-            write_while_verifying(self.progress, write, || self.verify_input(scratch_file))?;
-        let (copy, file_digest) = self.input.publish(staged_file?, self.progress)?;
+        let (staged_file, verification) = write_while_verifying(self.progress, write, || {
+            self.verify_input(verification_spill_file)
+        })?;
+        let (copy, file_digest) =
+            self.input.publish_output_if_unchanged(staged_file?, self.progress)?;
 
         // With a known digest, the output equals the input.
         let file_digest = file_digest.or(verification.file_digest);

@@ -2,7 +2,7 @@
 
 use std::{io, path::Path};
 
-use super::Options;
+use super::{Options, UNUSED_FILES_CHECK};
 use crate::{
     base::finding::{Code, Finding},
     base::limits::Limits,
@@ -47,7 +47,7 @@ struct DataVerification {
 
 impl InputVerifier<'_> {
     /// The db is not checked again if the caller passes its verification.
-    pub fn check_data_and_node_files(
+    pub fn check_data_and_node_config_tar(
         &self,
         db_verification: Option<Verification>,
     ) -> Result<Verification, Error> {
@@ -55,8 +55,8 @@ impl InputVerifier<'_> {
 
         let DataVerification { mut verification, is_db_usable } =
             self.check_data(db_verification)?;
-        if options.against_log {
-            list_wal_comparison_if_skipped(&mut verification);
+        if options.reports_skipped_wal_comparison() {
+            add_skipped_check_unless_compared_with_wal(&mut verification);
         }
 
         let is_backup = input.located().member.is_none();
@@ -82,11 +82,12 @@ impl InputVerifier<'_> {
     }
 
     fn check_data(&self, db_verification: Option<Verification>) -> Result<DataVerification, Error> {
-        let unpacked_archive = self.input.unpacked().filter(|unpacked| unpacked.kind.is_some());
-        let Some(unpacked) = unpacked_archive else {
-            let is_wal_applied = self.input.report().is_some();
-            let file_read_passes = if is_wal_applied { Passes::Several } else { Passes::One };
-            return self.check_db_and_wal(db_verification, file_read_passes);
+        let unpacked_unless_only_copied =
+            self.input.unpacked().filter(|unpacked| unpacked.kind.is_some());
+        let Some(unpacked) = unpacked_unless_only_copied else {
+            let is_wal_applied = self.input.wal_replay().is_some();
+            let page_cache_policy = if is_wal_applied { Passes::Several } else { Passes::One };
+            return self.check_db_and_wal(db_verification, page_cache_policy);
         };
 
         // Every finding about a database with lost pages would only be a consequence.
@@ -104,11 +105,11 @@ impl InputVerifier<'_> {
     fn check_db_and_wal(
         &self,
         db_verification: Option<Verification>,
-        file_read_passes: Passes,
+        page_cache_policy: Passes,
     ) -> Result<DataVerification, Error> {
         let db_verification = match db_verification {
             Some(verification) => verification,
-            None => self.check_db(file_read_passes)?,
+            None => self.check_db(page_cache_policy)?,
         };
         let is_db_usable = db_verification.is_usable();
 
@@ -117,24 +118,24 @@ impl InputVerifier<'_> {
         Ok(DataVerification { verification, is_db_usable })
     }
 
-    fn check_db(&self, file_read_passes: Passes) -> Result<Verification, Error> {
+    fn check_db(&self, page_cache_policy: Passes) -> Result<Verification, Error> {
         let Self { input, progress, .. } = *self;
 
         if let Some(reason) = unopenable_db_beside_wal(input) {
             return Ok(checks_of_unopenable_db(Some(reason)));
         }
-        let _openable_db = input.file_db()?;
+        let _openable_db = input.db_even_if_wal_is_unapplied()?;
 
         let scratch_file = scratch_for(input);
         let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: None };
         snapshot::verify_with_read_passes(
-            file_read_passes,
+            page_cache_policy,
             &input.image(),
             Limits::default(),
             storage,
             progress,
         )
-        .map_err(|error| input.explain(error))
+        .map_err(|error| input.add_context_to_bolt_error(error))
     }
 
     fn check_compressed_file(
@@ -151,8 +152,8 @@ impl InputVerifier<'_> {
             )?;
         }
 
-        let is_harmless_note = |finding: &Finding| finding.code == Code::DigestStates;
-        let is_file_intact = findings.iter().all(is_harmless_note);
+        let only_prevents_parallel_hashing = |finding: &Finding| finding.code == Code::DigestStates;
+        let is_file_intact = findings.iter().all(only_prevents_parallel_hashing);
         let detail = if unpack_result.has_loss {
             "part of the snapshot is lost"
         } else if is_file_intact {
@@ -161,7 +162,9 @@ impl InputVerifier<'_> {
             "the file is damaged, but the snapshot in it is complete"
         };
 
-        findings.extend(remarks_with_codes(self.input, &[Code::ArchiveEntry]));
+        let notes_on_selected_tar_or_zip_entry =
+            remarks_with_codes(self.input, &[Code::ArchiveEntry]);
+        findings.extend(notes_on_selected_tar_or_zip_entry);
         verification.add("archive", detail.to_owned(), findings);
         Ok(())
     }
@@ -184,7 +187,7 @@ impl InputVerifier<'_> {
         }
 
         let detail = "other files in the data dir may contain writes that are missing from the db and the WAL";
-        verification.add("strays", detail.to_owned(), warnings);
+        verification.add(UNUSED_FILES_CHECK, detail.to_owned(), warnings);
         Ok(None)
     }
 
@@ -201,7 +204,7 @@ impl InputVerifier<'_> {
     }
 }
 
-fn list_wal_comparison_if_skipped(verification: &mut Verification) {
+fn add_skipped_check_unless_compared_with_wal(verification: &mut Verification) {
     let was_compared = verification.checks.iter().any(|check| check.name == AGAINST_WAL);
     if !was_compared {
         let detail = "the db was not compared with a WAL because no usable WAL was found";
@@ -221,13 +224,13 @@ pub(in crate::jobs::backup) fn check_node_files(
     progress: &dyn Progress,
 ) -> Result<(), Error> {
     // Only an encrypted backup gets node files, so no other is worth a request.
-    let may_have_node_files = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
+    let is_worth_looking_for_tar = file_kind == Some(Kind::Encrypted) || !is_url(backup_path);
 
-    if may_have_node_files && node_files::is_beside(backup_path, &reading.unpacking)? {
-        let bundle_path = shelf::node_files_of(backup_path);
-        let bundle_verification =
-            node_files::check(&bundle_path, usable_input, &reading.unpacking, progress)?;
-        verification.append(bundle_verification);
+    if is_worth_looking_for_tar && node_files::is_beside(backup_path, &reading.unpacking)? {
+        let tar_path = shelf::node_files_of(backup_path);
+        let tar_verification =
+            node_files::check(&tar_path, usable_input, &reading.unpacking, progress)?;
+        verification.append(tar_verification);
     } else if let Some(backup) = usable_input
         && backup.located().member.is_none()
     {

@@ -20,10 +20,9 @@ impl Input {
     /// Replaces `error` if the files changed or could not be read, because it may only be a
     /// consequence of that.
     pub(crate) fn replace_with_root_cause(&self, error: Error) -> Error {
-        let already_reports_changed_files = error.has_moved();
         let may_be_consequence =
-            error.kind() != ErrorKind::Interrupted && !already_reports_changed_files;
-        match self.settle() {
+            error.kind() != ErrorKind::Interrupted && !error.is_due_to_changed_files();
+        match self.require_unchanged_since_opening() {
             Err(read_error) if may_be_consequence => read_error,
             _ => self.add_stop_server_hint(error),
         }
@@ -51,18 +50,22 @@ impl Input {
                 "cannot rebuild the data from the WAL alone because the WAL begins after entry {start}"
             );
             let suggest_searching_wal = Hint::Past;
-            return Error::new(Cause::Option(message.into())).at(path).hint(suggest_searching_wal);
+            return Error::refusal(message).at(path).hint(suggest_searching_wal);
         }
 
         Error::new(reason.clone())
             .at(path)
-            .while_doing("the WAL could not be applied")
+            .with_message_prefix("the WAL could not be applied")
             .hint(hint_for_unapplied_wal(reason, self.db_state()))
     }
 
     /// Adds the path and a hint to an error from reading the database file. If the file is not a
     /// database, says what it is if that is known.
     pub fn explain(&self, error: impl Into<ReadError>) -> Error {
+        self.add_context_to_bolt_error(error)
+    }
+
+    pub(crate) fn add_context_to_bolt_error(&self, error: impl Into<ReadError>) -> Error {
         let bolt_error = match error.into() {
             ReadError::Bolt(error) => error,
             ReadError::Interrupted(interrupted) => return interrupted.into(),
@@ -87,29 +90,34 @@ impl Input {
         let is_page_size_inferred_from_pages = matches!(pages.sizing(), Sizing::Voted);
 
         if is_page_size_inferred_from_pages {
-            error.while_doing("the start of the database is damaged").hint(Hint::Salvage)
+            error.with_message_prefix("the start of the database is damaged").hint(Hint::Salvage)
         } else if pages.may_be_disk_image() {
             error
-                .while_doing("there is no database header at the start of the file")
+                .with_message_prefix("there is no database header at the start of the file")
                 .hint(Hint::DiskImage)
         } else {
-            error.while_doing("not an etcd database")
+            error.with_message_prefix("not an etcd database")
         }
     }
 
     /// Says what the file is instead of a database, if that is known.
     pub(super) fn other_file_type_error(&self) -> Option<Error> {
-        let file_type = datadir::foreign(self.bytes())?;
-        let is_wal_segment = file_type.is_segment();
+        let non_db_file_type = datadir::foreign(self.bytes())?;
+        let is_wal_segment = non_db_file_type.is_segment();
 
         let path = self.located().db.clone();
         let data_dir = datadir::data_dir_of(&path);
-        let error = Error::new(Cause::NotDatabase { file: file_type, path, data_dir });
-        Some(if is_wal_segment { error.hint(Hint::Log) } else { error })
+        let error = Error::new(Cause::NotDatabase { file: non_db_file_type, path, data_dir });
+        let suggest_listing_wal_entries = Hint::Log;
+        Some(if is_wal_segment { error.hint(suggest_listing_wal_entries) } else { error })
     }
 
     /// Adds the path and a hint to an error from reading the key space.
     pub fn name(&self, error: mvcc::Error) -> Error {
+        self.add_context_to_mvcc_error(error)
+    }
+
+    pub(crate) fn add_context_to_mvcc_error(&self, error: mvcc::Error) -> Error {
         match error {
             mvcc::Error::Interrupted(interrupted) => interrupted.into(),
             error if error.is_damage() => {
@@ -129,11 +137,16 @@ pub(crate) fn no_db_records_error() -> Error {
 fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hint {
     let has_db_to_salvage = !matches!(db_state, Some(DbState::Missing | DbState::Blank));
 
+    let read_either_db_or_wal = Hint::DbOrLog;
+    let stop_at_another_raft_index = Hint::OtherEnd;
+
     let replay_start_error = reason.boot();
     match replay_start_error {
-        Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => Hint::DbOrLog,
+        Some(BootError::OtherHistory { .. } | BootError::OtherValues { .. }) => {
+            read_either_db_or_wal
+        }
         Some(BootError::RestoredLog { .. }) => Hint::LogAlone,
-        Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => Hint::OtherEnd,
+        Some(BootError::NoEntry { .. } | BootError::DbAhead { .. }) => stop_at_another_raft_index,
         Some(BootError::NoBase { .. }) if has_db_to_salvage => Hint::Salvage,
         Some(BootError::NoBase { .. }) => Hint::Doctor,
         Some(BootError::NoLog { .. }) => Hint::WalDirOrDbAlone,
@@ -143,16 +156,20 @@ fn hint_for_unapplied_wal(reason: &NotReplayed, db_state: Option<DbState>) -> Hi
 
 /// Adds a hint to an error from opening `path`.
 pub(crate) fn explain_open_error(path: &Path, error: member::Error) -> Error {
+    let omit_wal_options = Hint::NoLogOptions;
+    let inspect_bbolt_pages = Hint::PagesOnly;
+    let list_points_in_time = Hint::Moments;
+
     let error = match error {
-        error @ member::Error::NoMember { .. } => Error::new(error).hint(Hint::NoLogOptions),
-        error @ member::Error::NotEtcd { .. } => Error::new(error).hint(Hint::PagesOnly),
-        error @ member::Error::NoMoment { .. } => Error::new(error).hint(Hint::Moments),
+        error @ member::Error::NoMember { .. } => Error::new(error).hint(omit_wal_options),
+        error @ member::Error::NotEtcd { .. } => Error::new(error).hint(inspect_bbolt_pages),
+        error @ member::Error::NoMoment { .. } => Error::new(error).hint(list_points_in_time),
         error @ member::Error::Unusable { .. } => Error::new(error).hint(Hint::Verify),
         member::Error::Archive { path, source } => Error::new(source).at(&path),
         member::Error::Locate(error) => error.into(),
         member::Error::Bolt(error) => error.into(),
         member::Error::Moved { path, source } => file_changed_error(&path, source),
-        error if error.has_moved() => file_changed_error(path, error),
+        error if error.has_file_changed() => file_changed_error(path, error),
         error => error.into(),
     };
 
@@ -168,7 +185,8 @@ pub(crate) fn archive_error_at<E: Into<archive::Error>>(path: &Path) -> impl Fn(
 }
 
 pub(crate) fn file_changed_error(path: &Path, cause: impl Into<Cause>) -> Error {
-    let error = Error::new(cause).at(path).while_doing("the data that was read cannot be trusted");
+    let error =
+        Error::new(cause).at(path).with_message_prefix("the data that was read cannot be trusted");
 
     // An unreadable page is no sign of a running server.
     let is_unreadable_page = matches!(error.cause(), Cause::Source(source::Error::Fault { .. }));

@@ -38,7 +38,7 @@ pub(crate) struct WalChangeDetails<'a> {
     pub nested_transaction: Option<usize>,
     /// The revision of the change lies strictly between these two.
     pub after_revision: i64,
-    pub before_revision: i64,
+    pub exclusive_max_revision: i64,
     /// An index into [`WalHistory::entry_ranges`].
     pub entry_range: usize,
     /// Not empty if this stands for the keys of a range deletion that cannot be named.
@@ -57,7 +57,7 @@ impl WalChangeDetails<'_> {
     }
 
     pub(super) fn highest_possible_revision(&self) -> i64 {
-        self.before_revision.saturating_sub(1)
+        self.exclusive_max_revision.saturating_sub(1)
     }
 }
 
@@ -68,8 +68,8 @@ pub(super) struct PastChange<'a> {
     pub record: Record<'a>,
     pub wal_details: WalChangeDetails<'a>,
     /// It is listed before the db's records from this revision on, even if
-    /// [`WalChangeDetails::before_revision`] is later.
-    pub listed_before_revision: Option<i64>,
+    /// [`WalChangeDetails::exclusive_max_revision`] is later.
+    pub sort_before_db_revision: Option<i64>,
 }
 
 /// The proven revisions in consecutive entries of the WAL. Damage divides a WAL into several such
@@ -79,13 +79,13 @@ pub(super) struct ContiguousEntries {
     pub first_revision: Option<i64>,
     pub last_revision: Option<i64>,
     /// Whether an entry may have removed keys that cannot be named.
-    pub removes_unnamed_keys: bool,
+    pub may_delete_unknown_keys: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct RevisionTime {
     pub revision: i64,
-    pub written: Bounds,
+    pub write_time: Bounds,
 }
 
 /// The request that created a revision.
@@ -126,12 +126,12 @@ impl<'a> WalHistory<'a> {
     ) -> Result<Self, Error> {
         let wal = WalChanges::read_keeping_extent(input, progress)?;
         let (mut history, first_entry) =
-            collect_changes(&wal, last_listed_index(input), is_key_wanted, progress)?;
+            collect_changes(&wal, last_index_of_requested_state(input), is_key_wanted, progress)?;
         history.starts_from_empty_store = input.wal().is_some_and(WalFacts::is_complete);
 
-        let is_db_intact = !input.has_holes();
+        let is_db_intact = !input.may_lack_records();
         if is_db_intact {
-            let applied_index = input.report().map_or(u64::MAX, |replay| replay.applied_to());
+            let applied_index = input.wal_replay().map_or(u64::MAX, |replay| replay.applied_to());
             history.drop_changes_stored_in_db(key_space.compact_revision(), applied_index);
         }
         if wal.ends_before_db() {
@@ -143,10 +143,10 @@ impl<'a> WalHistory<'a> {
             && history.may_have_unproven_revision_after(key_space.compact_revision());
         let has_gap = history.has_missing_entries()
             || wal.ends_before_db()
-            || input.report().is_some_and(|replay| replay.ends_at_damage());
+            || input.wal_replay().is_some_and(|replay| replay.ends_at_damage());
         history.period = first_entry.map(|entry| WalPeriod {
             first_index: entry.index,
-            written: entry.written,
+            written: entry.write_time,
             is_complete: history.starts_from_empty_store && !has_gap,
             contradicts_db: wal.contradicts_db(),
             may_repeat_db: may_duplicate_db_records,
@@ -167,7 +167,7 @@ impl<'a> WalHistory<'a> {
     fn may_have_unproven_revision_after(&self, revision: i64) -> bool {
         self.changes.iter().any(|change| {
             let is_revision_unproven = change.record.key.revision.main == 0;
-            is_revision_unproven && change.wal_details.before_revision > revision
+            is_revision_unproven && change.wal_details.exclusive_max_revision > revision
         })
     }
 
@@ -179,19 +179,22 @@ impl<'a> WalHistory<'a> {
     /// and ends at `db_revision`. Each comes directly after the newest revision that a client had
     /// seen by then. That only decides the order of the rows.
     fn order_trailing_changes_among_db_records(&mut self, db_revision: i64) {
-        let mut newest_seen_revision = 0;
+        let mut newest_revision_seen_by_clients = 0;
 
         for change in &mut self.changes {
-            newest_seen_revision = newest_seen_revision.max(change.wal_details.after_revision);
+            newest_revision_seen_by_clients =
+                newest_revision_seen_by_clients.max(change.wal_details.after_revision);
             if let Some(compared_revision) = change.wal_details.compared_revision
                 && compared_revision < db_revision
             {
-                newest_seen_revision = newest_seen_revision.max(compared_revision);
+                newest_revision_seen_by_clients =
+                    newest_revision_seen_by_clients.max(compared_revision);
             }
 
-            let lacks_upper_bound = change.wal_details.before_revision == i64::MAX;
+            let lacks_upper_bound = change.wal_details.exclusive_max_revision == i64::MAX;
             if lacks_upper_bound {
-                change.listed_before_revision = Some(newest_seen_revision.saturating_add(1));
+                change.sort_before_db_revision =
+                    Some(newest_revision_seen_by_clients.saturating_add(1));
             }
         }
     }
@@ -238,10 +241,9 @@ impl<'a> WalHistory<'a> {
 
 /// The last entry that belongs to the requested state. Returns `None` if damage has ended that
 /// state, because the readable entries after damage are evidence too.
-pub(crate) fn last_listed_index(opened: &Opened) -> Option<u64> {
-    let replay = opened.report()?;
-    let may_db_lack_records = opened.has_holes();
-    let is_damaged = may_db_lack_records || replay.ends_at_damage();
+pub(crate) fn last_index_of_requested_state(opened: &Opened) -> Option<u64> {
+    let replay = opened.wal_replay()?;
+    let is_damaged = opened.may_lack_records() || replay.ends_at_damage();
     if is_damaged { None } else { Some(replay.applied_to()) }
 }
 

@@ -29,7 +29,7 @@ const NO_LEASE: i64 = 0;
 
 pub(super) struct FirstEntry {
     pub index: u64,
-    pub written: Bounds,
+    pub write_time: Bounds,
 }
 
 pub(super) fn collect_changes<'a>(
@@ -55,8 +55,10 @@ pub(super) fn collect_changes<'a>(
             let is_after_last_index = last_index.is_some_and(|last| request.index > last);
             let was_replaced_by_later_leader = request.outcome == Outcome::Overruled;
             if !was_replaced_by_later_leader && !is_after_last_index {
-                first_entry
-                    .get_or_insert(FirstEntry { index: request.index, written: request.written });
+                first_entry.get_or_insert(FirstEntry {
+                    index: request.index,
+                    write_time: request.written,
+                });
                 collector.add_request(&request);
             }
         }
@@ -83,10 +85,10 @@ struct ChangeCollector<'a> {
     last_entry_time: Option<Time>,
     earlier_entries_with_same_time: u64,
     last_proven_revision: i64,
-    /// The changes after these have no proven revision behind them yet.
-    changes_with_upper_revision_bound: usize,
+    /// The changes from here on have no proven revision behind them yet.
+    position_of_first_unbounded_change: usize,
     /// The keys that may exist, each with its lease if that is certain.
-    lease_by_live_key: BTreeMap<&'a [u8], Option<i64>>,
+    lease_by_possibly_live_key: BTreeMap<&'a [u8], Option<i64>>,
     /// The keys that were put with each lease, or with an unknown one.
     keys_by_lease: HashMap<Option<i64>, Vec<&'a [u8]>>,
 }
@@ -99,17 +101,17 @@ impl<'a> ChangeCollector<'a> {
         }
 
         let is_branch_unknown = request.branch.is_none();
-        let may_write_on_failure = is_branch_unknown
+        let may_txn_write_in_failure_branch = is_branch_unknown
             && request.writes.iter().any(|write| write.branch == Some(Branch::Failure));
         for write in &request.writes {
-            let details = self.describe_write(request, write, may_write_on_failure);
-            let revision_or_zero = request.revision.unwrap_or_default();
-            self.add_write(write, revision_or_zero, details);
+            let details = self.describe_write(request, write, may_txn_write_in_failure_branch);
+            let revision_or_zero_if_unproven = request.revision.unwrap_or_default();
+            self.add_write(write, revision_or_zero_if_unproven, details);
         }
 
         if let Some(revision) = request.revision {
             self.last_proven_revision = revision;
-            self.changes_with_upper_revision_bound = self.history.changes.len();
+            self.position_of_first_unbounded_change = self.history.changes.len();
         }
     }
 
@@ -134,11 +136,11 @@ impl<'a> ChangeCollector<'a> {
         let history = &mut self.history;
 
         for earlier_change in
-            history.changes.iter_mut().skip(self.changes_with_upper_revision_bound)
+            history.changes.iter_mut().skip(self.position_of_first_unbounded_change)
         {
-            earlier_change.wal_details.before_revision = revision;
+            earlier_change.wal_details.exclusive_max_revision = revision;
         }
-        history.revision_times.push(RevisionTime { revision, written: request.written });
+        history.revision_times.push(RevisionTime { revision, write_time: request.written });
 
         if let Some(write) = request.writes.first() {
             history.requests.push(RevisionRequest {
@@ -159,16 +161,16 @@ impl<'a> ChangeCollector<'a> {
         &self,
         request: &Request<'a>,
         write: &Write<'a>,
-        may_write_on_failure: bool,
+        may_txn_write_in_failure_branch: bool,
     ) -> WalChangeDetails<'a> {
-        let outcome =
-            if write.effect == Effect::Changed { request.outcome } else { Outcome::Unknown };
+        let has_certainly_changed_store = write.effect == Effect::Changed;
+        let outcome = if has_certainly_changed_store { request.outcome } else { Outcome::Unknown };
 
         let undecided_nested_txn =
             if write.effect == Effect::Unknown { write.nested } else { None };
-        let branch = match undecided_nested_txn {
+        let branch_if_undecided = match undecided_nested_txn {
             Some(nested) => Some(nested.branch),
-            None if may_write_on_failure => write.branch,
+            None if may_txn_write_in_failure_branch => write.branch,
             None => None,
         };
 
@@ -180,12 +182,12 @@ impl<'a> ChangeCollector<'a> {
             user: request.user,
             revokes_lease: write.kind == WriteKind::RevokeLease,
             compared_revision: write.compared_revision,
-            branch,
+            branch: branch_if_undecided,
             nested_transaction: undecided_nested_txn.map(|nested| nested.transaction),
             after_revision: request
                 .revision
                 .map_or(self.last_proven_revision, |revision| revision.saturating_sub(1)),
-            before_revision: request
+            exclusive_max_revision: request
                 .revision
                 .map_or(i64::MAX, |revision| revision.saturating_add(1)),
             entry_range: self.history.entry_ranges.len().saturating_sub(1),
@@ -208,7 +210,9 @@ impl<'a> ChangeCollector<'a> {
                     self.add_deletion(removed.key, revision_with(removed.sub), details);
                 }
 
-                if write.may_remove_others || write.effect == Effect::Unknown {
+                let may_delete_further_keys =
+                    write.may_remove_others || write.effect == Effect::Unknown;
+                if may_delete_further_keys {
                     let uncertain = WalChangeDetails { outcome: Outcome::Unknown, ..details };
                     let unknown_sub_revision = None;
                     self.add_possible_deletions(
@@ -223,7 +227,7 @@ impl<'a> ChangeCollector<'a> {
 
     fn add_put(&mut self, write: &Write<'a>, revision: Revision, details: WalChangeDetails<'a>) {
         let certain_lease = if details.took_effect() { write.lease } else { None };
-        self.lease_by_live_key.insert(write.key, certain_lease);
+        self.lease_by_possibly_live_key.insert(write.key, certain_lease);
         if write.lease != Some(NO_LEASE) {
             self.keys_by_lease.entry(write.lease).or_default().push(write.key);
         }
@@ -245,20 +249,20 @@ impl<'a> ChangeCollector<'a> {
                 is_lease_unknown: write.lease.is_none(),
                 ..details
             },
-            listed_before_revision: None,
+            sort_before_db_revision: None,
         });
     }
 
     fn add_deletion(&mut self, key: &'a [u8], revision: Revision, details: WalChangeDetails<'a>) {
         if details.took_effect() {
-            self.lease_by_live_key.remove(key);
+            self.lease_by_possibly_live_key.remove(key);
         }
 
         let kv = KeyValueRef { key, ..KeyValueRef::default() };
         self.history.changes.push(PastChange {
             record: Record { key: RecordKey { revision, tombstone: true }, kv },
             wal_details: details,
-            listed_before_revision: None,
+            sort_before_db_revision: None,
         });
     }
 
@@ -270,19 +274,17 @@ impl<'a> ChangeCollector<'a> {
         details: WalChangeDetails<'a>,
     ) {
         if let Some(current_range) = self.history.entry_ranges.last_mut() {
-            current_range.removes_unnamed_keys = true;
+            current_range.may_delete_unknown_keys = true;
         }
 
         let affected_keys = if details.revokes_lease {
             self.take_keys_possibly_attached_to(write.lease)
         } else if is_before_range_end(write.key, write.range_end) {
-            let keys = self.live_keys_in_range(write.key, write.range_end);
-            self.add_deletion(
-                write.key,
-                revision,
-                WalChangeDetails { range_end: write.range_end, ..details },
-            );
-            keys
+            let known_keys = self.live_keys_in_range(write.key, write.range_end);
+            let placeholder_for_unknown_keys =
+                WalChangeDetails { range_end: write.range_end, ..details };
+            self.add_deletion(write.key, revision, placeholder_for_unknown_keys);
+            known_keys
         } else {
             Vec::new()
         };
@@ -290,7 +292,7 @@ impl<'a> ChangeCollector<'a> {
         for key in affected_keys {
             // One possible deletion leaves the key in doubt until its next put, so later ones add
             // nothing.
-            let is_first_possible_deletion = self.lease_by_live_key.remove(key).is_some();
+            let is_first_possible_deletion = self.lease_by_possibly_live_key.remove(key).is_some();
             if is_first_possible_deletion {
                 self.add_deletion(key, revision, details);
             }
@@ -304,7 +306,7 @@ impl<'a> ChangeCollector<'a> {
         keys.extend(self.keys_by_lease.remove(&UNKNOWN_LEASE).unwrap_or_default());
 
         keys.retain(|key| {
-            let current_lease = self.lease_by_live_key.get(key);
+            let current_lease = self.lease_by_possibly_live_key.get(key);
             current_lease == Some(&lease) || current_lease == Some(&UNKNOWN_LEASE)
         });
         keys
@@ -313,7 +315,8 @@ impl<'a> ChangeCollector<'a> {
     fn live_keys_in_range(&self, start: &'a [u8], range_end: &'a [u8]) -> Vec<&'a [u8]> {
         let is_open_ended = range_end == [0];
         let upper_bound = if is_open_ended { Unbounded } else { Excluded(range_end) };
-        let entries = self.lease_by_live_key.range::<&[u8], _>((Included(start), upper_bound));
+        let entries =
+            self.lease_by_possibly_live_key.range::<&[u8], _>((Included(start), upper_bound));
         entries.map(|(key, _)| *key).collect()
     }
 }

@@ -121,7 +121,7 @@ impl<'p, 'a> ChangeMerger<'p, 'a> {
     fn emit_wal_changes_before(&mut self, revision: i64, merged: &mut Vec<MergedChange<'p, 'a>>) {
         while let Some(change) = self.wal_changes.get(self.next_position) {
             let following_revision =
-                change.listed_before_revision.unwrap_or(change.wal_details.before_revision);
+                change.sort_before_db_revision.unwrap_or(change.wal_details.exclusive_max_revision);
             if following_revision > revision {
                 break;
             }
@@ -172,6 +172,6 @@ fn could_have_written(change: &PastChange<'_>, db_record: &Record<'_>) -> bool {
     let has_same_content =
         record.key.tombstone == db_record.key.tombstone && record.kv.value == db_record.kv.value;
     let is_revision_possible =
-        wal_details.after_revision < revision && revision < wal_details.before_revision;
+        wal_details.after_revision < revision && revision < wal_details.exclusive_max_revision;
     has_same_content && wal_details.took_effect() && is_revision_possible
 }

@@ -10,7 +10,9 @@ mod merge;
 mod period;
 mod value;
 
-pub(crate) use changes::{WalChangeDetails, WalHistory, is_before_range_end, last_listed_index};
+pub(crate) use changes::{
+    WalChangeDetails, WalHistory, is_before_range_end, last_index_of_requested_state,
+};
 pub(crate) use merge::{ChangeMerger, MergedChange};
 pub use period::WalPeriod;
 pub(crate) use period::{ChangeFilter, SearchedRevisions, TimeCutoff, revision_to_read_from_db};

@@ -73,16 +73,15 @@ pub(crate) fn revision_to_read_from_db(
 ) -> Result<i64, Error> {
     let has_wal = input.wal().is_some_and(|wal| wal.first_index.is_some());
 
-    let may_db_lack_records = input.has_holes();
     match key_space.readable(Some(revision)) {
         Err(mvcc::Error::Compacted { .. }) if has_wal && searches_wal => {
             Ok(key_space.compact_revision())
         }
         Err(error @ mvcc::Error::Compacted { .. }) if has_wal => {
             let suggest_searching_wal = Hint::Past;
-            Err(input.name(error).hint(suggest_searching_wal))
+            Err(input.add_context_to_mvcc_error(error).hint(suggest_searching_wal))
         }
-        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && may_db_lack_records => {
+        Err(mvcc::Error::Future { .. }) if has_wal && searches_wal && input.may_lack_records() => {
             Ok(key_space.current_revision())
         }
         result => Ok(result?),
@@ -104,7 +103,7 @@ pub(crate) struct ChangeFilter {
 pub(crate) struct TimeCutoff {
     time: Time,
     /// Whether to list only the changes that are certainly earlier.
-    requires_certainty: bool,
+    excludes_possibly_later_changes: bool,
     last_db_revision: i64,
 }
 
@@ -116,8 +115,8 @@ impl TimeCutoff {
         reading: &Options,
         clock: &Clock,
     ) -> Option<Self> {
-        let may_db_lack_records = input.has_holes();
-        if !may_db_lack_records {
+        let can_time_be_resolved_to_revision = !input.may_lack_records();
+        if can_time_be_resolved_to_revision {
             return None;
         }
 
@@ -126,7 +125,7 @@ impl TimeCutoff {
                 let newest_possibly_written = clock.newest_by(time);
                 Some(Self {
                     time,
-                    requires_certainty: false,
+                    excludes_possibly_later_changes: false,
                     last_db_revision: newest_possibly_written.unwrap_or(i64::MAX),
                 })
             }
@@ -134,7 +133,7 @@ impl TimeCutoff {
                 let newest_certainly_written = clock.known_by(time);
                 Some(Self {
                     time,
-                    requires_certainty: true,
+                    excludes_possibly_later_changes: true,
                     last_db_revision: newest_certainly_written.unwrap_or_default(),
                 })
             }
@@ -147,7 +146,7 @@ impl TimeCutoff {
             return change.record.key.revision.main <= self.last_db_revision;
         };
 
-        if self.requires_certainty {
+        if self.excludes_possibly_later_changes {
             wal_details.written.not_after.is_some_and(|latest| latest.time <= self.time)
         } else {
             wal_details.written.not_before.is_none_or(|earliest| earliest.time <= self.time)
@@ -187,7 +186,8 @@ impl WalHistory<'_> {
     pub(crate) fn newest_revision_certainly_written_by(&self, time: Time) -> Option<i64> {
         let is_earlier =
             |written: Bounds| written.not_after.is_some_and(|latest| latest.time <= time);
-        let last_earlier = self.revision_times.iter().rfind(|proven| is_earlier(proven.written))?;
+        let last_earlier =
+            self.revision_times.iter().rfind(|proven| is_earlier(proven.write_time))?;
         Some(last_earlier.revision)
     }
 
@@ -196,7 +196,7 @@ impl WalHistory<'_> {
     pub(crate) fn newest_revision_possibly_written_by(&self, time: Time) -> Option<i64> {
         let is_later =
             |written: Bounds| written.not_before.is_some_and(|earliest| earliest.time > time);
-        let first_later = self.revision_times.iter().find(|proven| is_later(proven.written))?;
+        let first_later = self.revision_times.iter().find(|proven| is_later(proven.write_time))?;
         Some(first_later.revision.saturating_sub(1))
     }
 
@@ -205,8 +205,8 @@ impl WalHistory<'_> {
         let earlier = self.revision_times.iter().rfind(|proven| proven.revision <= revision);
         let later = self.revision_times.iter().find(|proven| proven.revision >= revision);
         Bounds {
-            not_before: earlier.and_then(|proven| proven.written.not_before),
-            not_after: later.and_then(|proven| proven.written.not_after),
+            not_before: earlier.and_then(|proven| proven.write_time.not_before),
+            not_after: later.and_then(|proven| proven.write_time.not_after),
         }
     }
 }

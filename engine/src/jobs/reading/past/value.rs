@@ -3,14 +3,14 @@
 use super::{WalHistory, changes::PastChange, is_before_range_end};
 use crate::{
     base::text::visible,
-    error::{Cause, Error, Hint},
+    error::{Error, Hint},
     keyspace::mvcc::Record,
 };
 
 impl<'a> WalHistory<'a> {
-    /// Returns the record of `key` at `revision`, or `None` if the key did not exist. `db_record`
-    /// is the key's record at the compaction, if that is later than `revision`. Numbers in the
-    /// record are 0 if they are not proven.
+    /// Returns the record of `key` at `revision`, or `None` if the key did not exist. The caller
+    /// passes `record_kept_by_compaction` if the compaction is later than `revision`. Numbers in
+    /// the record are 0 if they are not proven.
     ///
     /// # Errors
     /// If the files do not prove the answer.
@@ -18,12 +18,12 @@ impl<'a> WalHistory<'a> {
         &self,
         key: &[u8],
         revision: i64,
-        db_record: Option<Record<'a>>,
+        record_kept_by_compaction: Option<Record<'a>>,
     ) -> Result<Option<Record<'a>>, Error> {
-        let was_db_record_already_written =
-            db_record.is_some_and(|db_record| db_record.key.revision.main <= revision);
-        if was_db_record_already_written {
-            return Ok(db_record);
+        let is_unchanged_since_revision =
+            record_kept_by_compaction.is_some_and(|record| record.key.revision.main <= revision);
+        if is_unchanged_since_revision {
+            return Ok(record_kept_by_compaction);
         }
 
         self.record_from_wal(key, revision).map_err(|reason| {
@@ -31,7 +31,8 @@ impl<'a> WalHistory<'a> {
                 "cannot determine the state of {} at revision {revision}: {reason}",
                 visible(key)
             );
-            Error::new(Cause::Option(message.into())).hint(Hint::PastVersions)
+            let suggest_listing_versions_in_wal = Hint::PastVersions;
+            Error::refusal(message).hint(suggest_listing_versions_in_wal)
         })
     }
 
@@ -47,9 +48,12 @@ impl<'a> WalHistory<'a> {
             changes_of_key.split_at(last_certain_position.map_or(0, |position| position + 1));
         require_all_after_revision(later_changes, revision)?;
 
+        let next_change = later_changes.first().copied();
         match earlier_changes.last() {
             Some(last_change) => self.record_left_by(last_change, revision),
-            None if self.is_key_proven_absent(revision, later_changes.first().copied()) => Ok(None),
+            None if self.does_lack_of_earlier_writes_prove_absence(revision, next_change) => {
+                Ok(None)
+            }
             None => Err(self.explain_absence_of_writes().to_owned()),
         }
     }
@@ -95,7 +99,7 @@ impl<'a> WalHistory<'a> {
     }
 
     /// For a key that the WAL does not write up to `revision`.
-    fn is_key_proven_absent(
+    fn does_lack_of_earlier_writes_prove_absence(
         &self,
         revision: i64,
         first_later_change: Option<&PastChange<'_>>,
@@ -113,7 +117,7 @@ impl<'a> WalHistory<'a> {
         let creates_key = change.wal_details.took_effect() && change.record.kv.version == 1;
         let has_all_entries_since_revision =
             entries.first_revision.is_some_and(|first| first.saturating_sub(1) <= revision);
-        creates_key && has_all_entries_since_revision && !entries.removes_unnamed_keys
+        creates_key && has_all_entries_since_revision && !entries.may_delete_unknown_keys
     }
 }
 

@@ -35,14 +35,15 @@ impl InputDamage {
     ) -> Result<Option<Self>, Error> {
         // A series of backups reports its own losses, and ends before them.
         let reports_own_losses = input.is_backup_series();
-        if reports_own_losses || reading.from_wal {
+        let is_db_ignored_on_request = reading.from_wal;
+        if reports_own_losses || is_db_ignored_on_request {
             return Ok(None);
         }
 
-        let wal_replay = input.report();
+        let wal_replay = input.wal_replay();
         let is_rebuilt_from_wal = wal_replay.is_some_and(|replay| replay.base == Base::Empty);
         if is_rebuilt_from_wal {
-            return Ok(may_db_be_newer_than_wal(input, reading)
+            return Ok(may_unopenable_db_be_newer_than_wal(input, reading)
                 .then(|| Self::new("the db cannot be opened")));
         }
 
@@ -106,7 +107,8 @@ impl InputDamage {
         reading: &Options,
         progress: &dyn Progress,
     ) -> Result<Option<Self>, Error> {
-        let did_damage_prevent_replay = input.not_replayed().is_some_and(|reason| reason.damage);
+        let did_damage_prevent_replay =
+            input.wal_replay_failure().is_some_and(|reason| reason.damage);
         if did_damage_prevent_replay {
             return Ok(Some(Self::new("the WAL does not continue from where the db ends")));
         }
@@ -122,7 +124,7 @@ impl InputDamage {
 }
 
 /// Without the index of the db, nothing has shown yet that the WAL reaches as far.
-fn may_db_be_newer_than_wal(input: &Input, reading: &Options) -> bool {
+fn may_unopenable_db_be_newer_than_wal(input: &Input, reading: &Options) -> bool {
     let may_have_records = matches!(input.db_state(), Some(DbState::Damaged | DbState::Unreadable));
     let wants_latest_state = reading.to.is_none();
     may_have_records && !input.has_db_index() && wants_latest_state

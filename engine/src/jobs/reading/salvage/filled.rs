@@ -20,9 +20,8 @@ pub(crate) struct DbFilledFromWal {
     /// Number of entries that were applied after it.
     pub replayed_entry_count: u64,
     pub committed: Committed,
-    /// Whether the member is the only voter and can read all of its WAL. It then commits every
-    /// entry that it has.
-    pub commits_every_entry: bool,
+    /// Such a member commits every entry that it has.
+    pub is_sole_voter_with_readable_wal: bool,
     pub join_report: JoinReport,
 }
 
@@ -68,28 +67,32 @@ impl DbFilledFromWal {
             .is_some_and(|entry| entry.index > newest_joined_db.replay_start_index);
         let is_improvement =
             has_records_from_wal || (is_consistent_index_lost && has_newer_entries);
-        Ok(is_improvement.then(|| Self::from_joined(newest_joined_db, wal, commit_index)))
+        Ok(is_improvement
+            .then(|| Self::from_merged_db_and_wal(newest_joined_db, wal, commit_index)))
     }
 
-    fn from_joined(joined: JoinedDb<'_>, member_wal: MemberWal<'_>, commit_index: u64) -> Self {
+    fn from_merged_db_and_wal(
+        merged: JoinedDb<'_>,
+        member_wal: MemberWal<'_>,
+        commit_index: u64,
+    ) -> Self {
         let count_entries_after =
-            |index: u64| joined.entries.iter().filter(|entry| entry.index > index).count() as u64;
+            |index: u64| merged.entries.iter().filter(|entry| entry.index > index).count() as u64;
         let committed = Committed {
             entries_uncommitted: count_entries_after(commit_index),
-            revision_committed: Some(joined.join_report.revision_committed),
+            revision_committed: Some(merged.join_report.revision_committed),
         };
 
         let wal = member_wal.raft_files.as_log();
-        let part_after_damage = &wal.behind;
-        let is_wal_fully_readable = part_after_damage.is_none();
+        let is_wal_fully_readable = wal.detached_records_after_gap().is_none();
 
         Self {
-            db: joined.db,
-            replay_start_index: joined.replay_start_index,
-            replayed_entry_count: count_entries_after(joined.replay_start_index),
+            db: merged.db,
+            replay_start_index: merged.replay_start_index,
+            replayed_entry_count: count_entries_after(merged.replay_start_index),
             committed,
-            commits_every_entry: is_wal_fully_readable && is_only_voter(wal),
-            join_report: joined.join_report,
+            is_sole_voter_with_readable_wal: is_wal_fully_readable && is_only_voter(wal),
+            join_report: merged.join_report,
         }
     }
 }

@@ -29,7 +29,13 @@ struct KeyRecord<'a> {
     revision: Revision,
     key: &'a [u8],
     is_deletion: bool,
-    is_in_current_db: bool,
+    origin: RecordOrigin,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum RecordOrigin {
+    CurrentDb,
+    OlderDb,
 }
 
 /// The content of a filled db, with the records and the compaction mark of the db that it was made
@@ -51,16 +57,15 @@ impl<'a> MergedHistory<'a> {
     ) -> Result<Self, Error> {
         let mut records_by_revision = BTreeMap::new();
         let mut live_keys = BTreeSet::new();
-        for_each_key_record(current_db, progress, &mut |record| {
+        for_each_key_record(current_db, RecordOrigin::CurrentDb, progress, &mut |record| {
             if record.is_deletion {
                 live_keys.remove(record.key);
             } else {
                 live_keys.insert(record.key);
             }
-            let record = KeyRecord { is_in_current_db: true, ..record };
             records_by_revision.entry(record.revision).or_insert(record);
         })?;
-        for_each_key_record(older_db, progress, &mut |record| {
+        for_each_key_record(older_db, RecordOrigin::OlderDb, progress, &mut |record| {
             records_by_revision.entry(record.revision).or_insert(record);
         })?;
 
@@ -68,7 +73,7 @@ impl<'a> MergedHistory<'a> {
         let mut omitted_revisions = BTreeSet::new();
         let mut keys_with_later_record = BTreeSet::new();
         for record in records_by_revision.into_values().rev() {
-            let preserves_current_state = record.is_in_current_db
+            let preserves_current_state = record.origin == RecordOrigin::CurrentDb
                 || keys_with_later_record.contains(record.key)
                 || (record.is_deletion && !live_keys.contains(record.key));
             if preserves_current_state {
@@ -117,6 +122,7 @@ impl<'a> MergedHistory<'a> {
 
 fn for_each_key_record<'a>(
     db: Db<'a>,
+    origin: RecordOrigin,
     progress: &dyn Progress,
     visit: &mut dyn FnMut(KeyRecord<'a>),
 ) -> Result<(), Error> {
@@ -131,7 +137,7 @@ fn for_each_key_record<'a>(
             revision: record.key.revision,
             key: record.kv.key,
             is_deletion: record.key.tombstone,
-            is_in_current_db: false,
+            origin,
         });
     }
     Ok(())

@@ -27,6 +27,7 @@ pub(super) struct LossTracker {
     data_source_description: Option<String>,
     /// Each of these means that the data is not proven to be complete.
     warnings: Vec<Finding>,
+    is_complete_unless_warned: bool,
     is_last_compaction_known: bool,
 }
 
@@ -38,22 +39,25 @@ impl LossTracker {
             losses,
             data_source_description: None,
             warnings: Vec::new(),
+            is_complete_unless_warned: false,
             is_last_compaction_known: true,
         }
     }
 
-    fn warn(&mut self, message: impl Into<String>) {
+    fn warn_and_mark_incomplete(&mut self, message: impl Into<String>) {
         self.warnings.push(Finding::warning(Code::Salvaged, Place::File, message));
     }
 
     pub fn note_unreadable_db(&mut self) {
         self.losses.wal_only = true;
         self.losses.committed = Some(Committed::default());
-        self.warn("no record in the db can be read, so the current keys are unknown");
+        self.warn_and_mark_incomplete(
+            "no record in the db can be read, so the current keys are unknown",
+        );
     }
 
-    pub fn note_lost_pages(&mut self, report: &Report) {
-        let page_ranges = lost_page_ranges(report);
+    pub fn note_lost_pages(&mut self, salvage_report: &Report) {
+        let page_ranges = lost_page_ranges(salvage_report);
         let page_counts =
             page_ranges.iter().map(|range| (range.end() - range.start()).saturating_add(1));
         self.losses.lost_pages = Some(page_counts.fold(0, u64::saturating_add));
@@ -63,56 +67,63 @@ impl LossTracker {
             self.damage.cause = format!("{pages} of the db cannot be read");
         }
 
-        let meta_bucket = report.buckets.iter().find(|saved| saved.name == bucket::META);
-        let is_meta_bucket_in_tree =
-            meta_bucket.is_some_and(|saved| saved.from == BucketFrom::Tree);
-        let is_from_newest_transaction = report.source.tree.is_newest();
-        self.is_last_compaction_known = is_meta_bucket_in_tree && is_from_newest_transaction;
+        let meta_bucket = salvage_report.buckets.iter().find(|bucket| bucket.name == bucket::META);
+        let is_meta_bucket_reachable_from_root =
+            meta_bucket.is_some_and(|bucket| bucket.from == BucketFrom::Tree);
+        let is_from_newest_transaction = salvage_report.source.tree.is_newest();
+        self.is_last_compaction_known =
+            is_meta_bucket_reachable_from_root && is_from_newest_transaction;
     }
 
     /// Notes what the saved records lack, if the WAL has supplied none.
-    pub fn note_lost_records(&mut self, report: &Report) {
-        let keys = &report.keys;
+    pub fn note_lost_records(&mut self, salvage_report: &Report) {
+        let keys = &salvage_report.keys;
         let earlier_warning_count = self.warnings.len();
 
         let may_lack_records_before_compaction = keys.missing_below_mark;
         if may_lack_records_before_compaction {
-            self.warn(
+            self.warn_and_mark_incomplete(
                 "records from before the last compaction may be lost, so entire keys may be missing",
             );
         }
-        self.warn_of_incomplete_revisions(report);
+        self.warn_of_incomplete_revisions(salvage_report);
 
         let has_gap_at_end = keys.holes.iter().any(|gap| gap.before.is_none());
-        let is_from_newest_transaction = report.source.tree.is_newest();
+        let is_from_newest_transaction = salvage_report.source.tree.is_newest();
         if !is_from_newest_transaction || has_gap_at_end {
-            self.warn(format!("revisions after {} may be lost", report.revision));
+            self.warn_and_mark_incomplete(format!(
+                "revisions after {} may be lost",
+                salvage_report.revision
+            ));
         }
-        self.warn_of_unverified_records(report);
+        self.warn_of_unverified_records(salvage_report);
 
         let has_new_warnings = self.warnings.len() > earlier_warning_count;
-        let may_lack_records = keys.hole_count > 0 || report.records.lost > 0;
-        self.losses.complete = !has_new_warnings && !may_lack_records;
+        let may_lack_records = keys.hole_count > 0 || salvage_report.records.lost > 0;
+        self.is_complete_unless_warned = !has_new_warnings && !may_lack_records;
     }
 
     /// [`Self::finish`] names the revisions that have no record at all.
-    fn warn_of_incomplete_revisions(&mut self, report: &Report) {
-        let incomplete_revisions = report.keys.holes.iter().filter_map(|gap| {
+    fn warn_of_incomplete_revisions(&mut self, salvage_report: &Report) {
+        let incomplete_revisions = salvage_report.keys.holes.iter().filter_map(|gap| {
             let preceding_revision = gap.after?.main;
             let following_revision = gap.before?.main;
-            let are_adjacent = following_revision.saturating_sub(preceding_revision) <= 1;
-            are_adjacent.then_some(preceding_revision..=preceding_revision)
+            let may_lack_only_further_sub_revisions =
+                following_revision.saturating_sub(preceding_revision) <= 1;
+            may_lack_only_further_sub_revisions.then_some(preceding_revision..=preceding_revision)
         });
 
         let ranges = merge_revision_ranges(incomplete_revisions);
         if !ranges.is_empty() {
             let revisions = format_ranges("revision", &ranges);
-            self.warn(format!("additional records from {revisions} may be lost"));
+            self.warn_and_mark_incomplete(format!(
+                "additional records from {revisions} may be lost"
+            ));
         }
     }
 
-    fn warn_of_unverified_records(&mut self, report: &Report) {
-        let unverified_ranges = &report.keys.runs;
+    fn warn_of_unverified_records(&mut self, salvage_report: &Report) {
+        let unverified_ranges = &salvage_report.keys.runs;
 
         for reason in set_of(unverified_ranges.iter().map(|records| records.doubt)) {
             let ranges = unverified_ranges
@@ -130,13 +141,13 @@ impl LossTracker {
                     "records from {revisions} were found outside the page tree and may be compacted or uncommitted"
                 ),
             };
-            self.warn(message);
+            self.warn_and_mark_incomplete(message);
         }
     }
 
     pub fn note_rebuilt_from_wal(&mut self) {
         self.data_source_description = Some("the WAL, which has every entry".to_owned());
-        self.losses.complete = true;
+        self.is_complete_unless_warned = true;
         self.is_last_compaction_known = true;
         self.damage.reason_to_distrust_records = None;
     }
@@ -149,7 +160,7 @@ impl LossTracker {
     ) {
         let repair = &filled.join_report;
         self.note_records_from_wal(repair.records_only_in_wal);
-        self.losses.complete = true;
+        self.is_complete_unless_warned = true;
 
         let guessed_versions = &mut self.losses.guessed_versions;
         guessed_versions.records.clone_from(&repair.guessed_records);
@@ -169,10 +180,10 @@ impl LossTracker {
         }
 
         let uncommitted_count = filled.committed.entries_uncommitted;
-        if uncommitted_count > 0 && !filled.commits_every_entry {
+        if uncommitted_count > 0 && !filled.is_sole_voter_with_readable_wal {
             self.losses.committed = Some(filled.committed);
             let entries = counted(uncommitted_count, "WAL entry is", "WAL entries are");
-            self.warn(format!("{entries} included, but possibly uncommitted"));
+            self.warn_and_mark_incomplete(format!("{entries} included, but possibly uncommitted"));
         }
     }
 
@@ -193,7 +204,7 @@ impl LossTracker {
 
         let ranges = omitted_revisions.iter().map(|&revision| revision..=revision);
         let revisions = format_ranges("revision", &merge_revision_ranges(ranges));
-        self.warn(format!(
+        self.warn_and_mark_incomplete(format!(
             "records from {revisions} are omitted because their keys were changed or deleted at an unknown revision"
         ));
     }
@@ -203,18 +214,18 @@ impl LossTracker {
         self.losses.db_index = Some(consistent_index);
     }
 
-    fn forget_replay_start(&mut self) {
+    fn clear_unreliable_replay_start(&mut self) {
         self.losses.replayed_after = None;
         self.losses.db_index = None;
     }
 
-    fn is_complete_so_far(&self) -> bool {
-        self.losses.complete && self.warnings.is_empty()
+    fn is_data_complete_so_far(&self) -> bool {
+        self.is_complete_unless_warned && self.warnings.is_empty()
     }
 
     /// The state to which WAL entries were applied, if that may lack records.
     pub fn start_of_unreliable_replay(&self) -> Option<ReplayPosition> {
-        if self.is_complete_so_far() {
+        if self.is_data_complete_so_far() {
             return None;
         }
         Some(ReplayPosition { revision: self.losses.replayed_after?, index: self.losses.db_index? })
@@ -223,10 +234,10 @@ impl LossTracker {
     pub fn note_truncated_history(&mut self, last_kept: ReplayPosition) {
         let is_whole_replay_dropped = self.losses.replayed_after == Some(last_kept.revision);
         if is_whole_replay_dropped {
-            self.forget_replay_start();
+            self.clear_unreliable_replay_start();
         }
 
-        self.warn(format!(
+        self.warn_and_mark_incomplete(format!(
             "the history ends at revision {} because the outcome of WAL entry {} may depend on lost records",
             last_kept.revision,
             last_kept.index.saturating_add(1)
@@ -234,7 +245,7 @@ impl LossTracker {
     }
 
     pub fn note_wal_not_applied(&mut self, reason: impl Display) {
-        self.warn(format!(
+        self.warn_and_mark_incomplete(format!(
             "the newest changes may be missing because the WAL was not applied: {reason}"
         ));
     }
@@ -251,18 +262,18 @@ impl LossTracker {
         self.note_missing_revisions(find_missing_revisions(&key_space, progress)?);
 
         if let Some(reason) = self.damage.reason_to_distrust_records.take() {
-            self.warn(reason);
+            self.warn_and_mark_incomplete(reason);
         }
-        if self.is_complete_so_far() {
+        if self.is_data_complete_so_far() {
             let mut findings = verify_records(&db, Depth::All, progress)?.into_iter();
             if let Some(damage) = findings.find(|finding| finding.severity == Severity::Damage) {
-                self.warn(damage.message);
+                self.warn_and_mark_incomplete(damage.message);
             }
         }
 
-        self.losses.complete = self.is_complete_so_far();
+        self.losses.complete = self.is_data_complete_so_far();
         if self.losses.complete {
-            self.forget_replay_start();
+            self.clear_unreliable_replay_start();
         } else {
             self.warn_of_incomplete_data();
         }
@@ -275,12 +286,13 @@ impl LossTracker {
         if !ranges.is_empty() {
             let revisions = format_ranges("revision", &ranges);
             let status = if self.is_last_compaction_known { "lost" } else { "lost or compacted" };
-            self.warn(format!(
+            self.warn_and_mark_incomplete(format!(
                 "the records from {revisions} are {status}, so any key last written before then may show an outdated value"
             ));
         }
 
-        if !self.losses.wal_only {
+        let has_readable_db = !self.losses.wal_only;
+        if has_readable_db {
             let reported_ranges = ranges.into_iter().take(Limits::default().max_findings);
             self.losses.missing_revisions =
                 Some(reported_ranges.map(RangeInclusive::into_inner).collect());
@@ -289,11 +301,13 @@ impl LossTracker {
 
     fn warn_of_incomplete_data(&mut self) {
         if let Some(revision) = self.losses.replayed_after {
-            self.warn(format!(
+            self.warn_and_mark_incomplete(format!(
                 "revisions after {revision} were rebuilt by applying the WAL to the incomplete db and may differ from the member's revisions"
             ));
         }
-        self.warn("a key, object or change that is absent from this output may still have existed");
+        self.warn_and_mark_incomplete(
+            "a key, object or change that is absent from this output may still have existed",
+        );
     }
 
     fn summary_finding(&self) -> Finding {
@@ -305,8 +319,8 @@ impl LossTracker {
     }
 }
 
-fn lost_page_ranges(report: &Report) -> Vec<RangeInclusive<u64>> {
-    let ranges = report.pages.lost.iter().filter(|pages| pages.count > 0).map(|pages| {
+fn lost_page_ranges(salvage_report: &Report) -> Vec<RangeInclusive<u64>> {
+    let ranges = salvage_report.pages.lost.iter().filter(|pages| pages.count > 0).map(|pages| {
         let first_page = pages.first.0;
         first_page..=first_page.saturating_add(pages.count - 1)
     });

@@ -46,9 +46,9 @@ pub(in crate::jobs::reading) fn open_or_salvage(
         depth: Depth::All,
         ..options.clone()
     };
+    let must_checksum_match_to_apply_wal = reading.wal_dir.is_some();
     let opened = match member::open(path, &reading, progress) {
-        // No WAL is applied to a snapshot whose checksum fails.
-        Err(member::Error::Digest { .. }) if reading.wal_dir.is_some() => {
+        Err(member::Error::Digest { .. }) if must_checksum_match_to_apply_wal => {
             let without_wal = reading.with_only_file_access_options();
             member::open(path, &without_wal, progress)
         }
@@ -58,7 +58,7 @@ pub(in crate::jobs::reading) fn open_or_salvage(
 
     let replacement = salvage_if_damaged(&input, &reading, progress)
         .map_err(|error| input.replace_with_root_cause(error))?;
-    input.settle()?;
+    input.require_unchanged_since_opening()?;
 
     let opened = input.into_opened();
     Ok(match replacement {
@@ -92,7 +92,7 @@ fn salvage_if_damaged(
     let stops_at_raft_index = reading.to.is_some();
     if stops_at_raft_index {
         let message = "cannot select data by raft index because the db is damaged: specify a revision instead";
-        return Err(Error::new(Cause::Option(message.into())).at(path));
+        return Err(Error::refusal(message).at(path));
     }
 
     let is_data_dir = input.located().member.is_some();
@@ -107,32 +107,35 @@ fn salvage_if_damaged(
         SalvageContext { input, image, wal, reading, limits: Limits::default(), progress };
 
     let mut losses = LossTracker::new(path, damage);
-    let Some(recovered) = recover_data(&salvage, &mut losses)? else { return Ok(None) };
+    let Some(recovered) = build_replacement_db_if_needed(&salvage, &mut losses)? else {
+        return Ok(None);
+    };
     let salvaged_db = losses.finish(recovered.db_file, recovered.replay, progress)?;
 
     Ok(Some(DbReplacement { damaged_file, salvaged_db }))
 }
 
 fn member_wal<'i>(input: &'i Input, reading: &Options) -> Option<MemberWal<'i>> {
+    let up_to_end_of_wal = None;
     Some(MemberWal {
-        files: input.files()?,
+        files: input.member_files()?,
         raft_files: input.raft_files()?,
         commit: reading.commit,
-        last_index: None,
+        last_index: up_to_end_of_wal,
     })
 }
 
-fn recover_data(
+fn build_replacement_db_if_needed(
     salvage: &SalvageContext<'_>,
     losses: &mut LossTracker,
 ) -> Result<Option<RecoveredData>, Error> {
     let include_freed_pages = false;
     let SurveyResult { plan, wal_alignment: wal, .. } = salvage.survey(include_freed_pages)?;
 
-    let (salvaged_file, report) = match save_readable_records(salvage, plan) {
+    let (db_file_before_wal, report) = match save_readable_records(salvage, plan) {
         Ok(saved) => saved,
         Err(error) if matches!(error.cause(), Cause::Salvage(salvage::Error::Nothing { .. })) => {
-            return fall_back_to_empty_db(salvage.input, &error, losses);
+            return empty_replacement_db_if_needed(salvage.input, &error, losses);
         }
         Err(error) => return Err(error),
     };
@@ -141,17 +144,17 @@ fn recover_data(
     }
 
     // A list of changes needs their exact revisions. Other jobs gain more from the newest values.
-    let needs_exact_revisions = salvage.reading.changes.is_some();
-    if needs_exact_revisions {
+    let lists_changes_by_revision = salvage.reading.changes.is_some();
+    if lists_changes_by_revision {
         let recovered =
-            add_data_from_wal(salvage, salvaged_file.try_clone()?, &report, wal, losses)?;
-        drop_unreliable_revisions(salvage, recovered, &salvaged_file, losses).map(Some)
+            add_data_from_wal(salvage, db_file_before_wal.try_clone()?, &report, wal, losses)?;
+        drop_unreliable_revisions(salvage, recovered, &db_file_before_wal, losses).map(Some)
     } else {
-        add_data_from_wal(salvage, salvaged_file, &report, wal, losses).map(Some)
+        add_data_from_wal(salvage, db_file_before_wal, &report, wal, losses).map(Some)
     }
 }
 
-fn fall_back_to_empty_db(
+fn empty_replacement_db_if_needed(
     input: &Input,
     no_records_error: &Error,
     losses: &mut LossTracker,
@@ -173,8 +176,9 @@ fn fall_back_to_empty_db(
 }
 
 fn is_rebuilt_from_wal_up_to(input: &Input, db_revision: i64) -> bool {
-    let is_from_intact_wal =
-        input.report().is_some_and(|replay| replay.base == Base::Empty && replay.broken.is_none());
+    let is_from_intact_wal = input
+        .wal_replay()
+        .is_some_and(|replay| replay.base == Base::Empty && replay.broken.is_none());
     is_from_intact_wal
         && input.known_current_revision().is_some_and(|revision| revision >= db_revision)
 }
@@ -186,8 +190,9 @@ fn save_readable_records(
 ) -> Result<(Source, Report), Error> {
     write_temporary_file(salvage, |file| {
         let txid = plan.txid();
-        let (unsealed_db, report) = plan.keeping_history().write(file, salvage.progress)?;
-        unsealed_db.seal(txid)?;
+        let (db_without_meta_pages, report) =
+            plan.keeping_history().write(file, salvage.progress)?;
+        db_without_meta_pages.seal(txid)?;
         Ok(report)
     })
 }
@@ -213,48 +218,48 @@ fn write_temporary_file<T>(
 /// Adds what the WAL has: the lost records of the db, and the entries after it.
 fn add_data_from_wal(
     salvage: &SalvageContext<'_>,
-    salvaged_file: Source,
+    db_file_before_wal: Source,
     report: &Report,
     wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     losses.note_lost_pages(report);
 
-    match salvage.recover_lost_records_from_wal(salvaged_file.bytes(), report, wal.as_ref())? {
+    match salvage.recover_lost_records_from_wal(db_file_before_wal.bytes(), report, wal.as_ref())? {
         Some(WalRepair::Rebuilt { db, replay }) => {
             losses.note_rebuilt_from_wal();
             Ok(RecoveredData { db_file: db, replay: Some(*replay) })
         }
         Some(WalRepair::Filled(filled)) => {
-            restore_old_versions(salvage, &filled, &salvaged_file, losses)
+            add_back_compacted_key_versions(salvage, &filled, &db_file_before_wal, losses)
         }
         None => {
             losses.note_lost_records(report);
-            apply_newer_wal_entries(salvage, salvaged_file, report.revision, wal, losses)
+            apply_newer_wal_entries(salvage, db_file_before_wal, report.revision, wal, losses)
         }
     }
 }
 
 fn apply_newer_wal_entries(
     salvage: &SalvageContext<'_>,
-    salvaged_file: Source,
+    db_file_before_wal: Source,
     db_revision: i64,
     wal: Option<Result<ApplicableWal<'_>, WalMismatch>>,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let Some(wal) = wal else {
         // The WAL of another directory is only applied to a file that can be compared with it.
-        let earlier_replay = salvage.input.report().cloned();
+        let earlier_replay = salvage.input.wal_replay().cloned();
         let has_separate_wal_dir = salvage.reading.wal_dir.is_some();
         if has_separate_wal_dir && earlier_replay.is_none() {
             losses.note_wal_not_applied(
                 "cannot verify that the WAL continues from where the damaged db ends",
             );
         }
-        return Ok(RecoveredData { db_file: salvaged_file, replay: earlier_replay });
+        return Ok(RecoveredData { db_file: db_file_before_wal, replay: earlier_replay });
     };
 
-    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, salvaged_file, wal)?;
+    let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, db_file_before_wal, wal)?;
     match &result {
         Ok(replay) if replay.applied > 0 => {
             losses.note_replay_start(db_revision, replay.consistent_index)
@@ -265,22 +270,23 @@ fn apply_newer_wal_entries(
     Ok(RecoveredData { db_file, replay: result.ok() })
 }
 
-fn restore_old_versions(
+fn add_back_compacted_key_versions(
     salvage: &SalvageContext<'_>,
     filled: &DbFilledFromWal,
-    salvaged_file: &Source,
+    db_file_before_wal: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
 
-    let db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
-    let db_with_old_versions = Db::from_bytes(salvaged_file.bytes(), limits)?;
-    let history = MergedHistory::merge(db_with_wal_records, db_with_old_versions, progress)?;
+    let compacted_db_with_wal_records = Db::from_bytes(filled.db.bytes(), limits)?;
+    let db_with_old_versions = Db::from_bytes(db_file_before_wal.bytes(), limits)?;
+    let history =
+        MergedHistory::merge(compacted_db_with_wal_records, db_with_old_versions, progress)?;
     let no_index_limit = None;
     let recovered = write_history_as_db(salvage, &history, no_index_limit)?;
 
-    filled.db.check()?;
-    salvaged_file.check()?;
+    filled.db.require_readable_and_unchanged()?;
+    db_file_before_wal.require_readable_and_unchanged()?;
 
     losses.note_filled_from_wal(filled, &history.omitted_revisions);
     Ok(recovered)
@@ -291,7 +297,7 @@ fn restore_old_versions(
 fn drop_unreliable_revisions(
     salvage: &SalvageContext<'_>,
     recovered: RecoveredData,
-    salvaged_file: &Source,
+    db_file_before_wal: &Source,
     losses: &mut LossTracker,
 ) -> Result<RecoveredData, Error> {
     let SalvageContext { limits, progress, .. } = *salvage;
@@ -311,33 +317,34 @@ fn drop_unreliable_revisions(
     };
 
     let mut history =
-        MergedHistory::merge(db, Db::from_bytes(salvaged_file.bytes(), limits)?, progress)?;
+        MergedHistory::merge(db, Db::from_bytes(db_file_before_wal.bytes(), limits)?, progress)?;
     history.truncate_after(last_reliable);
     let truncated = write_history_as_db(salvage, &history, Some(last_reliable.index))?;
 
-    recovered.db_file.check()?;
-    salvaged_file.check()?;
+    recovered.db_file.require_readable_and_unchanged()?;
+    db_file_before_wal.require_readable_and_unchanged()?;
 
     losses.note_truncated_history(last_reliable);
     Ok(truncated)
 }
 
-/// `history` has all entries of the WAL, or those up to `last_index`.
+/// `history` has all entries of the WAL, or those up to `last_applied_index`.
 fn write_history_as_db(
     salvage: &SalvageContext<'_>,
     history: &MergedHistory<'_>,
-    last_index: Option<u64>,
+    last_applied_index: Option<u64>,
 ) -> Result<RecoveredData, Error> {
     let (db_file, ()) = write_temporary_file(salvage, |file| history.write_db(file))?;
 
     // No entry is left to apply. The report only tells the jobs that the WAL leads to this state.
-    let survey = Survey::read(db_file.bytes(), salvage.progress)
+    let page_scan = Survey::read(db_file.bytes(), salvage.progress)
         .map_err(|error| salvage.explain_error(error))?;
     let wal = match salvage.wal {
-        Some(wal) => MemberWal { last_index, ..wal }.align_with_db(&survey, salvage.limits)?,
+        Some(wal) => MemberWal { last_index: last_applied_index, ..wal }
+            .align_with_db(&page_scan, salvage.limits)?,
         None => Err(WalMismatch::NoWal),
     };
-    drop(survey);
+    drop(page_scan);
 
     let ReplayAttempt { db_file, result } = try_to_apply_wal(salvage, db_file, wal)?;
     let mut replay = result.ok();

@@ -8,12 +8,12 @@ use crate::{
     input::member::{self, Opened, WalFacts},
 };
 
-/// Returns the state that the WAL creates alone, if it has everything that the db had. `saved_db`
-/// is what remains of the db, as `report` describes it.
+/// Returns the state that the WAL creates alone, if it has everything that the db had.
+/// `salvaged_db` is what remains of the db, as `salvage_report` describes it.
 pub(super) fn rebuild_from_complete_wal(
     salvage: &SalvageContext<'_>,
-    saved_db: &[u8],
-    report: &Report,
+    salvaged_db: &[u8],
+    salvage_report: &Report,
 ) -> Result<Option<Opened>, Error> {
     let SalvageContext { input, reading, limits, progress, .. } = *salvage;
     let wal_only_options = member::Options {
@@ -34,20 +34,25 @@ pub(super) fn rebuild_from_complete_wal(
         // The salvage goes on with what the db has.
         Err(_wal_is_insufficient) => return Ok(None),
     };
-    rebuilt.check()?;
+    rebuilt.check_files_unchanged()?;
 
     let is_wal_complete = rebuilt.wal().is_some_and(WalFacts::is_complete)
-        && rebuilt.report().is_some_and(|replay| {
-            let has_skipped_entries = replay.unsynced != 0;
-            replay.broken.is_none() && !has_skipped_entries
+        && rebuilt.wal_replay().is_some_and(|replay| {
+            let omits_entries_after_zeroed_sector = replay.unsynced != 0;
+            replay.broken.is_none() && !omits_entries_after_zeroed_sector
         });
-    let saved_db = Db::from_bytes(saved_db, limits)?;
+    let salvaged_db = Db::from_bytes(salvaged_db, limits)?;
     if !is_wal_complete {
         return Ok(None);
     }
 
     let is_members_own_wal = reading.wal_dir.is_none();
-    let has_all_saved_data =
-        is_continued_by(&saved_db, report, &rebuilt.database()?, is_members_own_wal, progress)?;
-    Ok(has_all_saved_data.then_some(rebuilt))
+    let has_all_salvaged_data = is_continued_by(
+        &salvaged_db,
+        salvage_report,
+        &rebuilt.database()?,
+        is_members_own_wal,
+        progress,
+    )?;
+    Ok(has_all_salvaged_data.then_some(rebuilt))
 }

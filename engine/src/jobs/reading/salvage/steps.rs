@@ -44,43 +44,45 @@ pub(crate) enum WalRepair {
 impl<'s> SalvageContext<'s> {
     /// Surveys the db and decides what to save of it.
     pub fn survey(&self, include_freed_pages: bool) -> Result<SurveyResult<'s>, Error> {
-        let survey = Survey::read(self.image.database(), self.progress)
+        let page_scan = Survey::read(self.image.database(), self.progress)
             .map_err(|error| self.explain_error(error))?;
 
         let wal_alignment =
-            self.wal.map(|wal| wal.align_with_db(&survey, self.limits)).transpose()?;
+            self.wal.map(|wal| wal.align_with_db(&page_scan, self.limits)).transpose()?;
         let applicable_wal = wal_alignment.as_ref().and_then(|result| result.as_ref().ok());
 
+        let does_wal_continue_from_db = applicable_wal.is_some();
         let options = salvage::Options {
             include_freed: include_freed_pages,
-            log_follows: applicable_wal.is_some(),
+            log_follows: does_wal_continue_from_db,
             entries_after: applicable_wal.map_or(0, ApplicableWal::count_entries_after_db),
-            zeros: self.meaning_of_zeroed_bytes(),
+            zeros: self.classify_zeros_as_data_or_damage(),
             limits: self.limits,
         };
-        let plan =
-            Plan::new(survey, options, self.progress).map_err(|error| self.explain_error(error))?;
+        let plan = Plan::new(page_scan, options, self.progress)
+            .map_err(|error| self.explain_error(error))?;
 
         Ok(SurveyResult { plan, plan_options: options, wal_alignment })
     }
 
-    fn meaning_of_zeroed_bytes(&self) -> Zeros {
+    fn classify_zeros_as_data_or_damage(&self) -> Zeros {
+        let zeros_are_lost_data = Zeros::Holes;
         if self.input.is_only_partly_unpacked() {
-            return Zeros::Holes;
+            return zeros_are_lost_data;
         }
 
         match self.image.trailer() {
             Trailer::Present(checksum) if checksum == self.image.digest() => Zeros::Data,
-            Trailer::Present(_mismatching_checksum) => Zeros::Holes,
+            Trailer::Present(_mismatching_checksum) => zeros_are_lost_data,
             Trailer::Absent | Trailer::Odd { .. } => Zeros::Unknown,
         }
     }
 
-    /// Looks in the WAL for the records that `saved_db` lacks, according to its `report`.
+    /// Looks in the WAL for the records that `salvaged_db` lacks, according to its `report`.
     /// `wal_alignment` comes from the survey.
     pub fn recover_lost_records_from_wal(
         &self,
-        saved_db: &[u8],
+        salvaged_db: &[u8],
         report: &Report,
         wal_alignment: Option<&Result<ApplicableWal<'_>, WalMismatch>>,
     ) -> Result<Option<WalRepair>, Error> {
@@ -90,8 +92,8 @@ impl<'s> SalvageContext<'s> {
             return Ok(None);
         }
 
-        if let Some(rebuilt) = rebuild_from_complete_wal(self, saved_db, report)?
-            && let Some(replay) = rebuilt.report().cloned()
+        if let Some(rebuilt) = rebuild_from_complete_wal(self, salvaged_db, report)?
+            && let Some(replay) = rebuilt.wal_replay().cloned()
         {
             return Ok(Some(WalRepair::Rebuilt {
                 db: rebuilt.into_source(),
@@ -110,7 +112,7 @@ impl<'s> SalvageContext<'s> {
     pub fn explain_error(&self, error: salvage::Error) -> Error {
         match error {
             salvage::Error::Interrupted(interrupted) => interrupted.into(),
-            salvage::Error::Bolt(error) => self.input.explain(error),
+            salvage::Error::Bolt(error) => self.input.add_context_to_bolt_error(error),
             error => Error::new(error).at(&self.input.located().path),
         }
     }

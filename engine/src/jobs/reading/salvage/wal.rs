@@ -27,17 +27,17 @@ impl<'r> MemberWal<'r> {
     /// before anything is saved.
     pub(super) fn align_with_db(
         self,
-        survey: &Survey<'_>,
+        page_scan: &Survey<'_>,
         limits: Limits,
     ) -> Result<Result<ApplicableWal<'r>, WalMismatch>, Error> {
         if self.files.segments.is_empty() {
             return Ok(Err(WalMismatch::NoWal));
         }
 
-        let Some(db_without_keys) = survey.without_keys()? else {
+        let Some(db_with_intact_meta_bucket) = page_scan.without_keys()? else {
             return Ok(Err(WalMismatch::ConsistentIndexLost));
         };
-        let store = Store::new(Db::from_bytes(&db_without_keys.db, limits)?);
+        let store = Store::new(Db::from_bytes(&db_with_intact_meta_bucket.db, limits)?);
         let (meta, _findings) = MetaRecords::read(&store)?;
         let consistent_index = meta.consistent_index.unwrap_or_default();
 
@@ -53,12 +53,18 @@ impl<'r> MemberWal<'r> {
 
         let until = Until { commit: self.commit, to: self.last_index };
         let replay_end =
-            replay::target(&store, db_without_keys.revision, &wal, &replay_start, until);
+            replay::target(&store, db_with_intact_meta_bucket.revision, &wal, &replay_start, until);
         if let Err(error) = replay_end {
             return Ok(Err(WalMismatch::Refused(error.to_string())));
         }
 
-        Ok(Ok(ApplicableWal { raft: self.raft_files, wal, replay_start, until, consistent_index }))
+        Ok(Ok(ApplicableWal {
+            wal_and_snap_files: self.raft_files,
+            wal,
+            replay_start,
+            until,
+            consistent_index,
+        }))
     }
 }
 
@@ -77,7 +83,7 @@ pub(crate) enum WalMismatch {
 
 /// A WAL that continues from a db.
 pub(crate) struct ApplicableWal<'r> {
-    raft: &'r RaftFiles,
+    wal_and_snap_files: &'r RaftFiles,
     wal: Log<'r>,
     replay_start: Boot<'r>,
     until: Until,
@@ -108,7 +114,7 @@ impl<'r> ApplicableWal<'r> {
         progress: &dyn Progress,
     ) -> Result<Result<Replayed, replay::Error>, Error> {
         let replayed = replay::replay(db, &self.wal, &self.replay_start, self.until, progress);
-        self.raft.check()?;
+        self.wal_and_snap_files.check()?;
 
         match replayed {
             Err(replay::Error::Interrupted(interrupted)) => Err(interrupted.into()),

@@ -37,7 +37,7 @@ pub enum InputCheck {
 pub(crate) struct InputChecks {
     performed: BTreeSet<InputCheck>,
     sha256: Option<Digest>,
-    source: ValueSource,
+    source: RestoredDataSource,
     /// Whether the data was compared with other inputs, which may have some of its records.
     has_other_inputs: bool,
     /// Whether a WAL has records whose checksums fail. They were not applied.
@@ -48,7 +48,7 @@ pub(crate) struct InputChecks {
 
 /// Where the restored values come from.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-enum ValueSource {
+enum RestoredDataSource {
     /// One db or snapshot, with any entries after it.
     #[default]
     File,
@@ -75,12 +75,12 @@ impl InputChecks {
     }
 
     fn record_source_and_sha256(&mut self, input: &Opened, skips_sha256: bool) {
-        let is_from_wal_alone = input.report().is_some_and(|replay| replay.base == Base::Empty);
+        let is_from_wal_alone = input.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
         match input.db_on_disk() {
-            DbOnDisk::Replaced(_) if is_from_wal_alone => self.source = ValueSource::Wal,
+            DbOnDisk::Replaced(_) if is_from_wal_alone => self.source = RestoredDataSource::Wal,
             DbOnDisk::Replaced(_) => {}
             DbOnDisk::Continued(file_before_replay) => self.sha256 = file_before_replay.sha256,
-            DbOnDisk::Unchanged if skips_sha256 => self.source = ValueSource::UncheckedFile,
+            DbOnDisk::Unchanged if skips_sha256 => self.source = RestoredDataSource::UncheckedFile,
             DbOnDisk::Unchanged => {
                 if let Trailer::Present(sha256) = input.image().trailer() {
                     self.sha256 = Some(sha256);
@@ -97,7 +97,8 @@ impl InputChecks {
     fn record_performed_checks(&mut self, input: &Opened) {
         self.performed.insert(InputCheck::Structure);
 
-        if self.sha256.is_some() || input.is_continuous_archive() {
+        let has_verified_base_snapshot = input.is_continuous_archive();
+        if self.sha256.is_some() || has_verified_base_snapshot {
             self.performed.insert(InputCheck::Sha256);
         }
         if input.unpacked().is_some_and(|unpacked| unpacked.manifest.is_some()) {
@@ -107,12 +108,12 @@ impl InputChecks {
             self.performed.insert(InputCheck::DeltaChecksums);
         }
 
-        let is_wal_applied = input.report().is_some();
+        let is_wal_applied = input.wal_replay().is_some();
         if is_wal_applied || input.is_continuous_archive() {
             self.performed.insert(InputCheck::WalChecksums);
         }
-        if let Some(comparison) = input.wal_comparison.get() {
-            self.performed.insert(match comparison {
+        if let Some(records_compared_with_wal) = input.wal_comparison.get() {
+            self.performed.insert(match records_compared_with_wal {
                 WalComparison::Whole => InputCheck::AgainstWal,
                 WalComparison::Newest => InputCheck::NewestAgainstWal,
                 WalComparison::Oldest => InputCheck::OldestAgainstWal,
@@ -124,7 +125,7 @@ impl InputChecks {
     pub fn for_joined_files() -> Self {
         Self {
             performed: [InputCheck::Structure].into(),
-            source: ValueSource::DamagedFiles,
+            source: RestoredDataSource::DamagedFiles,
             ..Self::default()
         }
     }
@@ -170,7 +171,7 @@ impl InputChecks {
         match (check, self.source) {
             (InputCheck::Sha256, _) => "the snapshot's SHA-256 checksum",
             (InputCheck::ChunkChecksums, _) => "the checksums of the compressed file",
-            (InputCheck::Structure, ValueSource::Wal | ValueSource::DamagedFiles) => {
+            (InputCheck::Structure, RestoredDataSource::Wal | RestoredDataSource::DamagedFiles) => {
                 "the structure of the rebuilt db"
             }
             (InputCheck::Structure, _) => "the structure of the db",
@@ -190,18 +191,18 @@ impl InputChecks {
     fn undetectable_damage(&self) -> Option<&'static str> {
         let are_all_values_checked = self.performed.contains(&InputCheck::Sha256)
             || self.performed.contains(&InputCheck::AgainstWal)
-            || self.source == ValueSource::Wal;
+            || self.source == RestoredDataSource::Wal;
         if are_all_values_checked {
             return None;
         }
 
-        let caveat = if self.has_other_inputs || self.source == ValueSource::DamagedFiles {
+        let caveat = if self.has_other_inputs || self.source == RestoredDataSource::DamagedFiles {
             "A changed value may go undetected unless another file contains an intact copy"
         } else if self.has_own_wal {
             "A changed value may go undetected unless the WAL contains an intact copy"
         } else if self.performed.contains(&InputCheck::ChunkChecksums) {
             "A value that changed before the file was compressed would go unnoticed"
-        } else if self.source == ValueSource::UncheckedFile {
+        } else if self.source == RestoredDataSource::UncheckedFile {
             "The SHA-256 checksum was not verified, so a changed value can go unnoticed"
         } else {
             "The db has no SHA-256 checksum, so a changed value can go unnoticed"

@@ -8,7 +8,7 @@ use crate::{
     base::collections::CollectTree,
     base::finding::{Code, Finding, Place},
     base::ids::ClusterId,
-    error::{Cause, Error},
+    error::Error,
     input::member,
     jobs::{Input, writing::nearest_existing_ancestor},
     keyspace::mvcc::Record,
@@ -24,7 +24,7 @@ pub(crate) struct ClusterHandover<'h> {
     options: &'h restore::Options,
     old_members: Vec<members::Member>,
     old_cluster_id: Option<ClusterId>,
-    highest_revision: i64,
+    highest_revision_of_old_cluster: i64,
     quota_bytes: Option<u64>,
     plan_warnings: Vec<Finding>,
     /// If the new cluster has fewer members: the old voters, as `name=url,…`.
@@ -44,18 +44,21 @@ impl<'h> ClusterHandover<'h> {
         options: &'h restore::Options,
         known: &KnownInputFacts<'_>,
     ) -> Result<Self, Error> {
-        let members_in_db = members::members(store).map_err(|error| input.explain(error))?.records;
+        let members_in_db = members::members(store)
+            .map_err(|error| input.add_context_to_bolt_error(error))?
+            .records;
         let restores_all_members = matches!(options.target, Target::All { .. });
         if restores_all_members {
             refuse_merging_old_members(plan, &members_in_db)?;
         }
 
-        let (meta, _findings) = MetaRecords::read(store).map_err(|error| input.explain(error))?;
+        let (meta, _findings) =
+            MetaRecords::read(store).map_err(|error| input.add_context_to_bolt_error(error))?;
         let old_membership = match known.old_membership {
             Some(membership) => membership.clone(),
             None => Stored::of_db(members_in_db.clone(), &meta),
         };
-        let (dropped_members_warning, old_cluster) =
+        let (dropped_members_warning, old_initial_cluster) =
             restore::dropped_members(plan, &old_membership.decided()).unzip();
 
         let mut plan_warnings = Vec::from_iter(dropped_members_warning);
@@ -69,10 +72,10 @@ impl<'h> ClusterHandover<'h> {
             options,
             old_members: known.members.map_or(members_in_db, <[_]>::to_vec),
             old_cluster_id: input.raft_identity(reading).map(|identity| identity.cluster),
-            highest_revision: known.highest_revision.max(highest_archived_revision),
+            highest_revision_of_old_cluster: known.highest_revision.max(highest_archived_revision),
             quota_bytes: known.quota_bytes,
             plan_warnings,
-            old_cluster,
+            old_cluster: old_initial_cluster,
         })
     }
 
@@ -83,7 +86,7 @@ impl<'h> ClusterHandover<'h> {
             self.plan,
             outcome,
             self.old_cluster_id,
-            self.highest_revision,
+            self.highest_revision_of_old_cluster,
         )?;
         Ok(self.plan_warnings.iter().cloned().chain(data_warnings).collect())
     }
@@ -166,8 +169,8 @@ fn is_kubernetes_store(store: &Store<'_>) -> Result<bool, Error> {
         |key: &[u8]| BOOTSTRAP_KEY_SUFFIXES.iter().any(|suffix| key.ends_with(suffix));
 
     let Some(key_bucket) = store.bucket(bucket::KEY)? else { return Ok(false) };
-    let min_subtree_count = 1;
-    let subtrees = key_bucket.subtrees(min_subtree_count);
+    let whole_bucket_as_one_subtree = 1;
+    let subtrees = key_bucket.subtrees(whole_bucket_as_one_subtree);
     let mut oldest_records = subtrees
         .iter()
         .flat_map(|subtree| subtree.items().flatten())
@@ -196,7 +199,7 @@ fn refuse_merging_old_members(plan: &Plan, old_members: &[members::Member]) -> R
                 new_member.name,
                 new_member.peer_urls.join(" and "),
             );
-            return Err(Cause::Option(message.into()).into());
+            return Err(Error::refusal(message));
         }
     }
     Ok(())

@@ -23,7 +23,7 @@ pub(super) struct DataDirWriter<'r> {
     pub input: &'r Input,
     pub plan: &'r Plan,
     pub options: &'r Options,
-    pub known_verification: Option<&'r Verification>,
+    pub earlier_verification: Option<&'r Verification>,
     pub progress: &'r dyn Progress,
 }
 
@@ -49,7 +49,7 @@ impl StagedDataDirs<'_> {
         }
     }
 
-    /// Call this only after `Input::settle`.
+    /// Call this only after `Input::require_unchanged_since_opening`.
     pub fn publish(self, progress: &dyn Progress) -> Result<Outcome, Error> {
         match self {
             Self::DryRun(outcome) => Ok(outcome),
@@ -77,7 +77,7 @@ impl<'r> DataDirWriter<'r> {
     ) -> Result<StagedDataDirs<'p>, Error> {
         let Some(mut draft) = draft else {
             let outcome = prepared.outcome(self.progress).map_err(restore_error)?;
-            let required_space = Planned::new(Vec::new(), outcome.space.clone());
+            let required_space = Planned { space: outcome.space.clone(), ..Planned::default() };
             required_space.check()?;
             return Ok(StagedDataDirs::DryRun(outcome));
         };
@@ -90,17 +90,18 @@ impl<'r> DataDirWriter<'r> {
 
     /// A copy does not follow the pages, so it can begin before anything is verified.
     fn copy_while_verifying(&self) -> Result<VerifiedDraft<'r>, Error> {
-        let no_record_selection = None;
+        let keep_all_records = None;
         let prepared = self
-            .prepare_contents(no_record_selection)
+            .prepare_contents(keep_all_records)
             .map_err(|error| self.prefer_verification_error(&self.image_to_verify(), error))?;
 
         let copy = |progress: &dyn Progress| prepared.write_unverified_files(progress);
         let verify = || {
-            let no_obsolete_record_set = None;
-            let verification = self.verify(&self.image_to_verify(), no_obsolete_record_set)?;
-            let used_pages = verification.used_pages.clone();
-            prepared.set_used_pages(used_pages);
+            let without_collecting_obsolete_records = None;
+            let verification =
+                self.verify(&self.image_to_verify(), without_collecting_obsolete_records)?;
+            let pages_to_copy = verification.used_pages.clone();
+            prepared.set_used_pages(pages_to_copy);
             Ok(verification)
         };
         let (draft, verification) = write_while_verifying(self.progress, copy, verify)?;
@@ -114,31 +115,33 @@ impl<'r> DataDirWriter<'r> {
         let image = self.image_to_verify();
         let has_checksum = matches!(image.trailer(), Trailer::Present(_));
         let defers_checksum =
-            has_checksum && self.known_verification.is_none() && !self.plan.is_copy();
+            has_checksum && self.earlier_verification.is_none() && self.plan.rewrites_db();
         let prefer_full_verification_error = |error| {
             if defers_checksum { self.prefer_verification_error(&image, error) } else { error }
         };
 
         let first_pass_image =
             if defers_checksum { Image::without_trailer(image.database()) } else { image };
-        let obsolete_records = self.new_obsolete_record_set();
+        let obsolete_record_collector = self.obsolete_record_collector_for_scan();
         let verification = self
-            .verify(&first_pass_image, obsolete_records.as_ref())
+            .verify(&first_pass_image, obsolete_record_collector.as_ref())
             .map_err(prefer_full_verification_error)?;
 
-        let records_to_keep = obsolete_records
-            .and_then(|obsolete| self.select_records_to_keep(obsolete, &verification));
+        let records_to_keep = obsolete_record_collector.and_then(|obsolete| {
+            self.try_select_live_records_without_rescan(obsolete, &verification)
+        });
         let prepared =
             self.prepare_contents(records_to_keep).map_err(prefer_full_verification_error)?;
-        let used_pages = verification.used_pages.clone();
-        prepared.set_used_pages(used_pages);
+        let pages_to_copy = verification.used_pages.clone();
+        prepared.set_used_pages(pages_to_copy);
 
         let write = |progress: &dyn Progress| {
             (!self.options.dry_run).then(|| prepared.write_unverified_files(progress))
         };
         let verify_checksum = || {
             if defers_checksum && !has_right_digest(&image, self.progress)? {
-                return Err(prefer_full_verification_error(rewrite::Error::Changed.into()));
+                let error_if_second_check_passes = rewrite::Error::Changed.into();
+                return Err(prefer_full_verification_error(error_if_second_check_passes));
             }
             Ok(())
         };
@@ -149,15 +152,16 @@ impl<'r> DataDirWriter<'r> {
 
     /// Only the whole verification describes all damage.
     fn prefer_verification_error(&self, image: &Image<'_>, error: Error) -> Error {
-        let no_obsolete_record_set = None;
-        self.verify(image, no_obsolete_record_set).err().unwrap_or(error)
+        let without_collecting_obsolete_records = None;
+        self.verify(image, without_collecting_obsolete_records).err().unwrap_or(error)
     }
 
     /// Returns a set for the verification to fill, if the restore drops nothing but the history.
-    fn new_obsolete_record_set(&self) -> Option<ObsoleteRecords> {
+    fn obsolete_record_collector_for_scan(&self) -> Option<ObsoleteRecords> {
         let filters_keys_or_revisions = self.plan.filters_keys_or_revisions();
         let drops_only_history = !filters_keys_or_revisions && self.plan.drops_history();
-        if self.known_verification.is_some() || !drops_only_history {
+        let is_scan_already_done = self.earlier_verification.is_some();
+        if is_scan_already_done || !drops_only_history {
             return None;
         }
 
@@ -166,16 +170,16 @@ impl<'r> DataDirWriter<'r> {
     }
 
     /// Returns `None` if a lease may be missing, because only another scan lists all of its keys.
-    fn select_records_to_keep(
+    fn try_select_live_records_without_rescan(
         &self,
         obsolete: ObsoleteRecords,
         verification: &Verification,
     ) -> Option<Cut<'r>> {
-        let may_lack_lease = verification
+        let needs_rescan_for_missing_leases = verification
             .findings
             .iter()
             .any(|finding| matches!(finding.code, Code::LeaseMissing | Code::MoreFindings));
-        if may_lack_lease {
+        if needs_rescan_for_missing_leases {
             return None;
         }
 
@@ -187,9 +191,9 @@ impl<'r> DataDirWriter<'r> {
     fn verify(
         &self,
         image: &Image<'_>,
-        obsolete_records: Option<&ObsoleteRecords>,
+        obsolete_record_collector: Option<&ObsoleteRecords>,
     ) -> Result<Verification, Error> {
-        if let Some(verification) = self.known_verification
+        if let Some(verification) = self.earlier_verification
             && verification.is_usable()
         {
             return Ok(verification.clone());
@@ -199,7 +203,8 @@ impl<'r> DataDirWriter<'r> {
             Some(data_dir) if !self.options.dry_run => scratch(Some(data_dir)),
             _ => None,
         };
-        let storage = ScanStorage { scratch: scratch_file.as_ref(), obsolete: obsolete_records };
+        let storage =
+            ScanStorage { scratch: scratch_file.as_ref(), obsolete: obsolete_record_collector };
         verified_with(self.input, image, storage, self.progress)
     }
 
@@ -214,7 +219,7 @@ impl<'r> DataDirWriter<'r> {
             self.progress,
         ) {
             Ok(prepared) => Ok(prepared.reusing_file_as_first_db(self.reusable_unpacked_file())),
-            Err(error) => Err(restore_error(error).while_doing("nothing was written")),
+            Err(error) => Err(restore_error(error).with_message_prefix("nothing was written")),
         }
     }
 
@@ -224,8 +229,8 @@ impl<'r> DataDirWriter<'r> {
             Some(compressed_snapshot) => {
                 compressed_snapshot.prewritten_leaves.as_ref().map(|prewritten| &prewritten.file)
             }
-            None if self.plan.is_copy() => self.input.unpacked()?.linkable_temp_file.as_ref(),
-            None => None,
+            None if self.plan.rewrites_db() => None,
+            None => self.input.unpacked()?.linkable_temp_file.as_ref(),
         }
     }
 

@@ -28,10 +28,10 @@ impl DataDirWriter<'_> {
         let values = input.values();
         let reuses_prewritten_file = draft.has_adopted;
 
-        let db_without_values = prepared
+        let db_awaiting_key_records = prepared
             .write_all_but_key_leaves(draft, &|record| values.record_with_value(record), progress)
             .map_err(restore_error)?;
-        let Some((leaf_layout, db_file, db_path)) = db_without_values else { return Ok(()) };
+        let Some((leaf_layout, db_file, db_path)) = db_awaiting_key_records else { return Ok(()) };
         let write_error = |error| IoError::at("write", db_path)(error);
 
         let prewritten = compressed_snapshot.prewritten_leaves.as_ref();
@@ -76,7 +76,7 @@ impl DataDirWriter<'_> {
             (is_intact, sync_result)
         });
         sync_result.map_err(IoError::at("write", db_path))?;
-        written_file.check()?;
+        written_file.require_readable_and_unchanged()?;
 
         if !is_intact? {
             let message =
@@ -89,17 +89,17 @@ impl DataDirWriter<'_> {
     fn is_written_db_intact(&self, bytes: &[u8], source_db: &Db<'_>) -> Result<bool, Error> {
         let Ok(written_db) = Db::from_bytes(bytes, Limits::default()) else { return Ok(false) };
 
-        let (page_check, record_check) = parallel::join(
+        let (used_pages_if_intact, record_check) = parallel::join(
             || used_pages(&written_db, self.progress),
-            || are_all_records_in_compressed_db(&written_db, source_db),
+            || are_all_written_records_in_source(&written_db, source_db),
         );
 
-        let are_pages_intact = page_check?.is_some();
+        let are_pages_intact = used_pages_if_intact?.is_some();
         Ok(are_pages_intact && matches!(record_check, Ok(true)))
     }
 }
 
-fn are_all_records_in_compressed_db(
+fn are_all_written_records_in_source(
     written_db: &Db<'_>,
     source_db: &Db<'_>,
 ) -> Result<bool, mvcc::Error> {
@@ -131,14 +131,16 @@ fn are_all_records_in_compressed_db(
     Ok(true)
 }
 
-/// Of a value that is still compressed, the outline has only the length.
+/// Of a value that is still compressed, only the length is known.
 fn matches_original_record(written: &Item<'_>, original: &Item<'_>) -> Result<bool, mvcc::Error> {
     let written = Record::decode(written)?.kv;
     let original = Record::decode(original)?.kv;
 
     let value_matches = match ValueForm::Locator.value(original.value) {
         Value::Bytes(value) => value == written.value,
-        Value::Located(locator) => locator.len_bytes() == written.value.len(),
+        Value::Located(still_compressed_value) => {
+            still_compressed_value.len_bytes() == written.value.len()
+        }
     };
     Ok(value_matches && original.key == written.key)
 }
