@@ -4,7 +4,7 @@ use super::{
     answer::{DifferenceAnswer, LackingAnswer, MemberAnswer, QuorumAnswer},
     context::{ComparedInput, Gathered, input_indexes, member_ids},
     difference_findings::{have_diverged, were_discarded_by_later_leader},
-    input_findings::revisions_behind,
+    input_findings::revisions_behind_recovery_source,
 };
 use crate::{
     keyspace::mvcc::KeyName,
@@ -27,24 +27,32 @@ use crate::{
 
 pub(super) fn quorum_answer(gathered: &Gathered<'_>, quorum: &Quorum) -> QuorumAnswer {
     let voters = || member_ids(&quorum.conf.voters);
-    let damaged = gathered.damaged_member_count(&quorum.intact);
-    let voters_among_inputs = &quorum.here;
+    let Quorum {
+        here: voters_among_inputs,
+        intact: voters_with_all_data,
+        majority: can_elect_leader,
+        complete: has_every_acknowledged_write,
+        agreed: last_index_where_all_wals_agree,
+        held: last_index_stored_by_majority,
+        ..
+    } = quorum;
+
     QuorumAnswer {
         voters: quorum.conf.voters.len(),
         here: voters_among_inputs.len(),
-        intact: quorum.intact.len(),
-        damaged,
+        intact: voters_with_all_data.len(),
+        damaged: gathered.count_members_with_damaged_files(voters_with_all_data),
         needed: quorum.conf.majority(),
-        majority: quorum.majority,
-        complete: quorum.complete,
+        majority: *can_elect_leader,
+        complete: *has_every_acknowledged_write,
         voter_ids: voters().map(|id| id.to_string()).collect(),
         missing_ids: voters()
             .filter(|id| !voters_among_inputs.contains(id))
             .map(|id| id.to_string())
             .collect(),
         learner_ids: quorum.conf.learners.iter().map(|id| format!("{id:x}")).collect(),
-        agreed_index: quorum.agreed,
-        majority_index: quorum.held,
+        agreed_index: *last_index_where_all_wals_agree,
+        majority_index: *last_index_stored_by_majority,
         pending_change: quorum.pending.as_ref().map(|(index, _)| *index),
     }
 }
@@ -74,14 +82,15 @@ fn verdict_after_comparison(
 ) -> Option<Verdict> {
     let verdict_on_own_files = input.facts.verdict()?;
 
-    let is_wal_applied_to_other_db =
-        gathered.survey.pair.is_some_and(|pair| pair.log == input.index.as_usize());
+    let is_wal_applied_to_other_db = gathered
+        .wal_and_db_from_different_inputs()
+        .is_some_and(|pair| pair.log == input.index.as_usize());
     if is_wal_applied_to_other_db {
         return Some(gathered.chosen().and_then(Facts::verdict).unwrap_or(Verdict::Recoverable));
     }
     if input.is_outdated_copy() {
         // Its files are intact, but lack acknowledged writes.
-        return Some(verdict_on_own_files.max(Verdict::RecoverableWithLoss));
+        return Some(verdict_on_own_files.worsened_to(Verdict::RecoverableWithLoss));
     }
 
     let is_on_other_timeline = checked.dirs_of_other_histories.contains(&input.index);
@@ -89,7 +98,7 @@ fn verdict_after_comparison(
         || suspected_of_wrong_data.contains(&input.index)
         || checked.is_unsafe_to_start(input.index, input.facts);
     Some(if must_not_start {
-        verdict_on_own_files.max(Verdict::Recoverable)
+        verdict_on_own_files.worsened_to(Verdict::Recoverable)
     } else {
         verdict_on_own_files
     })
@@ -103,13 +112,12 @@ fn member_answer(
 ) -> MemberAnswer {
     let ComparedInput { index, facts, standing } = input;
     let log = facts.log.as_ref();
-    let last_wal_entry = log.filter(|log| !log.from_db).map(|log| log.last());
-    let commit_index = log.map(|log| log.committed(facts.member));
+    let last_wal_entry = log.filter(|log| !log.is_wal_missing()).map(|log| log.last());
 
     MemberAnswer {
         path: gathered.path(index),
         verdict: verdict.map_or("unreadable", Verdict::as_str),
-        error: facts.judged.as_ref().err().cloned(),
+        error: facts.open_error().map(str::to_owned),
         member_id: facts.member.map(|id| id.to_string()),
         cluster_id: facts.cluster.map(|id| id.to_string()),
         name: facts.name().map(str::to_owned),
@@ -119,9 +127,9 @@ fn member_answer(
         start: checked.start_predictions.for_input(index).cloned().flatten(),
         rebuilt: None,
         typed_verdict: verdict,
-        typed_role: (!facts.is_file).then_some(standing.role),
+        typed_role: facts.is_data_dir().then_some(standing.role),
         role: match standing.role {
-            _ if facts.is_file => "snapshot",
+            _ if facts.is_backup_file() => "snapshot",
             Role::Voter => "voter",
             Role::Learner => "learner",
             Role::Former => "former",
@@ -133,11 +141,11 @@ fn member_answer(
         keys: facts.state.as_ref().and_then(|state| state.keys),
         last_index: last_wal_entry.as_ref().map(|entry| entry.index),
         last_term: last_wal_entry.as_ref().map(|entry| entry.term),
-        known_index: commit_index,
+        known_index: facts.proven_commit_index(),
         entries_uncommitted: facts.state.as_ref().map(|state| state.entries_uncommitted),
         revision_committed: facts.state.as_ref().and_then(|state| state.revision_committed),
         entries_behind: standing.behind,
-        revisions_behind: revisions_behind(gathered, input),
+        revisions_behind: revisions_behind_recovery_source(gathered, input),
         running: facts.running,
         findings: facts.findings().to_vec(),
     }
@@ -150,19 +158,20 @@ pub(super) fn difference_answers(
     checked: &CheckedDecision,
 ) -> Vec<DifferenceAnswer> {
     let divergence = checked.divergence.as_ref();
-    let contents = divergence.map_or(gathered.contents, |divergence| &divergence.contents);
+    let keyspace_comparison =
+        divergence.map_or(gathered.contents, |divergence| &divergence.contents);
     let correct_inputs = match divergence {
         Some(divergence) => divergence.correct_inputs(),
-        None => input_indexes(contents.right().unwrap_or_default()),
+        None => input_indexes(keyspace_comparison.inputs_with_correct_data().unwrap_or_default()),
     };
     let snapshot_differences = gathered
-        .files
+        .snapshot_comparisons()
         .iter()
         .filter_map(|snapshot| snapshot.differing.as_ref())
         .filter(|pair| !have_diverged(checked, pair.one, pair.other));
 
     let mut rows = Vec::new();
-    for pair in contents.differences.iter().chain(snapshot_differences) {
+    for pair in keyspace_comparison.differences.iter().chain(snapshot_differences) {
         let mut reference = InputIndex::new(pair.one);
         let mut deviating = InputIndex::new(pair.other);
         if correct_inputs.contains(&deviating) {
@@ -170,11 +179,12 @@ pub(super) fn difference_answers(
         }
 
         let difference = &pair.difference;
+        let last_compared_revision = difference.compared_to;
         rows.push(DifferenceAnswer {
             path: gathered.path(deviating),
             compared_with: gathered.path(reference),
             first_revision: difference.first_revision,
-            compared_to: difference.compared_to,
+            compared_to: last_compared_revision,
             keys_differing: difference.count,
             keys: key_names(&difference.keys),
         });
@@ -189,20 +199,30 @@ pub(super) fn missing_write_answers(
     checked: &CheckedDecision,
 ) -> Vec<LackingAnswer> {
     let mut rows = Vec::new();
-    let unshared_entries = gathered.alone;
-    for (entries, writes) in unshared_entries {
+    for (entries, writes) in gathered.entries_missing_from_another_input() {
         rows.push(missing_entries_answer(gathered, entries, writes));
     }
 
-    let snapshot_comparisons = gathered.files;
-    for comparison in snapshot_comparisons {
+    for comparison in gathered.snapshot_comparisons() {
         let snapshot = InputIndex::new(comparison.place);
-        let chosen = InputIndex::new(comparison.beside);
-        if let Some(writes) = &comparison.ahead {
-            rows.push(missing_revisions_answer(gathered, checked, chosen, snapshot, writes));
+        let reference = InputIndex::new(comparison.beside);
+        if let Some(only_in_snapshot) = &comparison.ahead {
+            rows.push(missing_revisions_answer(
+                gathered,
+                checked,
+                reference,
+                snapshot,
+                only_in_snapshot,
+            ));
         }
-        if let Some(writes) = &comparison.behind {
-            rows.push(missing_revisions_answer(gathered, checked, snapshot, chosen, writes));
+        if let Some(only_in_reference) = &comparison.behind {
+            rows.push(missing_revisions_answer(
+                gathered,
+                checked,
+                snapshot,
+                reference,
+                only_in_reference,
+            ));
         }
     }
     rows
@@ -213,6 +233,7 @@ fn missing_entries_answer(
     entries: &Alone,
     writes: &Held,
 ) -> LackingAnswer {
+    let Alone { place: holding_input, lacking: lacking_input, .. } = *entries;
     let reason = if were_discarded_by_later_leader(gathered, entries) {
         "overruled"
     } else if gathered.is_single_timeline() {
@@ -222,8 +243,8 @@ fn missing_entries_answer(
     };
 
     LackingAnswer {
-        path: gathered.path_at(entries.lacking),
-        held_by: gathered.path_at(entries.place),
+        path: gathered.path_at(lacking_input),
+        held_by: gathered.path_at(holding_input),
         reason,
         entries: Some((entries.from, entries.to)),
         revisions: None,

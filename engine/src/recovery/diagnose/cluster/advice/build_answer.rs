@@ -15,7 +15,7 @@ use super::{
     possible_loss_steps::steps_to_resolve_possible_loss,
     recovery_findings::findings_about_recovery,
     roster::MemberRoster,
-    step::with_replacements,
+    step::brief_advice,
     summary::{overall_verdict, summarize_diagnosis},
     task::Task,
 };
@@ -48,8 +48,8 @@ pub fn judge(gathered: &Gathered<'_>) -> Answer {
         DataDivergence::between_data_dirs(gathered.facts, gathered.survey, gathered.contents)
             .none_if_all_agree();
     let checked = CheckedDecision { recovery, divergence, ..CheckedDecision::default() };
-    let no_wal_members = &[];
-    build_answer(gathered, &checked, &RecoverySettings::default(), no_wal_members)
+    let members_listed_only_in_wals = &[];
+    build_answer(gathered, &checked, &RecoverySettings::default(), members_listed_only_in_wals)
 }
 
 fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
@@ -68,19 +68,19 @@ fn recovery_with_default_settings(input: &Facts) -> Option<Recovery> {
 }
 
 /// Returns the diagnosis of all inputs: the verdict, the findings and the next steps. `checked` is
-/// the result of checking the state chosen for recovery against the inputs, `given` is what the
-/// user passed, and `wal_members` are members that only the WALs may name.
+/// the result of checking the state chosen for recovery against the inputs, `user_options` is what
+/// the user passed, and `wal_members` are members that only the WALs may name.
 pub(crate) fn build_answer(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     wal_members: &[Member],
 ) -> Answer {
-    let findings = collect_findings(gathered, checked, given);
+    let findings = collect_findings(gathered, checked, user_options);
     let mut verdict = overall_verdict(gathered, checked);
     let mut summary = summarize_diagnosis(gathered, checked);
     if let Some(divergence) = &checked.divergence {
-        verdict = verdict.max(Verdict::Recoverable);
+        verdict = verdict.worsened_to(Verdict::Recoverable);
         summary = summarize_divergence(gathered, divergence, &summary);
     }
 
@@ -96,35 +96,37 @@ pub(crate) fn build_answer(
         && checked.recovery.as_ref().is_some_and(|recovery| !has_proven_loss(recovery));
 
     let command_with_user_paths =
-        |task: &Task| gathered.command_line(&given.with_user_paths(task, gathered.facts));
+        |task: &Task| gathered.command_line(&user_options.with_user_paths(task, gathered.facts));
     let with_user_paths = Gathered { command: &command_with_user_paths, ..*gathered };
     // One backup stands for a folder that has nothing else to give.
-    let is_complete_single_input =
+    let can_one_input_stand_for_user_paths =
         is_single_input && checked.recovery.as_ref().is_some_and(is_proven_complete);
-    let step_context = if is_complete_single_input { gathered } else { &with_user_paths };
-    let next = plan_next_steps(step_context, checked, given, wal_members);
+    let step_context = if can_one_input_stand_for_user_paths { gathered } else { &with_user_paths };
+    let next = plan_next_steps(step_context, checked, user_options, wal_members);
 
     let new_cluster = MemberRoster::decide_new_cluster_members(gathered, checked);
     let initial_cluster = new_cluster.roster.initial_cluster(&new_cluster.voters);
-    let state = chosen_or_only_input(gathered).and_then(|input| input.state.as_ref());
+    let state = recovery_source_or_only_input(gathered).and_then(|input| input.state.as_ref());
     Answer {
         verdict: verdict.as_str(),
         typed_verdict: verdict,
         doubt: is_loss_unproven,
-        settle: steps_to_resolve_possible_loss(gathered, checked, given, is_loss_unproven),
+        settle: steps_to_resolve_possible_loss(gathered, checked, user_options, is_loss_unproven),
         choices: checked.choices.clone(),
         summary,
-        next_step: (!next.action_summaries.is_empty())
-            .then(|| next.action_summaries.join(", then ")),
-        is_next_step_one_command: next.action_summaries.len() == 1,
+        next_step: (!next.headline_actions.is_empty())
+            .then(|| next.headline_actions.join(", then ")),
+        is_next_step_one_command: next.headline_actions.len() == 1,
         recovery: checked.recovery.clone().map(|recovery| Recovery { initial_cluster, ..recovery }),
         salvage: checked.salvage.clone(),
-        recover_from: gathered.chosen_index().map(|chosen| gathered.path(chosen)),
-        db_from: gathered.survey.pair.map(|pair| gathered.path_at(pair.db)),
+        recover_from: gathered
+            .recovery_source_index()
+            .map(|recovery_source| gathered.path(recovery_source)),
+        db_from: gathered.wal_and_db_from_different_inputs().map(|pair| gathered.path_at(pair.db)),
         reason: reason_for_choice(gathered, checked),
         quorum: gathered.quorum().map(|quorum| quorum_answer(gathered, quorum)),
         findings,
-        next_short: with_replacements(&next.steps, |step| step.in_short_procedure.as_deref()),
+        next_short: brief_advice(&next.steps),
         next_for_copy: steps_for_copied_data_dir(&with_user_paths, &next.steps),
         guide_section: is_bitnami(gathered.facts).then_some(CONTAINER_GUIDE_SECTION),
         next: next.steps,
@@ -137,7 +139,7 @@ pub(crate) fn build_answer(
     }
 }
 
-fn chosen_or_only_input<'g>(gathered: &'g Gathered<'_>) -> Option<&'g Facts> {
+fn recovery_source_or_only_input<'g>(gathered: &'g Gathered<'_>) -> Option<&'g Facts> {
     match gathered.facts {
         [only_input] => gathered.chosen().or(Some(only_input)),
         _ => gathered.chosen(),
@@ -147,14 +149,14 @@ fn chosen_or_only_input<'g>(gathered: &'g Gathered<'_>) -> Option<&'g Facts> {
 fn collect_findings(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
 ) -> Vec<Finding> {
     let unread_inputs =
-        given.unreadable_inputs.iter().filter_map(|input| gathered.facts.for_input(*input));
+        user_options.unreadable_inputs.iter().filter_map(|input| gathered.facts.for_input(*input));
     let mut findings: Vec<Finding> = unread_inputs.filter_map(unreadable_input_finding).collect();
     findings.extend(findings_about_cluster(gathered, checked));
     findings.extend(findings_about_each_input(gathered));
-    findings.extend(findings_about_recovery(gathered, checked, given));
+    findings.extend(findings_about_recovery(gathered, checked, user_options));
     findings.extend(findings_about_losses(gathered, checked));
 
     let has_per_file_report =
@@ -163,7 +165,7 @@ fn collect_findings(
         findings.extend(missing_entry_findings(gathered, checked));
     }
     findings.extend(snapshot_findings(gathered, checked));
-    if let Some(input) = chosen_or_only_input(gathered) {
+    if let Some(input) = recovery_source_or_only_input(gathered) {
         findings.extend_from_slice(input.findings());
     }
 

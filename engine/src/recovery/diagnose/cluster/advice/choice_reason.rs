@@ -1,12 +1,13 @@
 //! Explains why an input was chosen for recovery.
 
-use super::context::Gathered;
+use super::context::{Gathered, has_db_but_no_wal};
 use crate::{
     base::finding::{counted, joined_with_and},
     recovery::{
         diagnose::cluster::{
             choice::final_checks::CheckedDecision,
             comparison::{
+                contents::Held,
                 divergence::{DataDivergence, DivergenceEvidence},
                 facts::Facts,
             },
@@ -22,7 +23,7 @@ pub(super) fn reason_for_choice(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
 ) -> Option<String> {
-    let chosen = gathered.chosen()?;
+    let recovery_source = gathered.chosen()?;
     if let Some(recovery) = &checked.recovery
         && recovery.is_joined()
     {
@@ -33,22 +34,22 @@ pub(super) fn reason_for_choice(
         ));
     }
 
-    let uses_db_of_other_input = gathered.survey.pair.is_some();
+    let uses_db_of_other_input = gathered.wal_and_db_from_different_inputs().is_some();
     if let Some(divergence) = &checked.divergence
-        && let Some(chosen_index) = gathered.chosen_index()
+        && let Some(recovery_source_index) = gathered.recovery_source_index()
         && !uses_db_of_other_input
-        && is_in_agreeing_quorum(divergence, chosen_index)
+        && is_in_agreeing_quorum(divergence, recovery_source_index)
     {
         return Some("it is the newest of the matching inputs".to_owned());
     }
 
-    if chosen.is_file {
+    if recovery_source.is_backup_file() {
         return Some(reason_for_choosing_backup(gathered));
     }
     if gathered.facts.len() == 1 {
         return None;
     }
-    reason_for_choosing_data_dir(gathered, chosen)
+    reason_for_choosing_data_dir(gathered, recovery_source)
 }
 
 fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool {
@@ -57,24 +58,28 @@ fn is_in_agreeing_quorum(divergence: &DataDivergence, input: InputIndex) -> bool
 }
 
 fn reason_for_choosing_backup(gathered: &Gathered<'_>) -> String {
-    let comparison =
-        gathered.files.iter().find(|backup| Some(backup.place) == gathered.survey.chosen);
+    let comparison = gathered
+        .snapshot_comparisons()
+        .iter()
+        .find(|backup| Some(backup.place) == gathered.survey.chosen);
     if let Some(comparison) = comparison
-        && let Some(newer_writes) = &comparison.ahead
+        && let Some(Held { entries: revisions_ahead, .. }) = &comparison.ahead
     {
         let data_dir = gathered.path_at(comparison.beside);
         return format!(
             "it is on the same timeline as {data_dir} and is {} ahead",
-            counted(newer_writes.entries, "revision", "revisions")
+            counted(*revisions_ahead, "revision", "revisions")
         );
     }
     "it is intact and has the newest revision".to_owned()
 }
 
-fn reason_for_choosing_data_dir(gathered: &Gathered<'_>, chosen: &Facts) -> Option<String> {
-    let last_recoverable_entry = chosen.reach()?;
-    // The chosen input has lost its db, so its WAL is paired with the db of another input.
-    if let Some(wal_and_db) = gathered.survey.pair {
+fn reason_for_choosing_data_dir(
+    gathered: &Gathered<'_>,
+    recovery_source: &Facts,
+) -> Option<String> {
+    let last_recoverable_entry = recovery_source.last_recoverable_entry()?;
+    if let Some(wal_and_db) = gathered.wal_and_db_from_different_inputs() {
         return Some(format!(
             "its WAL is the most up-to-date: it ends with entry {} of term {}, and continues the \
              data of {}",
@@ -84,10 +89,11 @@ fn reason_for_choosing_data_dir(gathered: &Gathered<'_>, chosen: &Facts) -> Opti
         ));
     }
 
-    let is_db_ahead_of_wal = chosen
-        .log
-        .as_ref()
-        .is_none_or(|log| log.last().index < last_recoverable_entry.index || log.from_db);
+    let is_db_ahead_of_wal = has_db_but_no_wal(recovery_source)
+        || recovery_source
+            .log
+            .as_ref()
+            .is_none_or(|log| log.last().index < last_recoverable_entry.index);
     if is_db_ahead_of_wal {
         return Some(format!(
             "its db contains every entry up to {} (all committed), and no available WAL continues \

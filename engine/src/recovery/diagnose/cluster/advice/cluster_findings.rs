@@ -186,7 +186,7 @@ fn missing_quorum_finding(
     let voter_counts = describe_voter_counts(VoterCounts {
         voters,
         intact: quorum.intact.len(),
-        damaged: gathered.damaged_member_count(&quorum.intact),
+        damaged: gathered.count_members_with_damaged_files(&quorum.intact),
         needed: quorum.conf.majority(),
     });
     if gathered.has_running_member() {

@@ -36,17 +36,17 @@ pub(super) fn dir_with_other_cluster_id<'g>(
     gathered: &Gathered<'g>,
     id: MemberId,
 ) -> Option<&'g Facts> {
-    let chosen = gathered.chosen()?;
-    if gathered.has_input_of(id) || chosen.cluster.is_none() {
+    let recovery_source = gathered.chosen()?;
+    if gathered.has_input_of(id) || recovery_source.cluster.is_none() {
         return None;
     }
 
-    let voter_urls = peer_urls(chosen, id)?;
+    let voter_urls = peer_urls(recovery_source, id)?;
     gathered.facts.iter().find(|input| {
         let input_urls =
             input.member.and_then(|member| peer_urls(input, member)).unwrap_or_default();
         let shares_peer_url = input_urls.iter().any(|url| voter_urls.contains(url));
-        input.cluster != chosen.cluster && never_had_leader(input) && shares_peer_url
+        input.cluster != recovery_source.cluster && never_had_leader(input) && shares_peer_url
     })
 }
 
@@ -54,7 +54,8 @@ pub(super) fn dir_with_other_cluster_id<'g>(
 /// id than the chosen member. The list is empty unless the chosen member's WAL shows that it never
 /// had a leader.
 pub(super) fn voters_with_other_cluster_id(gathered: &Gathered<'_>) -> Vec<MemberId> {
-    if !gathered.chosen().is_some_and(never_had_leader) {
+    let cluster_never_formed = gathered.chosen().is_some_and(never_had_leader);
+    if !cluster_never_formed {
         return Vec::new();
     }
     member_ids(&gathered.membership().voters)

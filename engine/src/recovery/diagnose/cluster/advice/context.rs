@@ -9,12 +9,16 @@ use crate::{
         ids::MemberId,
     },
     recovery::{
-        diagnose::cluster::{
-            choice::{backup_standing::FileStanding, best_state::Recovery},
-            comparison::{
-                contents::{Contents, Held},
-                facts::{Conf, Facts, LogFacts, StateFacts},
-                survey::{Alone, Discount, Kinship, Quorum, Role, Standing, Survey},
+        diagnose::{
+            Verdict,
+            cluster::{
+                choice::{backup_standing::FileStanding, best_state::Recovery},
+                comparison::{
+                    contents::{Contents, Held},
+                    facts::{Conf, Facts, LogFacts, StateFacts},
+                    pair::Pair,
+                    survey::{Alone, Kinship, Quorum, Role, Standing, Survey},
+                },
             },
         },
         input_index::{InputIndex, PerInput},
@@ -59,10 +63,7 @@ impl ComparedInput<'_> {
 
     /// Whether the other WALs prove that this member once had more entries, votes or terms.
     pub fn is_outdated_copy(&self) -> bool {
-        let reason_for_distrust = self.standing.discount;
-        let lacks_committed_entries = matches!(reason_for_distrust, Some(Discount::RolledBack));
-        let has_lost_votes_or_entries = matches!(reason_for_distrust, Some(Discount::Forgetful));
-        lacks_committed_entries || has_lost_votes_or_entries
+        self.standing.has_lost_raft_state()
     }
 
     pub fn is_former_member(&self) -> bool {
@@ -71,6 +72,13 @@ impl ComparedInput<'_> {
 
     pub fn belongs_to_one_of(&self, members: &[MemberId]) -> bool {
         self.facts.member.is_some_and(|id| members.contains(&id))
+    }
+}
+
+impl Verdict {
+    /// Returns the worse of the two verdicts.
+    pub(super) fn worsened_to(self, best_possible: Self) -> Self {
+        self.max(best_possible)
     }
 }
 
@@ -88,11 +96,15 @@ pub(super) fn may_lose_writes(report: &LedgerLine) -> bool {
 }
 
 pub(super) fn is_proven_complete(recovery: &Recovery) -> bool {
-    recovery.is_whole()
+    recovery.is_complete_and_intact()
 }
 
 pub(super) fn has_recoverable_db(input: &Facts) -> bool {
-    input.usable().is_some()
+    input.recoverable_state().is_some()
+}
+
+pub(super) fn needs_other_etcd_version(input: &Facts) -> bool {
+    input.has(Code::RefusingRelease)
 }
 
 pub(super) fn has_damage(findings: &[Finding]) -> bool {
@@ -107,8 +119,8 @@ pub(super) fn has_warning(input: &Facts, code: Code) -> bool {
 }
 
 /// Whether the data dir has no WAL, so that all that is known about its raft log comes from the db.
-pub(super) fn has_only_db(data_dir: &Facts) -> bool {
-    data_dir.log.as_ref().is_some_and(|log| log.from_db)
+pub(super) fn has_db_but_no_wal(data_dir: &Facts) -> bool {
+    data_dir.log.as_ref().is_some_and(|log| log.is_wal_missing())
 }
 
 /// Whether etcd can start on `data_dir` with all its data, perhaps after files are moved away.
@@ -122,8 +134,7 @@ pub(super) fn files_to_move_before_start(data_dir: &Facts) -> &[PathBuf] {
 
 /// A snapshot file has no `applied` index, so that of the last raft entry in its db is used.
 pub(super) fn applied_index(state: &StateFacts) -> u64 {
-    let last_index_in_db = state.contained;
-    state.applied.unwrap_or(last_index_in_db)
+    state.applied.unwrap_or(state.consistent_index())
 }
 
 impl<'g> Gathered<'g> {
@@ -137,7 +148,7 @@ impl<'g> Gathered<'g> {
     }
 
     pub(super) fn data_dirs(&self) -> impl Iterator<Item = &'g Facts> + use<'g> {
-        self.facts.iter().filter(|input| !input.is_file)
+        self.facts.iter().filter(|input| input.is_data_dir())
     }
 
     pub(super) fn has_only_backups(&self) -> bool {
@@ -180,11 +191,28 @@ impl<'g> Gathered<'g> {
         self.facts.iter().any(|input| input.given_wal_dir.is_some())
     }
 
-    pub(super) fn chosen_index(&self) -> Option<InputIndex> {
+    pub(super) fn snapshot_comparisons(&self) -> &'g [FileStanding] {
+        self.files
+    }
+
+    pub(super) fn entries_missing_from_another_input(&self) -> &'g [(Alone, Held)] {
+        self.alone
+    }
+
+    /// Set if the recovery source has lost its db, so its WAL is replayed on another input's db.
+    pub(super) fn wal_and_db_from_different_inputs(&self) -> Option<Pair> {
+        self.survey.db_and_wal_to_combine()
+    }
+
+    pub(super) fn has_recovery_source(&self) -> bool {
+        self.recovery_source_index().is_some()
+    }
+
+    pub(super) fn recovery_source_index(&self) -> Option<InputIndex> {
         self.survey.chosen.map(InputIndex::new)
     }
 
-    pub(super) fn chosen_state(&self) -> Option<&StateFacts> {
+    pub(super) fn recovery_source_state(&self) -> Option<&StateFacts> {
         self.chosen()?.state.as_ref()
     }
 
@@ -228,7 +256,7 @@ impl<'g> Gathered<'g> {
         }
 
         let mut membership = Conf::default();
-        for member in self.chosen_state().into_iter().flat_map(|state| &state.members) {
+        for member in self.recovery_source_state().into_iter().flat_map(|state| &state.members) {
             if member.is_learner {
                 membership.learners.push(member.id.0);
             } else {
@@ -246,7 +274,7 @@ impl<'g> Gathered<'g> {
 
     /// Counts the `members` whose data dir has a trusted WAL but also a finding of damage, for
     /// example in its db.
-    pub(super) fn damaged_member_count(&self, members: &[MemberId]) -> usize {
+    pub(super) fn count_members_with_damaged_files(&self, members: &[MemberId]) -> usize {
         self.trusted_dirs_of(members).iter().filter(|dir| has_damage(dir.facts.findings())).count()
     }
 
@@ -294,7 +322,7 @@ impl<'g> Gathered<'g> {
     /// data must reach the end of the newest trusted WAL.
     pub(super) fn recovers_all_acknowledged_entries(&self) -> bool {
         let wals_overlap_every_majority = self.quorum().is_some_and(|quorum| quorum.complete);
-        let last_recovered_entry = self.chosen().and_then(Facts::reach);
+        let last_recovered_entry = self.chosen().and_then(Facts::last_recoverable_entry);
         let last_logged_entry = self
             .inputs()
             .filter(ComparedInput::has_trusted_wal)

@@ -31,8 +31,7 @@ pub(super) fn missing_entry_findings(
     };
 
     let mut findings = Vec::new();
-    let unshared_entries = gathered.alone;
-    for (entries, writes) in unshared_entries {
+    for (entries, writes) in gathered.entries_missing_from_another_input() {
         if !were_discarded_by_later_leader(gathered, entries) {
             let message = describe_missing_entries(gathered, entries, writes);
             findings.push(Finding::new(severity, Code::HeldAlone, Place::File, message));
@@ -49,9 +48,9 @@ fn describe_missing_entries(gathered: &Gathered<'_>, entries: &Alone, writes: &H
     let lacking = if is_same_input { "its db".to_owned() } else { gathered.path_at(lacking_input) };
 
     let standing = gathered.survey.standings.get(holding_input);
-    let conflicts_with_later_leader = gathered.is_single_timeline()
-        && standing.is_some_and(|standing| standing.diverged.is_some());
-    let caveat = if conflicts_with_later_leader {
+    let range_unknown_to_later_leader = standing.and_then(|standing| standing.diverged);
+    let are_terms_comparable = gathered.is_single_timeline();
+    let caveat = if are_terms_comparable && range_unknown_to_later_leader.is_some() {
         ". The leader of a later term did not have these entries, and too few voters are among \
          the inputs to determine whether the entries were acknowledged to clients"
     } else {
@@ -82,14 +81,14 @@ pub(super) fn snapshot_findings(
     checked: &CheckedDecision,
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for snapshot in gathered.files {
+    for snapshot in gathered.snapshot_comparisons() {
         let snapshot_input = snapshot.place;
-        let chosen_input = snapshot.beside;
+        let reference_input = snapshot.beside;
         let mut file_reports = checked.recovery.iter().flat_map(|recovery| &recovery.ledger);
         let has_reported_loss = file_reports.any(|report| {
             report.input_index.as_usize() == snapshot_input && may_lose_writes(report)
         });
-        if has_reported_loss || have_diverged(checked, snapshot_input, chosen_input) {
+        if has_reported_loss || have_diverged(checked, snapshot_input, reference_input) {
             continue;
         }
 
@@ -109,27 +108,28 @@ fn newer_or_older_snapshot_findings(
     snapshot: &FileStanding,
 ) -> Vec<Finding> {
     let path = gathered.path_at(snapshot.place);
-    let chosen_path = gathered.path_at(snapshot.beside);
+    let reference_path = gathered.path_at(snapshot.beside);
     let describe_writes = |writes: &Held| {
+        let Held { entries: revision_count, count: key_count, keys, .. } = writes;
         format!(
             "{}: {}{}",
-            counted(writes.entries, "revision", "revisions"),
-            counted(writes.count, "key", "keys"),
-            key_list(writes.count, &writes.keys)
+            counted(*revision_count, "revision", "revisions"),
+            counted(*key_count, "key", "keys"),
+            key_list(*key_count, keys)
         )
     };
 
     let mut findings = Vec::new();
     if let Some(newer_writes) = &snapshot.ahead {
         let message = format!(
-            "{path} is newer than {chosen_path}, which is missing {}",
+            "{path} is newer than {reference_path}, which is missing {}",
             describe_writes(newer_writes)
         );
         findings.push(Finding::warning(Code::SnapshotNewer, Place::File, message));
     }
     if let Some(missing_writes) = &snapshot.behind {
         let message = format!(
-            "{path} is older than {chosen_path} and is missing {}",
+            "{path} is older than {reference_path} and is missing {}",
             describe_writes(missing_writes)
         );
         findings.push(Finding::note(Code::SnapshotOlder, Place::File, message));
@@ -143,18 +143,18 @@ fn differing_snapshot_finding(
     difference: &Difference,
 ) -> Finding {
     let path = gathered.path_at(snapshot.place);
-    let chosen_path = gathered.path_at(snapshot.beside);
+    let reference_path = gathered.path_at(snapshot.beside);
 
     let message = if difference.may_be_damage() {
         let keys = key_list(difference.count, &difference.keys);
         format!(
-            "{path} and {chosen_path} have different values at the same revision{keys}: one of \
+            "{path} and {reference_path} have different values at the same revision{keys}: one of \
              them is damaged"
         )
     } else {
         let or_unrelated = if snapshot.unrelated { " or are from different clusters" } else { "" };
         format!(
-            "{path} and {chosen_path} have diverged{or_unrelated}: up to revision {}, {}",
+            "{path} and {reference_path} have diverged{or_unrelated}: up to revision {}, {}",
             difference.compared_to,
             describe_differing_keys(difference),
         )
@@ -164,18 +164,15 @@ fn differing_snapshot_finding(
 
 fn unrelated_snapshot_finding(gathered: &Gathered<'_>, snapshot: &FileStanding) -> Finding {
     let path = gathered.path_at(snapshot.place);
-    let chosen_path = gathered.path_at(snapshot.beside);
+    let reference_path = gathered.path_at(snapshot.beside);
     let message = format!(
-        "{path} and {chosen_path} are from different clusters, or the cluster was restored after \
-         the older input was written. A compaction has removed the revisions needed to determine \
-         what each input is missing"
+        "{path} and {reference_path} are from different clusters, or the cluster was restored \
+         after the older input was written. A compaction has removed the revisions needed to \
+         determine what each input is missing"
     );
 
-    // Without a chosen dir, it is open which of them to use.
-    let severity = match gathered.survey.chosen {
-        Some(_chosen_input) => Severity::Warning,
-        None => Severity::Damage,
-    };
+    let blocks_recovery = !gathered.has_recovery_source();
+    let severity = if blocks_recovery { Severity::Damage } else { Severity::Warning };
     Finding::new(severity, Code::SnapshotUnrelated, Place::File, message)
 }
 

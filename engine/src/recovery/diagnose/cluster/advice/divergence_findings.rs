@@ -40,7 +40,7 @@ pub(super) fn summarize_divergence(
             divergence.voters.len()
         ),
         DivergenceEvidence::Wal => format!("the members have diverged, and {general_summary}"),
-        DivergenceEvidence::Missing if gathered.survey.chosen.is_some() => {
+        DivergenceEvidence::Missing if gathered.has_recovery_source() => {
             format!("the members contain different data, and {general_summary}")
         }
         DivergenceEvidence::Missing if divergence.has_snapshots() && divergence.may_be_damage() => {
@@ -74,7 +74,7 @@ pub(super) fn findings_about_divergence(
     }
 
     let is_correct_data_unknown = divergence.evidence() == DivergenceEvidence::Missing;
-    if is_correct_data_unknown && gathered.survey.chosen.is_none() {
+    if is_correct_data_unknown && !gathered.has_recovery_source() {
         let message = format!(
             "a quorum requires {} of the {} voters, but these files do not show that enough \
              voters agree. A higher revision does not indicate which member is correct",

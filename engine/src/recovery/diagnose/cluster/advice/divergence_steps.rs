@@ -59,7 +59,8 @@ pub(super) fn member_name_list(gathered: &Gathered<'_>, members: &[MemberId]) ->
 /// Returns the data dir of the member `id` among the inputs, if any. A dir that a running etcd uses
 /// is preferred to a copy.
 fn data_dir_of<'g>(gathered: &Gathered<'g>, id: MemberId) -> Option<&'g Facts> {
-    let dirs = gathered.facts.iter().filter(|input| !input.is_file && input.member == Some(id));
+    let dirs =
+        gathered.facts.iter().filter(|input| input.is_data_dir() && input.member == Some(id));
     let prefer_dir_in_use = |dir: &&Facts| dir.running;
     dirs.max_by_key(prefer_dir_in_use)
 }
@@ -143,7 +144,7 @@ pub(super) fn stop_diverged_members_steps(
 /// Adds a condition to those `steps` that have none: each wrong input must really come from the
 /// member that it is attributed to. A backup file does not record its member, and a wrong guess
 /// would have the user replace a healthy one.
-pub(super) fn add_snapshot_source_condition(
+pub(super) fn make_conditional_on_snapshot_attribution(
     gathered: &Gathered<'_>,
     divergence: &DataDivergence,
     steps: &mut [Step],
@@ -244,7 +245,7 @@ pub(super) fn list_differing_keys_step(
 
 /// Returns the step with which the user checks that all voters agree after the diverged members
 /// were replaced.
-pub(super) fn confirm_agreement_step(
+pub(super) fn verify_equal_revisions_step(
     nodes: &ClusterNodes<'_>,
     divergence: &DataDivergence,
 ) -> Step {

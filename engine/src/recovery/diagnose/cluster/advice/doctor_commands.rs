@@ -35,11 +35,11 @@ pub(super) fn doctor_command_with_file(gathered: &Gathered<'_>, additional_file:
 /// for an input, that path is used instead.
 pub(super) fn doctor_task_with_replacements(
     gathered: &Gathered<'_>,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     replacement: impl Fn(&Facts) -> Option<PathBuf>,
 ) -> Task {
     let mut paths = Vec::new();
-    for argument in given.paths_as_given(gathered.facts) {
+    for argument in user_options.paths_as_given(gathered.facts) {
         let input = gathered.facts.iter().find(|input| input.path == argument.path);
         paths.push(input.and_then(&replacement).unwrap_or(argument.path));
     }

@@ -17,7 +17,7 @@ pub(super) struct EtcdctlCommands {
     /// Assignments for all that is known. Unlike flags, they do not conflict with the variables
     /// that a user has exported.
     variables: String,
-    lacks_certificates: bool,
+    are_certificate_paths_unknown: bool,
     is_auth_enabled: bool,
 }
 
@@ -26,10 +26,11 @@ impl EtcdctlCommands {
     /// TLS files come from the node's settings if these are known, and are placeholders otherwise.
     /// If the db has authentication enabled, the root user is added with a placeholder password.
     pub(super) fn new(nodes: &ClusterNodes<'_>, endpoints: &[String]) -> Self {
-        let ClusterNodes { gathered, settings, .. } = nodes;
+        let ClusterNodes { gathered, launch_settings, .. } = nodes;
         let endpoints = match endpoints {
-            [] if settings
-                .is_some_and(|settings| settings.client_certificate_and_key.is_some()) =>
+            [] if launch_settings.is_some_and(|launch_settings| {
+                launch_settings.client_certificate_and_key.is_some()
+            }) =>
             {
                 format!("https://{LOCAL_ADDRESS}")
             }
@@ -43,8 +44,8 @@ impl EtcdctlCommands {
         if has_tls {
             let placeholder_flags = ["--cacert=ca.crt", "--cert=client.crt", "--key=client.key"];
             words.extend(placeholder_flags.map(String::from));
-            if let Some(settings) = settings {
-                variables += &tls_variables(settings);
+            if let Some(launch_settings) = launch_settings {
+                variables += &tls_variables(launch_settings);
             }
         }
 
@@ -56,12 +57,16 @@ impl EtcdctlCommands {
             variables += " ETCDCTL_USER=root:PASSWORD";
         }
 
-        let program =
-            if settings.is_some() { format!("{variables} etcdctl") } else { shell::line(words) };
+        let needs_placeholder_flags = !nodes.is_unit_or_manifest_known();
+        let program = if needs_placeholder_flags {
+            shell::line(words)
+        } else {
+            format!("{variables} etcdctl")
+        };
         Self {
             program,
             variables,
-            lacks_certificates: has_tls && settings.is_none(),
+            are_certificate_paths_unknown: has_tls && needs_placeholder_flags,
             is_auth_enabled,
         }
     }
@@ -86,7 +91,7 @@ impl EtcdctlCommands {
     /// Returns a sentence to append to a step if the endpoints use TLS and the certificates are
     /// unknown, or else an empty text.
     pub(super) fn certificate_hint(&self) -> &'static str {
-        if self.lacks_certificates {
+        if self.are_certificate_paths_unknown {
             ". The command requires ETCDCTL_CACERT, ETCDCTL_CERT and ETCDCTL_KEY to be exported"
         } else {
             ""
@@ -104,13 +109,13 @@ impl EtcdctlCommands {
     }
 }
 
-fn tls_variables(settings: &NodeLaunchSettings) -> String {
+fn tls_variables(launch_settings: &NodeLaunchSettings) -> String {
     let assignment = |name: &str, file: &Path| format!(" ETCDCTL_{name}={}", shell::quote(file));
     let mut variables = String::new();
-    if let Some(ca) = &settings.ca_certificate {
+    if let Some(ca) = &launch_settings.ca_certificate {
         variables += &assignment("CACERT", ca);
     }
-    if let Some(client) = &settings.client_certificate_and_key {
+    if let Some(client) = &launch_settings.client_certificate_and_key {
         variables += &assignment("CERT", &client.certificate);
         variables += &assignment("KEY", &client.key);
     }

@@ -13,13 +13,17 @@ use crate::{
     recovery::diagnose::{Way, cluster::comparison::facts::Facts},
 };
 
-/// Adds the step that exports the v2 API keys of the `chosen` input to a JSON file, if it has any.
-pub(super) fn add_v2_export_step(gathered: &Gathered<'_>, chosen: &Facts, steps: &mut Vec<Step>) {
-    if chosen.has(Code::V2Data) {
-        let output = format!("{}-v2.json", recovery_output_name(gathered, chosen)).into();
+/// Adds the step that exports the v2 API keys of `recovery_source` to a JSON file, if it has any.
+pub(super) fn add_v2_export_step(
+    gathered: &Gathered<'_>,
+    recovery_source: &Facts,
+    steps: &mut Vec<Step>,
+) {
+    if recovery_source.has(Code::V2Data) {
+        let output = format!("{}-v2.json", recovery_output_name(gathered, recovery_source)).into();
         let export = Task::ExportV2 {
-            input: chosen.path.clone(),
-            wal_dir: chosen.given_wal_dir.clone(),
+            input: recovery_source.path.clone(),
+            wal_dir: recovery_source.given_wal_dir.clone(),
             output,
         };
         let why = "export the v2 API keys to a file before you remove the old data dir. These \
@@ -30,32 +34,30 @@ pub(super) fn add_v2_export_step(gathered: &Gathered<'_>, chosen: &Facts, steps:
 
 /// Adds the steps for a member whose db and WAL contain different data: save a snapshot by each
 /// recovery method, and then diagnose each snapshot. The user must decide which is correct.
-pub(super) fn add_save_db_and_wal_steps(
+pub(super) fn add_steps_for_db_contradicting_wal(
     gathered: &Gathered<'_>,
-    chosen: &Facts,
+    recovery_source: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    let output_name = recovery_output_name(gathered, chosen);
+    let output_name = recovery_output_name(gathered, recovery_source);
     let mut outputs = Vec::new();
-    for (number, method) in (1..).zip(chosen.recovery_methods()) {
-        // A save with the log would refuse this db, because the two differ.
-        let would_apply_contradicting_wal = *method == Way::Plain;
-        let method = if would_apply_contradicting_wal { &Way::NoWal } else { method };
+    for (number, method) in (1..).zip(recovery_source.recovery_methods()) {
+        let default_of_db_plus_wal = Way::Plain;
+        // A save with the WAL would refuse this db, because the two differ.
+        let method = if *method == default_of_db_plus_wal { &Way::NoWal } else { method };
         let output = PathBuf::from(format!("{output_name}-{number}.db"));
-        // `lacks_dependent` warns of writes whose outcome depends on the restored keys, which the
-        // WAL does not have.
-        let wal_since_restore = chosen.log.as_ref().filter(|log| log.restored.is_some());
+        let wal_since_restore = recovery_source.log.as_ref().filter(|log| log.restored.is_some());
         let why = match (method, wal_since_restore) {
             (Way::FromWal, Some(log)) => {
-                let dependent_writes_warning = log.lacks_dependent();
+                let unreplayable_writes_warning = log.lacks_dependent();
                 format!(
                     "save the post-restore writes, which exist only in the \
-                     WAL{dependent_writes_warning}"
+                     WAL{unreplayable_writes_warning}"
                 )
             }
             (method, _) => format!("save {}", describe_saved_data(method)),
         };
-        let save = Task::save_data_dir(chosen, method.clone(), output.clone());
+        let save = Task::save_data_dir(recovery_source, method.clone(), output.clone());
         steps.push(step(why, gathered.command_line(&save)));
         outputs.push(output);
     }

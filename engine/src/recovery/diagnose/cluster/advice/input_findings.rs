@@ -1,7 +1,7 @@
 //! The findings that the comparison gives about single inputs.
 
 use super::{
-    context::{ComparedInput, Gathered, has_only_db, is_startable},
+    context::{ComparedInput, Gathered, has_db_but_no_wal, is_startable},
     roster::MemberRoster,
     words::{describe_range, key_list},
 };
@@ -42,7 +42,7 @@ fn db_without_wal_finding(gathered: &Gathered<'_>, input: &Facts) -> Option<Find
         return Some(Finding::damage(Code::Stranger, Place::File, message));
     }
     let is_only_input = gathered.facts.len() <= 1;
-    if !has_only_db(input) || is_only_input {
+    if !has_db_but_no_wal(input) || is_only_input {
         return None;
     }
 
@@ -111,15 +111,17 @@ fn outdated_copy_finding(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> O
             );
             Some(Finding::damage(Code::RolledBack, Place::File, message))
         }
+        // A damaged WAL has findings of its own.
         Discount::Older(_) | Discount::Log => None,
     }
 }
 
 fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let (first_index, last_index) = input.standing.overruled?;
-    let unshared_entries = gathered.alone;
-    let discarded =
-        unshared_entries.iter().find(|(entries, _)| entries.place == input.index.as_usize());
+    let discarded = gathered
+        .entries_missing_from_another_input()
+        .iter()
+        .find(|(entries, _)| entries.place == input.index.as_usize());
     let keys =
         discarded.map(|(_, writes)| key_list(writes.count, &writes.keys)).unwrap_or_default();
 
@@ -135,12 +137,15 @@ fn discarded_entries_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> 
 
 fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<Finding> {
     let entries_behind = input.standing.behind?;
-    if entries_behind == 0 || gathered.chosen_index() == Some(input.index) || input.facts.is_file {
+    if entries_behind == 0
+        || gathered.recovery_source_index() == Some(input.index)
+        || input.facts.is_backup_file()
+    {
         return None;
     }
 
     let entries = counted(entries_behind, "entry", "entries");
-    let revisions = match revisions_behind(gathered, input) {
+    let revisions = match revisions_behind_recovery_source(gathered, input) {
         Some(count) if count > 0 => {
             format!(" and {}", counted(count.unsigned_abs(), "revision", "revisions"))
         }
@@ -168,14 +173,17 @@ fn lagging_member_note(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Opt
 /// How many revisions `input` is behind the data chosen for recovery. `None` if that is unknown, or
 /// if the input has entries that a later leader did not have, which makes the revisions
 /// incomparable.
-pub(super) fn revisions_behind(gathered: &Gathered<'_>, input: ComparedInput<'_>) -> Option<i64> {
+pub(super) fn revisions_behind_recovery_source(
+    gathered: &Gathered<'_>,
+    input: ComparedInput<'_>,
+) -> Option<i64> {
     let conflicts_with_later_leader = input.standing.diverged.is_some();
-    let is_comparable = !conflicts_with_later_leader && input.standing.behind.is_some();
-    if !is_comparable {
+    let entries_behind = input.standing.behind;
+    if conflicts_with_later_leader || entries_behind.is_none() {
         return None;
     }
 
-    let input_revision = input.facts.usable()?.revision;
-    let chosen_revision = gathered.chosen()?.usable()?.revision;
+    let input_revision = input.facts.recoverable_state()?.revision;
+    let chosen_revision = gathered.chosen()?.recoverable_state()?.revision;
     Some(chosen_revision.saturating_sub(input_revision).max(0))
 }

@@ -40,10 +40,13 @@ pub(super) fn findings_about_losses(
         );
     }
 
-    for choice in &checked.choices {
-        for LossDescription { is_certain, text } in describe_losses(&choice.ledger) {
+    for alternative_recovery in &checked.choices {
+        for LossDescription { is_certain, text } in describe_losses(&alternative_recovery.ledger) {
             let loses = if is_certain { "loses" } else { "may lose" };
-            let message = format!("choosing {} {loses} {text}", describe_choice(gathered, choice));
+            let message = format!(
+                "choosing {} {loses} {text}",
+                describe_choice(gathered, alternative_recovery)
+            );
             findings.push(warning(Code::HeldAlone, message));
         }
     }
@@ -76,7 +79,8 @@ fn recovery_loss_findings(recovery: &Recovery) -> Vec<Finding> {
 
     let unresolved_differences =
         recovery.unsettled.iter().filter(|finding| finding.code == Code::NotSettled);
-    findings.extend(recovery.holes.iter().chain(unresolved_differences).cloned());
+    let parts_without_intact_copy = &recovery.holes;
+    findings.extend(parts_without_intact_copy.iter().chain(unresolved_differences).cloned());
     findings
 }
 
@@ -139,7 +143,8 @@ fn group_files_by_loss(file_reports: &[LedgerLine]) -> Vec<FilesWithSameLoss> {
         };
         match groups.iter_mut().find(|group| is_same_loss(&group.loss, &loss_without_file)) {
             Some(group) => {
-                group.loss.revisions = group.loss.revisions.max(loss_without_file.revisions);
+                let latest_revision_range = group.loss.revisions.max(loss_without_file.revisions);
+                group.loss.revisions = latest_revision_range;
                 group.paths.push(report.path.clone());
             }
             None => groups.push(FilesWithSameLoss {

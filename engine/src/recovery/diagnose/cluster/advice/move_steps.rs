@@ -6,7 +6,7 @@ use super::step::{Step, step};
 use crate::{base::shell, recovery::diagnose::cluster::comparison::facts::Facts};
 
 /// People usually name copies of the data dirs, but these commands must run on the originals.
-pub(super) const REAL_PATH_HINT: &str = "Use the path of the real data dir, not a copy";
+pub(super) const USE_ORIGINAL_DIR_HINT: &str = "Use the path of the real data dir, not a copy";
 
 /// Returns the step that stops the member called `display_name` and renames its `data_dir` and any
 /// separate WAL dir. The member can then rejoin without data, and nothing is deleted.
@@ -15,8 +15,8 @@ pub(super) fn move_data_dir_away_step(data_dir: &Facts, display_name: &str) -> S
     let moves: Vec<String> =
         dirs.into_iter().flatten().map(|dir| rename_command(dir, ".damaged")).collect();
     let why = format!(
-        "move the old data dir away on that node. {REAL_PATH_HINT}. If the data dir is a mount \
-         point, move its `member` directory instead"
+        "move the old data dir away on that node. {USE_ORIGINAL_DIR_HINT}. If the data dir is a \
+         mount point, move its `member` directory instead"
     );
     step(why, moves.join(" && ")).with_preparations([stop_before_move(display_name)])
 }

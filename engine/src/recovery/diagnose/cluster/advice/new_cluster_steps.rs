@@ -6,13 +6,13 @@ use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
     context::{Gathered, is_proven_complete},
     distribution_steps::KubernetesDistribution,
-    export_steps::{add_save_db_and_wal_steps, add_v2_export_step},
+    export_steps::{add_steps_for_db_contradicting_wal, add_v2_export_step},
     node_commands::ClusterNodes,
-    recover_command::{EarlierBump, recover_task, recovery_output_name},
+    recover_command::{PastRestoreBumpFlag, recover_task, recovery_output_name},
     roster::{MemberRoster, NewClusterMembers},
     step::{
-        Step, mark_as_fallback, replace_in_procedure_for_copied_dir, replace_in_short_procedure,
-        set_condition, step,
+        Step, mark_as_fallback, replace_all_in_advice_for_unknown_node,
+        replace_all_in_brief_advice, set_condition, step,
     },
     task::{NodeAction, Task},
     wal_dir_steps::{lacks_wal, unset_wal_dir_instruction},
@@ -47,15 +47,15 @@ pub(super) enum OldCluster {
     Unavailable,
 }
 
-/// Adds the steps that create a new cluster from `chosen`. If its db and WAL disagree, they save
-/// both versions instead, and if it has no v3 keys, they only export any v2 keys. The steps get a
-/// condition where the old cluster or better data may still exist. Returns a short summary, or
-/// `None` if nothing can be recovered.
+/// Adds the steps that create a new cluster from `recovery_source`. If its db and WAL disagree,
+/// they save both versions instead, and if it has no v3 keys, they only export any v2 keys. The
+/// steps get a condition where the old cluster or better data may still exist. Returns a short
+/// summary, or `None` if nothing can be recovered.
 pub(super) fn add_recovery_steps(
     nodes: &ClusterNodes<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
-    chosen: &Facts,
+    user_options: &RecoverySettings,
+    recovery_source: &Facts,
     old_cluster: OldCluster,
     steps: &mut Vec<Step>,
 ) -> Option<String> {
@@ -63,27 +63,36 @@ pub(super) fn add_recovery_steps(
     let mut recovery_steps = Vec::new();
     let action = match (&checked.obstacle, &checked.recovery) {
         (Some(RecoveryObstacle::DbAndWalDisagree), _) => {
-            add_save_db_and_wal_steps(gathered, chosen, &mut recovery_steps);
+            add_steps_for_db_contradicting_wal(gathered, recovery_source, &mut recovery_steps);
             "save the contents of the db and the WAL separately, then compare them"
         }
         (_, Some(recovery)) => {
-            add_v2_export_step(gathered, chosen, &mut recovery_steps);
+            add_v2_export_step(gathered, recovery_source, &mut recovery_steps);
             let members = MemberRoster::decide_new_cluster_members(gathered, checked);
-            let plan =
-                NewClusterPlan { nodes, checked, given, recovery, chosen, old_cluster, members };
+            let plan = NewClusterPlan {
+                nodes,
+                checked,
+                user_options,
+                recovery,
+                recovery_source,
+                old_cluster,
+                members,
+            };
             recovery_steps.extend(plan.steps());
             "recover a new cluster"
         }
         (Some(RecoveryObstacle::NoKeysWritten), _) => {
-            add_v2_export_step(gathered, chosen, &mut recovery_steps);
+            add_v2_export_step(gathered, recovery_source, &mut recovery_steps);
             "export the keys of the v2 API"
         }
         _ => return None,
     };
 
     let mut summary = action.to_owned();
-    if let Some(condition) = condition_for_new_cluster(gathered, checked, chosen, old_cluster) {
-        if let Some(situation) = condition.fallback_if {
+    if let Some(condition) =
+        condition_for_new_cluster(gathered, checked, recovery_source, old_cluster)
+    {
+        if let Some(situation) = condition.replaces_old_cluster_steps_if {
             mark_as_fallback(&mut recovery_steps, situation);
         }
         set_condition(&mut recovery_steps, &condition.only_if);
@@ -99,26 +108,33 @@ struct RecoveryCondition {
     only_if: String,
     /// Set if the recovery is only needed when the earlier steps, which keep the old cluster,
     /// cannot work.
-    fallback_if: Option<&'static str>,
+    replaces_old_cluster_steps_if: Option<&'static str>,
 }
 
 fn condition_for_new_cluster(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    chosen: &Facts,
+    recovery_source: &Facts,
     old_cluster: OldCluster,
 ) -> Option<RecoveryCondition> {
     if old_cluster == OldCluster::CanStart {
         let summary = "the nodes are gone";
         let only_if = "only if the nodes are gone and these copies are all that is left".to_owned();
-        return Some(RecoveryCondition { summary, only_if, fallback_if: Some(summary) });
+        return Some(RecoveryCondition {
+            summary,
+            only_if,
+            replaces_old_cluster_steps_if: Some(summary),
+        });
     }
 
     let is_backup_newer_than_members = checked
         .recovery
         .as_ref()
         .is_some_and(|recovery| recovery.proposed_by == RecoveryRule::NewerBackup);
-    if chosen.is_file && gathered.has_intact_quorum() && is_backup_newer_than_members {
+    if recovery_source.is_backup_file()
+        && gathered.has_intact_quorum()
+        && is_backup_newer_than_members
+    {
         let only_if =
             "only if the nodes have no newer data dirs (these copies are outdated: the snapshot \
              contains writes that they are missing)"
@@ -126,22 +142,27 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition {
             summary: "the nodes have no newer data dirs",
             only_if,
-            fallback_if: None,
+            replaces_old_cluster_steps_if: None,
         });
     }
-    if let Some(only_if) = same_backup_condition(gathered) {
+    if let Some(only_if) = wal_and_db_from_same_backup_condition(gathered) {
         return Some(RecoveryCondition {
             summary: "both come from one backup",
             only_if,
-            fallback_if: None,
+            replaces_old_cluster_steps_if: None,
         });
     }
 
-    let fallback_if = (old_cluster == OldCluster::MayBeRunning).then_some(QUORUM_IS_LOST);
+    let replaces_old_cluster_steps_if =
+        (old_cluster == OldCluster::MayBeRunning).then_some(QUORUM_IS_LOST);
     if gathered.facts.iter().any(lacks_wal) {
         let only_if =
             format!("only if the missing WALs are lost for good{}", quorum_lost_clause(gathered));
-        return Some(RecoveryCondition { summary: "the WALs are lost", only_if, fallback_if });
+        return Some(RecoveryCondition {
+            summary: "the WALs are lost",
+            only_if,
+            replaces_old_cluster_steps_if,
+        });
     }
     if missing_voter_count(gathered) > 0 {
         let only_if =
@@ -149,7 +170,7 @@ fn condition_for_new_cluster(
         return Some(RecoveryCondition {
             summary: "the other members are lost",
             only_if,
-            fallback_if,
+            replaces_old_cluster_steps_if,
         });
     }
     None
@@ -176,20 +197,20 @@ pub(super) fn key_count_clause(recovery: &Recovery) -> String {
 /// Returns the condition to show when one restored member's WAL is replayed on the db of another
 /// data dir that has no entry after the restore. Such a WAL fits any freshly restored db, but gives
 /// correct data only if both came from the same backup. Returns `None` in all other cases.
-fn same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
-    let wal_and_db = gathered.survey.pair?;
+fn wal_and_db_from_same_backup_condition(gathered: &Gathered<'_>) -> Option<String> {
+    let wal_and_db = gathered.wal_and_db_from_different_inputs()?;
     let wal_input = gathered.facts.get(wal_and_db.log)?;
     let db_input = gathered.facts.get(wal_and_db.db)?;
 
     let restore_index = wal_input.log.as_ref()?.restored?;
     let replays_wal_of_db_first = wal_and_db.after_own;
     let last_index_of_db_input = if replays_wal_of_db_first {
-        db_input.reach()?.index
+        db_input.last_recoverable_entry()?.index
     } else {
-        db_input.state.as_ref()?.contained
+        db_input.state.as_ref()?.consistent_index()
     };
     let has_entries_after_restore = last_index_of_db_input > restore_index;
-    if db_input.is_file || has_entries_after_restore {
+    if db_input.is_backup_file() || has_entries_after_restore {
         return None;
     }
 
@@ -220,9 +241,9 @@ fn missing_voter_count(gathered: &Gathered<'_>) -> usize {
 struct NewClusterPlan<'p> {
     nodes: &'p ClusterNodes<'p>,
     checked: &'p CheckedDecision,
-    given: &'p RecoverySettings,
+    user_options: &'p RecoverySettings,
     recovery: &'p Recovery,
-    chosen: &'p Facts,
+    recovery_source: &'p Facts,
     old_cluster: OldCluster,
     members: NewClusterMembers,
 }
@@ -233,9 +254,15 @@ impl NewClusterPlan<'_> {
     /// the later steps itself. Where possible, a shorter procedure is attached.
     fn steps(&self) -> Vec<Step> {
         let gathered = self.nodes.gathered;
-        let output_name = recovery_output_name(gathered, self.chosen);
+        let output_name = recovery_output_name(gathered, self.recovery_source);
         let bump = self.recovery.bump_revision.max(REVISION_BUMP_UNIT);
-        let task = recover_task(gathered, self.given, EarlierBump::AsGiven, &output_name, bump);
+        let task = recover_task(
+            gathered,
+            self.user_options,
+            PastRestoreBumpFlag::AsUserPassedIt,
+            &output_name,
+            bump,
+        );
         let command = gathered.command_line(&task);
 
         let mut recover = step(self.explain_recovery(bump), &command);
@@ -248,16 +275,16 @@ impl NewClusterPlan<'_> {
             return steps;
         }
 
-        let command_prints_start_steps = self.nodes.settings.is_some();
+        let command_prints_start_steps = self.nodes.is_unit_or_manifest_known();
         if !command_prints_start_steps {
             steps.extend(self.manual_start_steps(&output_name));
-            replace_in_procedure_for_copied_dir(
+            replace_all_in_advice_for_unknown_node(
                 &mut steps,
-                self.procedure_for_copied_dir(&command),
+                self.steps_for_unknown_node(&command),
             );
         }
-        if let Some(short_steps) = self.short_procedure(task, &command) {
-            replace_in_short_procedure(&mut steps, short_steps);
+        if let Some(brief_steps) = self.steps_for_brief_advice(task, &command) {
+            replace_all_in_brief_advice(&mut steps, brief_steps);
         }
         steps
     }
@@ -276,8 +303,8 @@ impl NewClusterPlan<'_> {
     }
 
     fn describe_data(&self) -> String {
-        let has_salvage_to_compare_with = self.checked.salvage.is_some();
-        let keys = if has_salvage_to_compare_with {
+        let user_must_weigh_against_salvaged_data = self.checked.salvage.is_some();
+        let keys = if user_must_weigh_against_salvaged_data {
             key_count_clause(self.recovery)
         } else {
             String::new()
@@ -294,15 +321,17 @@ impl NewClusterPlan<'_> {
         if !is_proven_complete(recovery) {
             return "The result may be missing the data listed in the warnings".to_owned();
         }
-        let has_unused_files = recovery.ledger.iter().any(|report| report.cause.deserves_note());
-        if has_unused_files {
+        let do_notes_list_unused_files =
+            recovery.ledger.iter().any(|report| report.cause.deserves_note());
+        if do_notes_list_unused_files {
             return String::from(
                 "The result contains every write in these files, except those listed in the notes",
             );
         }
 
-        let is_no_worse_than_recoverable = self.chosen.verdict() <= Some(Verdict::Recoverable);
-        if gathered.recovers_all_acknowledged_entries() && is_no_worse_than_recoverable {
+        let may_source_lack_writes =
+            self.recovery_source.verdict().is_some_and(|verdict| verdict > Verdict::Recoverable);
+        if gathered.recovers_all_acknowledged_entries() && !may_source_lack_writes {
             let has_several_voters =
                 gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() > 1);
             return if has_several_voters {
@@ -324,7 +353,7 @@ impl NewClusterPlan<'_> {
     }
 
     fn follow_up_hint(&self) -> &'static str {
-        if self.nodes.settings.is_none() {
+        if !self.nodes.is_unit_or_manifest_known() {
             ""
         } else if self.members.voters.len() <= 1 {
             ". The command prints instructions for installing the data"
@@ -334,7 +363,7 @@ impl NewClusterPlan<'_> {
         }
     }
 
-    fn procedure_for_copied_dir(&self, recover_command: &str) -> Vec<Step> {
+    fn steps_for_unknown_node(&self, recover_command: &str) -> Vec<Step> {
         let gathered = self.nodes.gathered;
         let why_recover = format!(
             "recover {} for a new cluster. {}",
@@ -352,14 +381,14 @@ impl NewClusterPlan<'_> {
         ]
     }
 
-    fn short_procedure(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
+    fn steps_for_brief_advice(&self, task: Task, recover_command: &str) -> Option<Vec<Step>> {
         let data = self.describe_data();
         let completeness = self.describe_completeness();
 
-        let is_single_known_node = self.nodes.settings.is_some() && self.members.voters.len() <= 1;
-        let is_recover_command_enough =
-            self.old_cluster == OldCluster::CanStart || is_single_known_node;
-        if is_recover_command_enough {
+        let is_single_known_node =
+            self.nodes.is_unit_or_manifest_known() && self.members.voters.len() <= 1;
+        let is_only_a_fallback = self.old_cluster == OldCluster::CanStart;
+        if is_only_a_fallback || is_single_known_node {
             // This command says itself how to go on.
             let why = format!(
                 "recover {data} for a new cluster. {completeness}{}",
@@ -391,7 +420,11 @@ impl NewClusterPlan<'_> {
         if has_several_voters {
             let why =
                 format!("stop etcd on the nodes hosting {}", roster.display_name_list(&voters));
-            let stop = self.nodes.action_step(&why, NodeAction::Stop, &roster.names_of(&voters));
+            let stop = self.nodes.etcdsnap_node_command_step(
+                &why,
+                NodeAction::Stop,
+                &roster.names_of(&voters),
+            );
             steps.push(stop.with_preparations(["power off any etcd node that you cannot reach"]));
         }
 
@@ -419,7 +452,7 @@ impl NewClusterPlan<'_> {
 
     /// The recovery also reads the data dir of its node, which must not be on another timeline.
     fn member_to_bootstrap(&self, voters: &[MemberId]) -> Option<MemberId> {
-        match self.nodes.settings {
+        match self.nodes.launch_settings {
             Some(settings) => voters
                 .iter()
                 .copied()
@@ -439,7 +472,7 @@ impl NewClusterPlan<'_> {
             why += ". Replace URL with the client URL of the new cluster";
         }
         let rejoin = NodeAction::Rejoin(url.or_else(|| Some("URL".to_owned())));
-        self.nodes.action_step(&why, rejoin, &roster.names_of(voters))
+        self.nodes.etcdsnap_node_command_step(&why, rejoin, &roster.names_of(voters))
     }
 
     /// Returns a step with the etcd command line for each voter of the new cluster. Only the first
@@ -465,8 +498,12 @@ impl NewClusterPlan<'_> {
                 data_dir.display()
             );
             let separate_wal_dir = None;
-            let arguments =
-                start_command.with_quota(node, &data_dir, separate_wal_dir, self.given.quota_bytes);
+            let arguments = start_command.with_quota(
+                node,
+                &data_dir,
+                separate_wal_dir,
+                self.user_options.quota_bytes,
+            );
             steps.push(
                 step(why, shell::line(arguments))
                     .with_preparations(std::mem::take(&mut first_step_preparations)),

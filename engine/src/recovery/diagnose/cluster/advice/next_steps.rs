@@ -11,13 +11,13 @@ use super::{
     },
     node_commands::ClusterNodes,
     nospace_steps::should_clear_nospace_first,
-    rejoin_steps::RemainingCluster,
+    rejoin_steps::ClusterToRejoin,
     running_member_steps::add_running_member_steps,
     single_timeline_steps::add_single_timeline_steps,
-    step::{Step, mark_as_fallback, step, step_with_loss_warning, with_replacements},
+    step::{Step, advice_for_unknown_node, mark_as_fallback, step, step_with_loss_warning},
     step_list::StepList,
     task::Task,
-    undecided_steps::candidate_state_steps,
+    undecided_steps::check_each_recovery_alternative_steps,
     unused_file_steps::add_unused_file_steps,
 };
 use crate::{
@@ -42,16 +42,16 @@ use crate::{
 pub(super) fn plan_next_steps(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     wal_members: &[Member],
 ) -> StepList {
-    let nodes = ClusterNodes::new(gathered, given.node_launch.as_ref());
-    let remaining_cluster = RemainingCluster::new(&nodes, wal_members);
+    let nodes = ClusterNodes::new(gathered, user_options.node_launch.as_ref());
+    let cluster_to_rejoin = ClusterToRejoin::new(&nodes, wal_members);
     let mut next = StepList::default();
 
-    next.extend(
+    next.add_with_headline(
         "check the data dir found under the specified directory",
-        nested_data_dir_step(gathered, given),
+        nested_data_dir_step(gathered, user_options),
     );
     let has_unreadable_input =
         matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
@@ -59,17 +59,23 @@ pub(super) fn plan_next_steps(
         let why = "correct each unreadable path. Omit a path only if its data is lost for good. \
             An unreadable path may contain writes that exist nowhere else, so etcdsnap does not \
             suggest a new cluster yet";
-        next.extend(
+        next.add_with_headline(
             "correct the paths and check again",
             [step(why, doctor_command_for_all(gathered))],
         );
     }
-    next.extend("stop the process that has locked the db", db_lock_step(gathered));
+    next.add_with_headline("stop the process that has locked the db", db_lock_step(gathered));
 
-    next.extend("compare the data dirs of all voters", find_corrupt_member_step(gathered));
+    next.add_with_headline(
+        "compare the data dirs of all voters",
+        find_corrupt_member_step(gathered),
+    );
     if should_clear_nospace_first(gathered, checked) {
-        remaining_cluster.add_clear_nospace_steps(&mut next.steps);
-        next.summarize_if_first(["compact and defragment", "disarm the NOSPACE alarm"]);
+        cluster_to_rejoin.add_clear_nospace_steps(&mut next.steps);
+        next.set_headline_unless_already_set([
+            "compact and defragment",
+            "disarm the NOSPACE alarm",
+        ]);
     }
     // A member that has diverged passes a health check, and the snapshot of one member is not
     // enough.
@@ -78,45 +84,53 @@ pub(super) fn plan_next_steps(
         add_running_member_steps(&nodes, &mut next);
     }
 
-    add_unused_file_steps(gathered, given, &mut next.steps);
-    next.summarize_if_first(["check the extra files in the data dir, which etcd ignores"]);
-    next.extend(
+    add_unused_file_steps(gathered, user_options, &mut next.steps);
+    next.set_headline_unless_already_set([
+        "check the extra files in the data dir, which etcd ignores",
+    ]);
+    next.add_with_headline(
         "check the other timeline of the continuous archive",
         earlier_timeline_steps(gathered, checked),
     );
-    next.extend("check the whole data dir", enclosing_data_dir_step(gathered, given));
+    next.add_with_headline(
+        "check the whole data dir",
+        enclosing_data_dir_step(gathered, user_options),
+    );
 
     match &gathered.survey.kinship {
         Kinship::Clusters(clusters) => {
             let steps = clusters.iter().map(|(id, members)| {
                 check_cluster_step(gathered, checked, *id, &input_indexes(members))
             });
-            next.extend("check each cluster alone", steps);
+            next.add_with_headline("check each cluster alone", steps);
         }
         Kinship::Histories { groups: timelines, .. } => {
-            next.extend(
+            next.add_with_headline(
                 "choose a timeline and check it alone",
                 check_each_timeline_steps(gathered, checked, timelines),
             );
         }
         Kinship::One => {
-            add_single_timeline_steps(&nodes, checked, given, &remaining_cluster, &mut next);
+            add_single_timeline_steps(&nodes, checked, user_options, &cluster_to_rejoin, &mut next);
         }
     }
     next
 }
 
 /// Returns a step if an input is the `snap/db` file of a data dir.
-fn enclosing_data_dir_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
+fn enclosing_data_dir_step(
+    gathered: &Gathered<'_>,
+    user_options: &RecoverySettings,
+) -> Option<Step> {
     let enclosing_data_dir =
-        |input: &Facts| if input.is_file { data_dir_of_db(&input.path) } else { None };
+        |input: &Facts| if input.is_backup_file() { data_dir_of_db(&input.path) } else { None };
     if gathered.facts.iter().all(|input| enclosing_data_dir(input).is_none()) {
         return None;
     }
 
     let why = "check the whole data dir instead, because its WAL may contain later writes than \
         its db";
-    let doctor = doctor_task_with_replacements(gathered, given, enclosing_data_dir);
+    let doctor = doctor_task_with_replacements(gathered, user_options, enclosing_data_dir);
     Some(step(why, gathered.command_line(&doctor)))
 }
 
@@ -132,7 +146,7 @@ fn check_cluster_step(
         checked.choices.iter().find(|choice| members.contains(&choice.input_with_last_entry))
     {
         for &input in &choice.inputs_for_recover_command {
-            let is_backup = gathered.facts.for_input(input).is_some_and(|facts| facts.is_file);
+            let is_backup = gathered.facts.for_input(input).is_some_and(Facts::is_backup_file);
             if is_backup && !members.contains(&input) {
                 inputs.push(input);
             }
@@ -148,7 +162,7 @@ fn check_each_timeline_steps(
     checked: &CheckedDecision,
     timelines: &[Vec<usize>],
 ) -> Vec<Step> {
-    let mut steps = candidate_state_steps(gathered, checked);
+    let mut steps = check_each_recovery_alternative_steps(gathered, checked);
     for timeline in timelines {
         let inputs = input_indexes(timeline);
         let is_covered_by_choice = checked.choices.iter().any(|choice| {
@@ -167,14 +181,14 @@ fn check_each_timeline_steps(
 }
 
 /// Returns the advice for a user who examined one data dir whose node is unknown, such as a copy.
-/// It is the `manual_steps`, each replaced by its shorter `for_copied_dir` version if it has one.
+/// It is the `manual_steps`, each replaced by its shorter substitutes if it has any.
 /// For one stopped, intact voter of two, it may first ask for the other data dir, because the two
 /// together may need no new cluster.
 pub(super) fn steps_for_copied_data_dir(
     gathered: &Gathered<'_>,
     manual_steps: &[Step],
 ) -> Vec<Step> {
-    let mut steps = with_replacements(manual_steps, |step| step.for_copied_dir.as_deref());
+    let mut steps = advice_for_unknown_node(manual_steps);
 
     // Neither of two voters has quorum alone. If this one has all its data, the two may start again
     // without a new cluster.
@@ -182,12 +196,12 @@ pub(super) fn steps_for_copied_data_dir(
         let voters_among_inputs = quorum.here.len();
         quorum.conf.voters.len() == 2 && voters_among_inputs == 1 && quorum.intact.len() == 1
     });
-    let has_wal_dir = gathered.has_separate_wal_dir();
-    let has_only_conditional_steps = steps.iter().all(|step| step.only_if.is_some());
+    let is_other_data_dir_enough = !gathered.has_separate_wal_dir();
+    let can_all_steps_become_fallbacks = steps.iter().all(|step| step.only_if.is_some());
     if needs_other_voter
         && !gathered.has_running_member()
-        && !has_wal_dir
-        && has_only_conditional_steps
+        && is_other_data_dir_enough
+        && can_all_steps_become_fallbacks
     {
         mark_as_fallback(&mut steps, "the other voter is lost for good");
         let why = "check both voters together, because the cluster needs both for quorum. Replace \
@@ -211,13 +225,14 @@ fn db_lock_step(gathered: &Gathered<'_>) -> Option<Step> {
 
 /// Returns the step that repeats the check on the data dir inside an input, or `None` if no input
 /// merely contains a data dir.
-fn nested_data_dir_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
+fn nested_data_dir_step(gathered: &Gathered<'_>, user_options: &RecoverySettings) -> Option<Step> {
     let has_nested_data_dir = gathered.facts.iter().any(|input| input.inside.is_some());
     if !has_nested_data_dir {
         return None;
     }
 
-    let doctor = doctor_task_with_replacements(gathered, given, |input| input.inside.clone());
+    let doctor =
+        doctor_task_with_replacements(gathered, user_options, |input| input.inside.clone());
     let why = "check the data dir inside the specified path. The path itself is not a data dir";
     Some(step(why, gathered.command_line(&doctor)))
 }

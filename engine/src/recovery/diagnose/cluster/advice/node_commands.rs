@@ -29,24 +29,31 @@ pub(super) fn is_bitnami(inputs: &[Facts]) -> bool {
 /// The nodes of the cluster.
 pub(super) struct ClusterNodes<'n> {
     pub gathered: &'n Gathered<'n>,
-    pub settings: Option<&'n NodeLaunchSettings>,
+    pub launch_settings: Option<&'n NodeLaunchSettings>,
     distribution: Option<KubernetesDistribution>,
-    pub are_containers: bool,
+    pub are_bitnami_containers: bool,
 }
 
 impl<'n> ClusterNodes<'n> {
     /// Detects from the inputs how etcd is run: by k3s or RKE2, in Bitnami containers, or directly.
-    /// `settings` has the settings from one node's unit file or manifest, if these are known.
-    pub fn new(gathered: &'n Gathered<'n>, settings: Option<&'n NodeLaunchSettings>) -> Self {
+    /// `launch_settings` come from one node's unit file or manifest, if these are known.
+    pub fn new(
+        gathered: &'n Gathered<'n>,
+        launch_settings: Option<&'n NodeLaunchSettings>,
+    ) -> Self {
         let distribution = KubernetesDistribution::detect(gathered.facts);
-        let are_containers = is_bitnami(gathered.facts);
-        Self { gathered, settings, distribution, are_containers }
+        let are_bitnami_containers = is_bitnami(gathered.facts);
+        Self { gathered, launch_settings, distribution, are_bitnami_containers }
     }
 
     /// Returns whether etcdsnap's own commands can stop and start etcd on these nodes. They cannot
     /// under k3s or RKE2, or in Bitnami containers.
     pub fn can_etcdsnap_control(&self) -> bool {
-        self.distribution.is_none() && !self.are_containers
+        self.distribution.is_none() && !self.are_bitnami_containers
+    }
+
+    pub fn is_unit_or_manifest_known(&self) -> bool {
+        self.launch_settings.is_some()
     }
 
     /// Returns the path of the known unit file or manifest if it is valid for the members
@@ -54,7 +61,8 @@ impl<'n> ClusterNodes<'n> {
     /// other file only describes its own member. With `None`, the suggested command must find the
     /// settings itself.
     pub fn manifest(&self, member_names: &[String]) -> Option<PathBuf> {
-        let NodeLaunchSettings { manifest, member_name: manifest_member, .. } = self.settings?;
+        let NodeLaunchSettings { manifest, member_name: manifest_member, .. } =
+            self.launch_settings?;
         let is_system_path_on_every_node =
             ["/etc", "/lib", "/usr"].iter().any(|dir| manifest.starts_with(dir));
         let describes_these_members = self.gathered.membership().voters.len() <= 1
@@ -64,7 +72,12 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns a step whose etcdsnap command performs `action`, to be run on the nodes of the
     /// members `member_names`.
-    pub fn action_step(&self, why: &str, action: NodeAction, member_names: &[String]) -> Step {
+    pub fn etcdsnap_node_command_step(
+        &self,
+        why: &str,
+        action: NodeAction,
+        member_names: &[String],
+    ) -> Step {
         let task = Task::Node { action, manifest: self.manifest(member_names) };
         step(why, self.gathered.command_line(&task)).on_node()
     }
@@ -92,9 +105,9 @@ impl<'n> ClusterNodes<'n> {
     /// etcdsnap for a static pod, and otherwise with systemctl. An unknown unit is assumed to be
     /// called `etcd`.
     pub fn start_step(&self, why: &str, member_names: &[String]) -> Step {
-        let command = match (&self.distribution, self.settings) {
+        let command = match (&self.distribution, self.launch_settings) {
             (Some(distribution), _) => format!("systemctl start {}", distribution.unit),
-            _ if self.are_containers => {
+            _ if self.are_bitnami_containers => {
                 let membership = self.gathered.membership();
                 let count = match membership.voters.len() + membership.learners.len() {
                     0 => "N".to_owned(),
@@ -103,7 +116,7 @@ impl<'n> ClusterNodes<'n> {
                 format!("kubectl scale statefulset NAME --replicas={count}")
             }
             (_, Some(NodeLaunchSettings { is_pod: true, .. })) => {
-                return self.action_step(why, NodeAction::Start, member_names);
+                return self.etcdsnap_node_command_step(why, NodeAction::Start, member_names);
             }
             (_, Some(NodeLaunchSettings { systemd_unit: Some(unit), .. })) => {
                 shell::line(["systemctl", "start", unit])
@@ -112,7 +125,7 @@ impl<'n> ClusterNodes<'n> {
         };
 
         let start_step = step(why, command);
-        if self.are_containers {
+        if self.are_bitnami_containers {
             return start_step.with_preparations([
                 "turn ETCD_DISASTER_RECOVERY off. Otherwise, the container may delete its data dir",
             ]);
@@ -122,20 +135,19 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns the step that stops the member `name`: through the unit of k3s or RKE2, or with
     /// etcdsnap if the node's settings are known. Otherwise it assumes a unit called `etcd`, and
-    /// the short procedure uses etcdsnap where that works. The short procedure is a second version
-    /// of the advice, which prefers etcdsnap's commands to manual ones.
+    /// the brief advice uses etcdsnap where that works.
     pub fn stop_step(&self, why: &str, name: String) -> Step {
-        let etcdsnap_step = self.action_step(why, NodeAction::Stop, &[name]);
-        match (&self.distribution, self.settings) {
+        let etcdsnap_step = self.etcdsnap_node_command_step(why, NodeAction::Stop, &[name]);
+        match (&self.distribution, self.launch_settings) {
             (Some(distribution), _) => step(why, format!("systemctl stop {}", distribution.unit)),
-            (None, Some(_known_settings)) => etcdsnap_step,
+            (None, Some(_)) => etcdsnap_step,
             (None, None) => {
                 let why = format!(
                     "{why}. If etcd runs in a static pod or a container, stop that instead"
                 );
                 let manual = step(why, "systemctl stop etcd");
                 if self.can_etcdsnap_control() {
-                    manual.with_short_form([etcdsnap_step])
+                    manual.replaced_in_brief_advice_by([etcdsnap_step])
                 } else {
                     manual
                 }
@@ -145,36 +157,36 @@ impl<'n> ClusterNodes<'n> {
 
     /// Returns a sentence to append to a start step whose `systemctl` command is only a guess. The
     /// text is empty if etcd runs in containers or the node's settings are known.
-    pub fn start_caveat(&self) -> &'static str {
-        if self.are_containers || self.settings.is_some() {
+    pub fn static_pod_hint(&self) -> &'static str {
+        if self.are_bitnami_containers || self.is_unit_or_manifest_known() {
             ""
         } else {
             ". For a static pod, put its manifest back instead"
         }
     }
 
-    /// Returns the step that starts the members `member_names` in the short procedure. If no
+    /// Returns the step that starts the members `member_names` in the brief advice. If no
     /// systemd unit is known and etcdsnap can control the nodes, it uses etcdsnap's command instead
-    /// of guessing a unit name. The short procedure is a second version of the advice, which
-    /// prefers etcdsnap's commands to manual ones.
-    pub fn short_start_step(&self, why: &str, member_names: &[String]) -> Step {
-        if self.can_etcdsnap_control()
-            && self.settings.is_none_or(|settings| settings.systemd_unit.is_none())
-        {
-            self.action_step(why, NodeAction::Start, member_names)
+    /// of guessing a unit name.
+    pub fn start_step_preferring_etcdsnap(&self, why: &str, member_names: &[String]) -> Step {
+        let would_guess_unit_name = self
+            .launch_settings
+            .is_none_or(|launch_settings| launch_settings.systemd_unit.is_none());
+        if self.can_etcdsnap_control() && would_guess_unit_name {
+            self.etcdsnap_node_command_step(why, NodeAction::Start, member_names)
         } else {
             self.start_step(why, member_names)
         }
     }
 
     /// Returns the etcdctl status check `manual`. If etcdsnap can control the nodes, its own check
-    /// for a leader, explained by `why`, is attached as the replacement in the short procedure. The
-    /// short procedure is a second version of the advice, which prefers etcdsnap's commands to
-    /// manual ones.
-    pub fn with_short_leader_check(&self, manual: Step, why: &str) -> Step {
+    /// for a leader, explained by `why`, is attached as the replacement in the brief advice.
+    pub fn replace_by_leader_check_in_brief_advice(&self, manual: Step, why: &str) -> Step {
         if self.can_etcdsnap_control() {
             let on_any_member = &[];
-            manual.with_short_form([self.action_step(why, NodeAction::Examine, on_any_member)])
+            let diagnose_and_ask_for_leader =
+                self.etcdsnap_node_command_step(why, NodeAction::Examine, on_any_member);
+            manual.replaced_in_brief_advice_by([diagnose_and_ask_for_leader])
         } else {
             manual
         }
@@ -197,6 +209,6 @@ impl<'n> ClusterNodes<'n> {
             "rejoin the cluster from {display_name}'s node. This command {removal_clause}, moves \
              the old data away, and adds and starts a new member"
         );
-        self.action_step(&why, NodeAction::Rejoin(endpoint.cloned()), member_names)
+        self.etcdsnap_node_command_step(&why, NodeAction::Rejoin(endpoint.cloned()), member_names)
     }
 }

@@ -20,13 +20,14 @@ pub(super) fn add_clear_nospace_steps(
     steps: &mut Vec<Step>,
 ) {
     let gathered = nodes.gathered;
-    let state = gathered.chosen_state();
+    let state = gathered.recovery_source_state();
     let Some(state) = state.filter(|state| state.nospace) else { return };
 
     // Each member must be defragmented once.
     let urls: Vec<String> = urls.iter().filter_map(|urls| urls.first().cloned()).collect();
     let all_members = EtcdctlCommands::new(nodes, &urls);
-    let are_all_members_running = gathered.facts.iter().all(|input| input.running || input.is_file);
+    let are_all_members_running =
+        gathered.facts.iter().all(|input| input.running || input.is_backup_file());
     let timing = if are_all_members_running { "" } else { " once the members are running" };
     let mut introduction = format!(
         "{timing}. The NOSPACE alarm is active, so the cluster rejects writes until you disarm \

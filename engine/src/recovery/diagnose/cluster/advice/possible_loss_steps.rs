@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use super::{
     context::{Gathered, may_lose_writes},
     divergence_steps::list_differing_keys_step,
-    recover_command::{EarlierBump, recover_task, recovery_output_name},
+    recover_command::{PastRestoreBumpFlag, recover_task, recovery_output_name},
     step::{Step, step, step_with_loss_warning},
     task::Task,
 };
@@ -22,6 +22,7 @@ use crate::{
 
 /// Maximum number of files of one kind that get a step, or are named in one.
 const MAX_LISTED_PATHS: usize = 3;
+const SUFFIX_FOR_REPEATED_RECOVERY: &str = "-settled";
 
 /// Returns independent commands with which the user can resolve doubts about whether the recovered
 /// data has every write: inspect or leave out a file, or confirm the backup of an earlier restore.
@@ -30,15 +31,15 @@ const MAX_LISTED_PATHS: usize = 3;
 pub(super) fn steps_to_resolve_possible_loss(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     is_loss_unproven: bool,
 ) -> Vec<Step> {
     let Some(recovery) = &checked.recovery else { return Vec::new() };
     let advisor = PossibleLossAdvisor {
         gathered,
         recovery,
-        given,
-        arguments: given.paths_as_given(gathered.facts),
+        user_options,
+        arguments: user_options.paths_as_given(gathered.facts),
     };
 
     let mut steps = Vec::from_iter(advisor.unreadable_files_step());
@@ -50,12 +51,12 @@ pub(super) fn steps_to_resolve_possible_loss(
         _ => steps.extend(advisor.omit_unused_inputs_step()),
     }
     steps.extend(advisor.move_old_segments_step());
-    steps.extend(advisor.neighbouring_file_steps());
+    steps.extend(advisor.steps_for_files_next_to_inputs());
 
     // The WAL of a restored cluster may have been replayed on the wrong backup.
     let replays_wal_of_restored_cluster = checked.restore_origin.is_some();
-    let is_backup_confirmed =
-        given.restored_with_bump.is_some() || given.is_restore_source_proven();
+    let user_vouches_for_backup = user_options.restored_with_bump.is_some();
+    let is_backup_confirmed = user_vouches_for_backup || user_options.is_restore_source_proven();
     if replays_wal_of_restored_cluster
         && !is_backup_confirmed
         && advisor.is_replayed_wal_unverified()
@@ -70,7 +71,7 @@ pub(super) fn steps_to_resolve_possible_loss(
 struct PossibleLossAdvisor<'d> {
     gathered: &'d Gathered<'d>,
     recovery: &'d Recovery,
-    given: &'d RecoverySettings,
+    user_options: &'d RecoverySettings,
     arguments: Vec<GivenPath>,
 }
 
@@ -78,7 +79,10 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the reports on files of this `origin` for which it is unknown whether the recovered
     /// data has all their writes. `origin` is where a file was found, for example as an input
     /// itself or in the folder of one.
-    fn unverified_reports(&self, origin: PartOrigin) -> impl Iterator<Item = &LedgerLine> {
+    fn reports_of_possibly_lost_writes(
+        &self,
+        origin: PartOrigin,
+    ) -> impl Iterator<Item = &LedgerLine> {
         let reports = self.recovery.ledger.iter();
         reports
             .filter(move |report| report.status == LedgerStatus::Unknown && report.origin == origin)
@@ -87,15 +91,16 @@ impl PossibleLossAdvisor<'_> {
     /// Returns the paths of the files of this `origin` that may have writes missing from the
     /// recovered data. `origin` is where a file was found, for example as an input itself or in the
     /// folder of one.
-    fn unverified_paths(&self, origin: PartOrigin) -> Vec<&str> {
-        let mut paths =
-            Vec::from_iter(self.unverified_reports(origin).map(|report| report.path.as_str()));
+    fn paths_with_possibly_lost_writes(&self, origin: PartOrigin) -> Vec<&str> {
+        let mut paths = Vec::from_iter(
+            self.reports_of_possibly_lost_writes(origin).map(|report| report.path.as_str()),
+        );
         paths.dedup();
         paths
     }
 
     fn is_replayed_wal_unverified(&self) -> bool {
-        self.unverified_reports(PartOrigin::Input)
+        self.reports_of_possibly_lost_writes(PartOrigin::Input)
             .any(|report| self.recovery.logs.contains(&report.path))
     }
 
@@ -106,7 +111,10 @@ impl PossibleLossAdvisor<'_> {
              that data will be missing from the result",
             self.recovery.base
         );
-        step_with_loss_warning(why, self.recover_command(&self.arguments, EarlierBump::Placeholder))
+        step_with_loss_warning(
+            why,
+            self.recover_command(&self.arguments, PastRestoreBumpFlag::Placeholder),
+        )
     }
 
     fn check_with_more_data_step(&self) -> Step {
@@ -119,7 +127,7 @@ impl PossibleLossAdvisor<'_> {
     }
 
     fn unreadable_files_step(&self) -> Option<Step> {
-        let paths = self.unverified_paths(PartOrigin::UnreadableFile);
+        let paths = self.paths_with_possibly_lost_writes(PartOrigin::UnreadableFile);
         if paths.is_empty() {
             return None;
         }
@@ -134,17 +142,17 @@ impl PossibleLossAdvisor<'_> {
     /// dropped. An input stays if it proves a loss or suggests damage, because omitting it would
     /// hide that.
     fn omit_unused_inputs_step(&self) -> Option<Step> {
-        let mut unused_inputs = self.unverified_paths(PartOrigin::Input);
+        let mut unused_inputs = self.paths_with_possibly_lost_writes(PartOrigin::Input);
         unused_inputs.retain(|path| {
             !self.contributes_to_recovery(path)
-                && !self.has_lost_writes(path)
-                && !self.suggests_damaged_recovery(path)
+                && !self.holds_writes_that_recovery_loses(path)
+                && !self.is_evidence_of_damage_in_recovered_data(path)
                 && self.can_drop_from_arguments(Path::new(path))
         });
 
         let (omitted, kept): (Vec<_>, Vec<_>) =
             self.arguments.iter().cloned().partition(|argument| {
-                unused_inputs.iter().any(|path| supplies_only(argument, Path::new(path)))
+                unused_inputs.iter().any(|path| expands_to_only(argument, Path::new(path)))
             });
         if omitted.is_empty() {
             return None;
@@ -157,7 +165,7 @@ impl PossibleLossAdvisor<'_> {
                 MAX_LISTED_PATHS
             )
         );
-        Some(step_with_loss_warning(why, self.repeated_command(&kept)))
+        Some(step_with_loss_warning(why, self.users_command_with_paths(&kept)))
     }
 
     fn contributes_to_recovery(&self, path: &str) -> bool {
@@ -167,13 +175,13 @@ impl PossibleLossAdvisor<'_> {
             || joined_parts.iter().any(|part| part.path == path)
     }
 
-    fn has_lost_writes(&self, path: &str) -> bool {
+    fn holds_writes_that_recovery_loses(&self, path: &str) -> bool {
         self.recovery.left_out.iter().any(|writes| writes.held_by == path)
     }
 
     fn can_drop_from_arguments(&self, input: &Path) -> bool {
         let has_dedicated_argument =
-            self.arguments.iter().any(|argument| supplies_only(argument, input));
+            self.arguments.iter().any(|argument| expands_to_only(argument, input));
         if !has_dedicated_argument {
             return false;
         }
@@ -191,7 +199,7 @@ impl PossibleLossAdvisor<'_> {
     /// itself is damaged. The user must not be advised to leave out such a file. The `ledger` has
     /// the result of each comparison, and a line is open if writes of its file are or may be
     /// missing from the recovered data.
-    fn suggests_damaged_recovery(&self, path: &str) -> bool {
+    fn is_evidence_of_damage_in_recovered_data(&self, path: &str) -> bool {
         self.recovery.ledger.iter().any(|report| {
             report.path == path && may_lose_writes(report) && report.cause.suggests_damaged_state()
         })
@@ -203,13 +211,15 @@ impl PossibleLossAdvisor<'_> {
     /// the recovered data stays.
     fn move_old_segments_step(&self) -> Option<Step> {
         let unrelated_wals = self
-            .unverified_reports(PartOrigin::UnusedFile)
+            .reports_of_possibly_lost_writes(PartOrigin::UnusedFile)
             .filter(|report| report.kind == PartKind::Wal && !report.shares_log_entries());
         // An entry of an archive cannot be moved.
         let is_segment_file = |path: &str| Path::new(path).is_file() && path.contains(".wal");
         let paths: Vec<&str> = unrelated_wals
             .map(|report| report.path.as_str())
-            .filter(|path| is_segment_file(path) && !self.suggests_damaged_recovery(path))
+            .filter(|path| {
+                is_segment_file(path) && !self.is_evidence_of_damage_in_recovered_data(path)
+            })
             .collect();
         if paths.is_empty() {
             return None;
@@ -230,28 +240,31 @@ impl PossibleLossAdvisor<'_> {
     /// input, in its data dir or backup folder. The first steps examine a few of them alone, except
     /// WALs. The last repeats the command with narrower paths that exclude them, unless that would
     /// hide a sign of damage to the recovered data.
-    fn neighbouring_file_steps(&self) -> Vec<Step> {
-        let mut unverified_files = self.unverified_paths(PartOrigin::UnusedFile);
-        unverified_files.extend(self.unverified_paths(PartOrigin::Sibling));
+    fn steps_for_files_next_to_inputs(&self) -> Vec<Step> {
+        let mut unverified_files = self.paths_with_possibly_lost_writes(PartOrigin::UnusedFile);
+        unverified_files.extend(self.paths_with_possibly_lost_writes(PartOrigin::Sibling));
 
         let is_wal = |path: &str| path.rsplit('/').next().is_some_and(|name| name.contains("wal"));
         let files_to_examine =
             unverified_files.iter().rev().filter(|path| !is_wal(path)).take(MAX_LISTED_PATHS);
         let mut steps: Vec<Step> =
             files_to_examine.map(|path| self.examine_alone_step(path)).collect();
-        steps.extend(self.repeat_without_files_step(&unverified_files));
+        steps.extend(self.rerun_command_without_files_step(&unverified_files));
         steps
     }
 
-    fn repeat_without_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
+    fn rerun_command_without_files_step(&self, unverified_files: &[&str]) -> Option<Step> {
         let narrowed_arguments: Vec<GivenPath> = self
             .arguments
             .iter()
             .flat_map(|argument| narrow_to_exclude(argument, unverified_files))
             .collect();
         let is_still_included = |path: &str| {
-            let member_dir = Path::new(path).join("member");
-            narrowed_arguments.iter().any(|argument| member_dir.starts_with(&argument.path))
+            let path = Path::new(path);
+            narrowed_arguments.iter().any(|argument| {
+                let is_narrowed_to_its_member_dir = argument.path == path.join("member");
+                path.starts_with(&argument.path) || is_narrowed_to_its_member_dir
+            })
         };
 
         let possible_losses = self.recovery.ledger.iter().filter(|report| may_lose_writes(report));
@@ -264,7 +277,7 @@ impl PossibleLossAdvisor<'_> {
         let omits_unverified_file =
             unverified_files.iter().any(|path| omitted_paths.contains(path));
         if !omits_unverified_file
-            || omitted_paths.iter().any(|path| self.suggests_damaged_recovery(path))
+            || omitted_paths.iter().any(|path| self.is_evidence_of_damage_in_recovered_data(path))
         {
             return None;
         }
@@ -273,7 +286,7 @@ impl PossibleLossAdvisor<'_> {
             "leave out {} if you know that the recovered data is correct",
             comma_list_up_to(omitted_paths, MAX_LISTED_PATHS)
         );
-        Some(step_with_loss_warning(why, self.repeated_command(&narrowed_arguments)))
+        Some(step_with_loss_warning(why, self.users_command_with_paths(&narrowed_arguments)))
     }
 
     /// Returns the step that runs `doctor` on `path` alone, to show what it contains.
@@ -287,26 +300,35 @@ impl PossibleLossAdvisor<'_> {
 
     /// Returns the command line that repeats the user's command, `recover` or `doctor`, on the
     /// paths in `arguments`.
-    fn repeated_command(&self, arguments: &[GivenPath]) -> String {
-        let user_ran_recover = self.given.is_recovery;
+    fn users_command_with_paths(&self, arguments: &[GivenPath]) -> String {
+        let user_ran_recover = self.user_options.is_recovery;
         if user_ran_recover {
-            return self.recover_command(arguments, EarlierBump::AsGiven);
+            return self.recover_command(arguments, PastRestoreBumpFlag::AsUserPassedIt);
         }
         let doctor = Task::Doctor { paths: paths_of(arguments), wal_dirs: wal_dirs_of(arguments) };
         self.gathered.command_line(&doctor)
     }
 
-    fn recover_command(&self, arguments: &[GivenPath], earlier_bump: EarlierBump) -> String {
-        let Self { gathered, given, recovery, .. } = self;
+    fn recover_command(
+        &self,
+        arguments: &[GivenPath],
+        past_restore_bump: PastRestoreBumpFlag,
+    ) -> String {
+        let Self { gathered, user_options, recovery, .. } = self;
         // The caller may have written to the usual name just now.
         let usual_name = gathered
             .chosen()
-            .map(|chosen| recovery_output_name(gathered, chosen))
+            .map(|recovery_source| recovery_output_name(gathered, recovery_source))
             .unwrap_or_default();
-        let output_name = usual_name + "-settled";
+        let output_name = usual_name + SUFFIX_FOR_REPEATED_RECOVERY;
 
-        let mut task =
-            recover_task(gathered, given, earlier_bump, &output_name, recovery.bump_revision);
+        let mut task = recover_task(
+            gathered,
+            user_options,
+            past_restore_bump,
+            &output_name,
+            recovery.bump_revision,
+        );
         if let Task::Recover { paths, wal_dirs, is_repeated: needs_new_output_names, .. } =
             &mut task
         {
@@ -343,7 +365,7 @@ fn narrow_to_exclude(argument: &GivenPath, excluded_files: &[&str]) -> Vec<Given
     narrowed
 }
 
-fn supplies_only(argument: &GivenPath, input: &Path) -> bool {
+fn expands_to_only(argument: &GivenPath, input: &Path) -> bool {
     argument.input_paths == [input]
 }
 

@@ -4,12 +4,13 @@ use std::{hash::Hasher as _, path::PathBuf};
 
 use siphasher::sip::SipHasher13;
 
-use super::{context::Gathered, distribution_steps::KubernetesDistribution, task::Task};
+use super::{
+    context::{Gathered, needs_other_etcd_version},
+    distribution_steps::KubernetesDistribution,
+    task::Task,
+};
 use crate::{
-    base::{
-        finding::Code,
-        os::{self, MetadataExt as _},
-    },
+    base::os::{self, MetadataExt as _},
     recovery::diagnose::{
         Way,
         cluster::comparison::{facts::Facts, given::RecoverySettings},
@@ -18,10 +19,10 @@ use crate::{
 
 /// How a command states the revision bump of the restore that created the WALs.
 #[derive(Clone, Copy)]
-pub(super) enum EarlierBump {
+pub(super) enum PastRestoreBumpFlag {
     Omitted,
     /// As in the user's own command, which may omit it.
-    AsGiven,
+    AsUserPassedIt,
     /// The user must fill it in.
     Placeholder,
 }
@@ -29,40 +30,41 @@ pub(super) enum EarlierBump {
 const ROOT_UID: u32 = 0;
 
 /// Returns the `recover` task for all inputs. It writes data dirs below `output_name`, owned like
-/// the old one, or for k3s and RKE2 a snapshot whose revision is raised by `new_bump`.
+/// the old one, or for k3s and RKE2 a snapshot whose revision is raised by `new_cluster_bump`.
 pub(super) fn recover_task(
     gathered: &Gathered<'_>,
-    given: &RecoverySettings,
-    earlier_bump: EarlierBump,
+    user_options: &RecoverySettings,
+    past_restore_bump: PastRestoreBumpFlag,
     output_name: &str,
-    new_bump: u64,
+    new_cluster_bump: u64,
 ) -> Task {
     let is_k3s_or_rke2 = KubernetesDistribution::detect(gathered.facts).is_some();
-    let manifest = given.node_launch.as_ref().map(|settings| settings.manifest.clone());
+    let manifest = user_options.node_launch.as_ref().map(|settings| settings.manifest.clone());
     let left_for_user_to_fill_in = Some(None);
-    let restored_with_bump = match earlier_bump {
-        EarlierBump::Omitted => None,
-        EarlierBump::AsGiven => given.restored_with_bump.map(Some),
-        EarlierBump::Placeholder => left_for_user_to_fill_in,
+    let restored_with_bump = match past_restore_bump {
+        PastRestoreBumpFlag::Omitted => None,
+        PastRestoreBumpFlag::AsUserPassedIt => user_options.restored_with_bump.map(Some),
+        PastRestoreBumpFlag::Placeholder => left_for_user_to_fill_in,
     };
+    let bump_if_output_is_snapshot = is_k3s_or_rke2.then_some(new_cluster_bump);
+    let may_installed_etcd_reject_data = gathered.chosen().is_some_and(Facts::is_backup_file)
+        || gathered.facts.iter().any(needs_other_etcd_version);
 
     Task::Recover {
         paths: gathered.input_paths(),
         wal_dirs: gathered.facts.iter().filter_map(wal_dir_argument).collect(),
         restored_with_bump,
-        quota_bytes: given.quota_bytes,
-        salvage: given.prefers_salvage,
+        quota_bytes: user_options.quota_bytes,
+        salvage: user_options.prefers_salvage,
         owner: if is_k3s_or_rke2 { None } else { data_dir_owner_to_preserve(gathered) },
         output: if is_k3s_or_rke2 {
             format!("{output_name}.db").into()
         } else {
             output_name.into()
         },
-        snapshot: is_k3s_or_rke2.then_some(new_bump),
+        snapshot: bump_if_output_is_snapshot,
         manifest: if is_k3s_or_rke2 { None } else { manifest },
-        // The etcd release on the node may reject this data, unless it is written for that release.
-        may_be_refused: gathered.chosen().is_some_and(|input| input.is_file)
-            || gathered.facts.iter().any(|input| input.has(Code::RefusingRelease)),
+        may_be_refused: may_installed_etcd_reject_data,
         // By default, the command only writes its output. It does not install the data on the node.
         apply: false,
         others_stopped: false,
@@ -74,7 +76,7 @@ pub(super) fn recover_task(
 fn data_dir_owner_to_preserve(gathered: &Gathered<'_>) -> Option<(u32, u32)> {
     let inputs = gathered.chosen().into_iter().chain(gathered.facts);
     let metadata = inputs
-        .filter(|input| !input.is_file)
+        .filter(|input| input.is_data_dir())
         .filter_map(|input| input.path.metadata().ok())
         .find(|metadata| metadata.is_dir())?;
 
@@ -95,18 +97,18 @@ fn wal_dir_argument(input: &Facts) -> Option<PathBuf> {
     input.given_wal_dir.clone().or(replayed_wal_dir)
 }
 
-/// Returns the base name for the outputs of a recovery from `chosen`, as `recovered-REVISION-HASH`.
-/// The hash covers the cluster id, the last WAL entry and the revision, so the name is stable for
-/// the same data and differs from that of other recoveries.
-pub(super) fn recovery_output_name(gathered: &Gathered<'_>, chosen: &Facts) -> String {
+/// Returns the base name for the outputs of a recovery from `recovery_source`, as
+/// `recovered-REVISION-HASH`. The hash covers the cluster id, the last WAL entry and the revision,
+/// so the name is stable for the same data and differs from that of other recoveries.
+pub(super) fn recovery_output_name(gathered: &Gathered<'_>, recovery_source: &Facts) -> String {
     let mut hasher = SipHasher13::new();
-    let cluster = chosen.cluster.or(gathered.facts.iter().find_map(|input| input.cluster));
+    let cluster = recovery_source.cluster.or(gathered.facts.iter().find_map(|input| input.cluster));
     hasher.write_u64(cluster.map_or(0, |id| id.0));
-    let log = chosen.log.as_ref();
+    let log = recovery_source.log.as_ref();
     hasher.write_u64(log.map_or(0, |log| log.last().index));
-    hasher
-        .write_u64(log.and_then(|log| log.marks.last()).map_or(0, |last_entry| last_entry.digest));
-    let revision = chosen.state.as_ref().map_or(0, |state| state.revision);
+    let last_entry_fingerprint = log.and_then(|log| log.marks.last());
+    hasher.write_u64(last_entry_fingerprint.map_or(0, |fingerprint| fingerprint.digest));
+    let revision = recovery_source.state.as_ref().map_or(0, |state| state.revision);
     hasher.write_i64(revision);
 
     let short_hash = hasher.finish() & 0xff_ffff;

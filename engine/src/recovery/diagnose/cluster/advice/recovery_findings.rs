@@ -15,10 +15,12 @@ use crate::{
 pub(super) fn findings_about_recovery(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
 ) -> Vec<Finding> {
-    let chosen_path =
-        gathered.chosen_index().map(|chosen| gathered.path(chosen)).unwrap_or_default();
+    let chosen_path = gathered
+        .recovery_source_index()
+        .map(|recovery_source| gathered.path(recovery_source))
+        .unwrap_or_default();
     let mut findings = Vec::new();
     if let Some(obstacle) = &checked.obstacle {
         findings.extend(obstacle_finding(gathered, obstacle, &chosen_path));
@@ -26,7 +28,7 @@ pub(super) fn findings_about_recovery(
 
     if let Some(recovery) = &checked.recovery {
         findings.extend(over_quota_finding(recovery));
-        findings.extend(unproven_restore_finding(checked, given, recovery, &chosen_path));
+        findings.extend(unproven_restore_finding(checked, user_options, recovery, &chosen_path));
     }
     findings
 }
@@ -44,9 +46,11 @@ fn obstacle_finding(
             );
             Some(Finding::damage(Code::RestoreUnknown, Place::File, message))
         }
-        RecoveryObstacle::NoKeysWritten
-            if gathered.chosen().is_some_and(|chosen| !chosen.has_nothing()) =>
-        {
+        RecoveryObstacle::NoKeysWritten => {
+            if gathered.chosen()?.never_stored_data() {
+                return None;
+            }
+
             let message = format!(
                 "no key was ever written to {chosen_path}, so a cluster restored from it would be \
                  empty"
@@ -75,12 +79,12 @@ fn over_quota_finding(recovery: &Recovery) -> Option<Finding> {
 /// record which backup was restored, and replaying it onto another one gives wrong data.
 fn unproven_restore_finding(
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     recovery: &Recovery,
     chosen_path: &str,
 ) -> Option<Finding> {
     let restore = checked.restore_origin?;
-    let is_backup_proven = given.is_restore_source_proven();
+    let is_backup_proven = user_options.is_restore_source_proven();
     if is_backup_proven && restore.bump.is_some() {
         return None;
     }

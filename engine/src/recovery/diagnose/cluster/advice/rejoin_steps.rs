@@ -3,7 +3,10 @@
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::{ComparedInput, Gathered, files_to_move_before_start, is_startable, member_ids},
+    context::{
+        ComparedInput, Gathered, files_to_move_before_start, is_startable, member_ids,
+        needs_other_etcd_version,
+    },
     distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     move_steps::move_data_dir_away_step,
@@ -12,24 +15,19 @@ use super::{
     returning_member::{JoinRole, ReturningMember},
     roster::MemberRoster,
     step::{
-        Step, mark_as_fallback, replace_in_procedure_for_copied_dir, replace_in_short_procedure,
-        set_condition, step,
+        Step, mark_as_fallback, replace_all_in_advice_for_unknown_node,
+        replace_all_in_brief_advice, set_condition, step,
     },
     task::Task,
 };
 use crate::{
-    base::{
-        collections::SharedSort,
-        finding::{Code, joined_with_and},
-        ids::MemberId,
-    },
+    base::{finding::joined_with_and, ids::MemberId},
     keyspace::schema::members::Member,
     recovery::diagnose::{
         Verdict,
         cluster::comparison::{
             facts::{Conf, Facts},
             launch::NodeLaunchSettings,
-            survey::Discount,
         },
     },
 };
@@ -37,7 +35,7 @@ use crate::{
 const IF_OTHERS_RUN: &str = "only if the other members still run";
 
 /// The cluster, as the files last knew it.
-pub(super) struct RemainingCluster<'r> {
+pub(super) struct ClusterToRejoin<'r> {
     gathered: &'r Gathered<'r>,
     nodes: &'r ClusterNodes<'r>,
     roster: MemberRoster,
@@ -52,7 +50,7 @@ struct RejoinPlan<'r> {
     action_summaries: Vec<String>,
 }
 
-impl<'r> RemainingCluster<'r> {
+impl<'r> ClusterToRejoin<'r> {
     /// Collects the cluster's membership, names and URLs, for the steps that bring members back
     /// into it. `wal_members` are the members recorded in the WALs, which the dbs may not list.
     pub fn new(nodes: &'r ClusterNodes<'r>, wal_members: &[Member]) -> Self {
@@ -70,11 +68,14 @@ impl<'r> RemainingCluster<'r> {
     /// its member must rejoin. A dir that counts as empty but still has something to save, such as
     /// a db received from a leader, is not.
     fn stopped_data_dirs(&self) -> impl Iterator<Item = ComparedInput<'r>> + use<'r> {
-        self.gathered.inputs().filter(|ComparedInput { facts, standing, .. }| {
-            let is_stopped_data_dir = !facts.is_file && !facts.running;
-            let is_older_copy = matches!(standing.discount, Some(Discount::Older(_)));
+        self.gathered.inputs().filter(|input| {
+            let facts = input.facts;
+            let is_stopped_data_dir = facts.is_data_dir() && !facts.running;
             let has_data = facts.verdict().is_some_and(|verdict| verdict != Verdict::Empty);
-            is_stopped_data_dir && !is_older_copy && (has_data || facts.is_wiped())
+            let must_rejoin_after_wipe = facts.is_wiped();
+            is_stopped_data_dir
+                && !input.standing.has_newer_dir_of_same_member()
+                && (has_data || must_rejoin_after_wipe)
         })
     }
 
@@ -88,10 +89,10 @@ impl<'r> RemainingCluster<'r> {
         let candidates = member_ids(&self.membership.voters)
             .filter(|id| !never_joined.contains(id) && !is_stopped(*id));
 
-        let mut voters = self.roster.sorted_by_name(candidates);
-        let known_running_first = |id: &MemberId| !self.gathered.has_input_of(*id);
-        voters.shared_sort_by_key(known_running_first);
-        voters
+        let not_known_stopped = self.roster.sorted_by_name(candidates);
+        let (among_inputs, unexamined): (Vec<_>, Vec<_>) =
+            not_known_stopped.into_iter().partition(|id| self.gathered.has_input_of(*id));
+        [among_inputs, unexamined].concat()
     }
 
     /// Adds the steps that end the alarm NOSPACE of running members.
@@ -107,7 +108,10 @@ impl<'r> RemainingCluster<'r> {
     /// without them: check for a leader, start the intact members, and replace the others. Returns
     /// a short summary, or `None` without adding steps if the remaining voters cannot form a quorum
     /// or there is no member to bring back.
-    pub fn add_minority_rejoin_steps(&self, steps: &mut Vec<Step>) -> Option<Vec<String>> {
+    pub fn add_rejoin_steps_if_others_may_have_quorum(
+        &self,
+        steps: &mut Vec<Step>,
+    ) -> Option<Vec<String>> {
         let mut running_voters = self.possibly_running_voters();
         if !self.may_have_quorum(&running_voters) {
             return None;
@@ -126,7 +130,8 @@ impl<'r> RemainingCluster<'r> {
             running_voters
                 .extend(data_dir.member.filter(|id| self.membership.voters.contains(&id.0)));
         }
-        if !self.gathered.has_running_member() {
+        let is_nospace_left_to_other_steps = self.gathered.has_running_member();
+        if !is_nospace_left_to_other_steps {
             add_clear_nospace_steps(
                 self.nodes,
                 &self.roster.client_urls(&running_voters),
@@ -137,7 +142,7 @@ impl<'r> RemainingCluster<'r> {
         let has_only_leader_check = main_steps.len() == 1;
         main_steps.extend(self.replacement_steps(&plan.dirs_to_replace, &etcdctl));
         if has_only_leader_check && let [damaged] = plan.dirs_to_replace.as_slice() {
-            self.attach_procedure_for_copied_dir(damaged, &mut main_steps);
+            self.set_substitutes_for_unknown_node(damaged, &mut main_steps);
         }
         set_condition(&mut main_steps, IF_OTHERS_RUN);
 
@@ -169,9 +174,9 @@ impl<'r> RemainingCluster<'r> {
             let is_current = !input.is_former_member() && input.has_trusted_wal();
             let starts_unchanged =
                 is_startable(data_dir) && files_to_move_before_start(data_dir).is_empty();
-            let needs_other_release = data_dir.has(Code::RefusingRelease);
+            let starts_with_other_etcd_version = needs_other_etcd_version(data_dir);
 
-            if is_current && (starts_unchanged || needs_other_release) {
+            if is_current && (starts_unchanged || starts_with_other_etcd_version) {
                 plan.action_summaries.push(format!("start {}", self.display_name(data_dir)));
                 plan.dirs_to_start.push(data_dir);
             } else if !self.has_already_rejoined(data_dir) {
@@ -196,9 +201,9 @@ impl<'r> RemainingCluster<'r> {
         );
         let status = step(why, etcdctl.line(&["endpoint", "status", "--write-out=table"]));
 
-        let short_why = "check whether the other members have a leader (run on a cluster node). \
+        let brief_why = "check whether the other members have a leader (run on a cluster node). \
             If so, no data is lost";
-        self.nodes.with_short_leader_check(status, short_why)
+        self.nodes.replace_by_leader_check_in_brief_advice(status, brief_why)
     }
 
     fn steps_after_failed_start(
@@ -207,8 +212,7 @@ impl<'r> RemainingCluster<'r> {
         etcdctl: &EtcdctlCommands,
     ) -> Vec<Step> {
         // A new member gets the same versions and the same log from its leader.
-        let needs_other_release = |dir: &Facts| dir.has(Code::RefusingRelease);
-        data_dirs.retain(|dir| !needs_other_release(dir));
+        data_dirs.retain(|dir| !needs_other_etcd_version(dir));
 
         let mut steps = self.replacement_steps(&data_dirs, etcdctl);
         let only_if = format!(
@@ -223,17 +227,17 @@ impl<'r> RemainingCluster<'r> {
     /// Attaches a shorter alternative to the `steps` that replace the member of `damaged`, for a
     /// user who examined a copy of that dir. It uses etcdsnap's rejoin command if that can do the
     /// job, and otherwise the command that lists the manual steps.
-    fn attach_procedure_for_copied_dir(&self, damaged: &Facts, steps: &mut [Step]) {
+    fn set_substitutes_for_unknown_node(&self, damaged: &Facts, steps: &mut [Step]) {
         let display_name = self.display_name(damaged);
         if self.rejoin_role(damaged).can_use_rejoin_command(self.nodes) {
-            replace_in_procedure_for_copied_dir(
+            replace_all_in_advice_for_unknown_node(
                 steps,
                 self.nodes.rejoin_with_placeholder(&display_name),
             );
         } else {
             let why =
                 format!("replace {display_name} with a new member. This command lists the steps");
-            replace_in_procedure_for_copied_dir(
+            replace_all_in_advice_for_unknown_node(
                 steps,
                 vec![step(why, self.gathered.command_line(&Task::ListManualSteps))],
             );
@@ -296,10 +300,10 @@ impl<'r> RemainingCluster<'r> {
     }
 
     /// Returns the step that starts a stopped member on its existing `data_dir`, with a variant for
-    /// the short version of the advice, which prefers etcdsnap's commands.
+    /// the brief advice, which prefers etcdsnap's commands.
     fn start_step(&self, data_dir: &Facts) -> Step {
         let precondition = match data_dir.verdict() {
-            _ if data_dir.has(Code::RefusingRelease) => {
+            _ if needs_other_etcd_version(data_dir) => {
                 ", using an etcd release that is compatible with its files"
             }
             Some(Verdict::Healthy) => "",
@@ -313,8 +317,8 @@ impl<'r> RemainingCluster<'r> {
 
         let names = self.member_name_if_known(data_dir);
         self.nodes
-            .start_step(&format!("{why}{}", self.nodes.start_caveat()), &names)
-            .with_short_form([self.nodes.short_start_step(&why, &names)])
+            .start_step(&format!("{why}{}", self.nodes.static_pod_hint()), &names)
+            .replaced_in_brief_advice_by([self.nodes.start_step_preferring_etcdsnap(&why, &names)])
     }
 
     /// Returns the name of the member of `data_dir` as a list of one, or an empty list if the
@@ -338,7 +342,7 @@ impl<'r> RemainingCluster<'r> {
 
     /// Returns the steps that remove the members of `dirs` and add them back one by one. All are
     /// removed first, because etcd adds a member only if it reaches all voters. For a single
-    /// member, the short version of the advice omits the removal if etcdsnap's rejoin command
+    /// member, the brief advice omits the removal if etcdsnap's rejoin command
     /// performs it.
     fn replacement_steps(&self, dirs: &[&Facts], etcdctl: &EtcdctlCommands) -> Vec<Step> {
         let mut steps: Vec<Step> =
@@ -346,7 +350,7 @@ impl<'r> RemainingCluster<'r> {
         let is_removed_by_rejoin_command =
             matches!(dirs, [only] if self.rejoin_role(only).can_use_rejoin_command(self.nodes));
         if is_removed_by_rejoin_command {
-            replace_in_short_procedure(&mut steps, Vec::new());
+            steps = steps.into_iter().map(Step::omitted_from_brief_advice).collect();
         }
 
         let mut waiting = dirs;
@@ -417,7 +421,7 @@ impl<'r> RemainingCluster<'r> {
                     etcdctl,
                     member,
                     role,
-                    is_membership_uncertain: true,
+                    is_initial_cluster_flag_a_guess: true,
                 }
                 .steps(Some(data_dir), &members)
             }
@@ -426,7 +430,7 @@ impl<'r> RemainingCluster<'r> {
 
         if role.can_use_rejoin_command(self.nodes) {
             let endpoint_override = None;
-            replace_in_short_procedure(
+            replace_all_in_brief_advice(
                 &mut steps,
                 vec![self.nodes.rejoin_step(
                     &display_name,
@@ -449,9 +453,9 @@ impl<'r> RemainingCluster<'r> {
         let display_name = self.display_name(data_dir);
         // With several dirs, the settings may be those of another one.
         let is_only_data_dir =
-            self.gathered.facts.iter().filter(|input| !input.is_file).count() == 1;
+            self.gathered.facts.iter().filter(|input| input.is_data_dir()).count() == 1;
         let name_and_urls =
-            match self.nodes.settings {
+            match self.nodes.launch_settings {
                 Some(NodeLaunchSettings {
                     member_name: Some(name), peer_urls: Some(urls), ..
                 }) if is_only_data_dir => Some((name.as_str(), urls.as_str())),
@@ -467,7 +471,7 @@ impl<'r> RemainingCluster<'r> {
         let add_command = etcdctl.line(&["member", "add", name, &format!("--peer-urls={urls}")]);
         let why_start = format!(
             "start etcd on that node with the settings printed by `member add`{}",
-            self.nodes.start_caveat()
+            self.nodes.static_pod_hint()
         );
         let no_known_member_names = &[];
         vec![

@@ -2,7 +2,7 @@
 
 use super::{
     cluster_id_mismatch::dir_with_other_cluster_id,
-    context::{Gathered, has_only_db, member_ids},
+    context::{Gathered, has_db_but_no_wal, member_ids, needs_other_etcd_version},
     distribution_steps::KubernetesDistribution,
     etcdctl::{EtcdctlCommands, with_retries},
     intact_members::IntactMembers,
@@ -10,10 +10,10 @@ use super::{
     node_commands::ClusterNodes,
     returning_member::{JoinRole, ReturningMember},
     roster::MemberRoster,
-    step::{Step, replace_in_short_procedure, set_condition, step},
+    step::{Step, replace_all_in_brief_advice, set_condition, step},
 };
 use crate::{
-    base::{finding::Code, ids::MemberId},
+    base::ids::MemberId,
     keyspace::schema::members::Member,
     recovery::diagnose::{
         Verdict,
@@ -91,18 +91,13 @@ impl<'r> MemberReplacement<'r> {
     }
 
     /// etcd allows only one learner by default.
-    fn join_role_of_voters(&self) -> JoinRole {
+    fn raft_role_for_rejoining_voters(&self) -> JoinRole {
         let is_learner_slot_free = self.kept_learners.is_empty();
         if is_learner_slot_free { JoinRole::LearnerThenVoter } else { JoinRole::Voter }
     }
 
-    fn replacement_need(&self, id: MemberId) -> ReplacementNeed {
-        ReplacementNeed::new(
-            self.intact,
-            &self.roster,
-            id,
-            old_data_dir_of(self.nodes.gathered, id),
-        )
+    fn when_to_replace(&self, id: MemberId) -> WhenToReplace {
+        WhenToReplace::new(self.intact, &self.roster, id, old_data_dir_of(self.nodes.gathered, id))
     }
 
     fn add_kubernetes_node_steps(
@@ -118,26 +113,31 @@ impl<'r> MemberReplacement<'r> {
             );
             let delete_node = step(why, "kubectl delete node NAME");
             let rejoin = distribution.rejoin_step(&format!("on {display_name}'s node"));
-            self.replacement_need(id).append_with_condition(vec![delete_node, rejoin], steps);
+            self.when_to_replace(id)
+                .append_steps_with_this_condition(vec![delete_node, rejoin], steps);
         }
     }
 
     fn add_removal_steps(&self, steps: &mut Vec<Step>) {
         let Self { nodes, intact, roster, etcdctl, .. } = self;
-        let is_removed_by_rejoin_command = self.join_role_of_voters().can_use_rejoin_command(nodes)
-            && self.damaged_learners.is_empty()
-            && matches!(self.lost_voters[..], [only] if roster.member(only).is_some());
+        let is_removed_by_rejoin_command =
+            self.raft_role_for_rejoining_voters().can_use_rejoin_command(nodes)
+                && self.damaged_learners.is_empty()
+                && matches!(self.lost_voters[..], [only] if roster.member(only).is_some());
 
         for id in self.lost_voters.iter().chain(&self.damaged_learners) {
-            let need = self.replacement_need(*id);
-            let fault = match &need {
-                ReplacementNeed::OnlyIf(_) => String::new(),
-                ReplacementNeed::Always(fault) => format!(", because {fault}"),
+            let when_to_replace = self.when_to_replace(*id);
+            let fault = match &when_to_replace {
+                WhenToReplace::OnlyIf(_) => String::new(),
+                WhenToReplace::Always(fault) => format!(", because {fault}"),
             };
-            let are_others_running = intact.excluded_as_diverged.contains(id)
+            let diverged_in_running_cluster = intact.excluded_as_diverged.contains(id)
                 && !intact.has_stopped_member(nodes.gathered);
-            let timing =
-                if are_others_running { "" } else { " once the other members are running" };
+            let timing = if diverged_in_running_cluster {
+                ""
+            } else {
+                " once the other members are running"
+            };
             let display_name = roster.display_name(*id);
             let why = format!(
                 "remove {display_name} from the cluster{timing}{fault}{}",
@@ -147,14 +147,14 @@ impl<'r> MemberReplacement<'r> {
             let mut removal =
                 step(why, with_retries(&etcdctl.line(&["member", "remove", &id.to_string()])));
             if is_removed_by_rejoin_command {
-                removal = removal.omitted_from_short_procedure();
+                removal = removal.omitted_from_brief_advice();
             }
-            need.append_with_condition(vec![removal], steps);
+            when_to_replace.append_steps_with_this_condition(vec![removal], steps);
         }
     }
 
     fn add_join_steps(&self, steps: &mut Vec<Step>) {
-        let voters = self.lost_voters.iter().map(|id| (*id, self.join_role_of_voters()));
+        let voters = self.lost_voters.iter().map(|id| (*id, self.raft_role_for_rejoining_voters()));
         let learners = self.damaged_learners.iter().map(|id| (*id, JoinRole::Learner));
 
         let mut members_so_far = [self.intact.voters.as_slice(), &self.kept_learners].concat();
@@ -162,7 +162,7 @@ impl<'r> MemberReplacement<'r> {
             let Some(member) = self.roster.member(id) else { continue };
             members_so_far.push(id);
             let join_steps = self.join_steps(member, role, &members_so_far);
-            self.replacement_need(id).append_with_condition(join_steps, steps);
+            self.when_to_replace(id).append_steps_with_this_condition(join_steps, steps);
         }
     }
 
@@ -182,10 +182,14 @@ impl<'r> MemberReplacement<'r> {
             steps.push(move_unknown_dir_away_step(&display_name));
         }
 
-        // The user may keep some of the other lost voters, so the value for --initial-cluster
-        // cannot be predicted.
-        let is_membership_uncertain = self.lost_voters.len() > 1;
-        let returning = ReturningMember { roster, etcdctl, member, role, is_membership_uncertain };
+        let user_may_keep_other_lost_voters = self.lost_voters.len() > 1;
+        let returning = ReturningMember {
+            roster,
+            etcdctl,
+            member,
+            role,
+            is_initial_cluster_flag_a_guess: user_may_keep_other_lost_voters,
+        };
         steps.extend(
             returning.steps(old_dir, &roster.sorted_by_name(members_after_join.iter().copied())),
         );
@@ -197,21 +201,21 @@ impl<'r> MemberReplacement<'r> {
                 &[roster.name(id)],
                 self.endpoints.first(),
             );
-            replace_in_short_procedure(&mut steps, vec![rejoin]);
+            replace_all_in_brief_advice(&mut steps, vec![rejoin]);
         }
         steps
     }
 }
 
 /// When a member must be replaced.
-enum ReplacementNeed {
+enum WhenToReplace {
     /// Only in this situation.
     OnlyIf(String),
     /// Always, because of this fault.
     Always(String),
 }
 
-impl ReplacementNeed {
+impl WhenToReplace {
     /// Decides whether the member `id`, which is not among the intact ones, must be replaced in any
     /// case, or only if a cheaper remedy fails. The result carries the reason or the condition to
     /// print. `data_dir` is its data dir, if that is among the inputs.
@@ -230,7 +234,7 @@ impl ReplacementNeed {
                 "only if the data dir of {display_name} is lost for good (otherwise, check it \
                  along with the other inputs before starting the member)"
             )),
-            Some(dir) if has_only_db(dir) => Self::OnlyIf(format!(
+            Some(dir) if has_db_but_no_wal(dir) => Self::OnlyIf(format!(
                 "only if the WAL of {display_name} is lost for good (if etcd keeps it outside {} \
                  with --wal-dir, just start that member)",
                 dir.path.display()
@@ -238,7 +242,7 @@ impl ReplacementNeed {
             Some(dir) if dir.verdict() == Some(Verdict::Healthy) => {
                 Self::Always("its data dir does not match the others".to_owned())
             }
-            Some(dir) if dir.has(Code::RefusingRelease) => Self::OnlyIf(format!(
+            Some(dir) if needs_other_etcd_version(dir) => Self::OnlyIf(format!(
                 "only if {display_name} cannot run an etcd release that is compatible with its \
                  files"
             )),
@@ -247,7 +251,7 @@ impl ReplacementNeed {
         }
     }
 
-    fn append_with_condition(&self, mut replacement: Vec<Step>, steps: &mut Vec<Step>) {
+    fn append_steps_with_this_condition(&self, mut replacement: Vec<Step>, steps: &mut Vec<Step>) {
         if let Self::OnlyIf(situation) = self {
             set_condition(&mut replacement, situation);
         }

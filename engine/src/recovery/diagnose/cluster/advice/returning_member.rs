@@ -41,7 +41,7 @@ pub(super) struct ReturningMember<'r> {
     pub member: &'r Member,
     pub role: JoinRole,
     /// Whether other voters are missing, which may still be in the cluster.
-    pub is_membership_uncertain: bool,
+    pub is_initial_cluster_flag_a_guess: bool,
 }
 
 impl ReturningMember<'_> {
@@ -99,7 +99,7 @@ impl ReturningMember<'_> {
         let separate_wal_dir = None;
         let arguments = start_command.words(&roster.node(member), &data_dir, separate_wal_dir);
 
-        let membership_hint = if self.is_membership_uncertain {
+        let membership_hint = if self.is_initial_cluster_flag_a_guess {
             ". For --initial-cluster, use what `member add` printed"
         } else {
             ""

@@ -45,8 +45,8 @@ pub(crate) struct NewClusterMembers {
 impl MemberRoster {
     /// Collects the names and URLs of all members that the inputs' dbs list.
     pub(crate) fn new(gathered: &Gathered<'_>) -> Self {
-        let no_wal_members = &[];
-        Self::with_wal_members(gathered, no_wal_members)
+        let members_listed_only_in_wals = &[];
+        Self::with_wal_members(gathered, members_listed_only_in_wals)
     }
 
     /// Collects the names and URLs of all members for use in command lines. The chosen input takes
@@ -59,9 +59,10 @@ impl MemberRoster {
         }
 
         members.values_mut().for_each(drop_unusable_name_and_urls);
-        drop_urls_exceeding_argument_limit(&mut members);
+        drop_urls_too_long_for_command_line(&mut members);
 
-        let (names, duplicate_names) = distinct(&without_replaced_members(gathered, &members));
+        let (names, duplicate_names) =
+            distinct(&without_former_members_whose_name_is_reused(gathered, &members));
         Self { members, names, duplicate_names }
     }
 
@@ -128,7 +129,7 @@ impl MemberRoster {
     ) -> Stored {
         let raft_voters = self.voters_in_raft_log(gathered, checked);
         let db_members = gathered
-            .chosen_state()
+            .recovery_source_state()
             .into_iter()
             .flat_map(|state| &state.members)
             .map(|member| member.id);
@@ -136,16 +137,16 @@ impl MemberRoster {
         let ids = raft_voters.iter().copied().chain(only_in_db);
         let members = ids.filter_map(|id| self.member(id).cloned()).collect();
 
-        let mut evidence = Stored::of_db(members, &checked.meta);
+        let mut old_membership = Stored::of_db(members, &checked.meta);
         if !raft_voters.is_empty() {
-            evidence.voters = Some(raft_voters.iter().map(|id| id.0).collect());
+            old_membership.voters = Some(raft_voters.iter().map(|id| id.0).collect());
         }
-        let known_to_have_run = &mut evidence.heard;
+        let known_to_have_run = &mut old_membership.heard;
         known_to_have_run.extend(gathered.facts.iter().filter_map(|input| input.member));
         for wal in gathered.facts.iter().filter_map(|input| input.log.as_ref()) {
-            add_evidence_from_wal(&mut evidence, wal, &raft_voters);
+            record_which_voters_have_run(&mut old_membership, wal, &raft_voters);
         }
-        evidence
+        old_membership
     }
 
     fn voters_in_raft_log(
@@ -154,12 +155,12 @@ impl MemberRoster {
         checked: &CheckedDecision,
     ) -> Vec<MemberId> {
         let Some(quorum) = gathered.quorum() else { return Vec::new() };
-        // Each damaged log shows the voters only up to its first hole.
-        let is_reassembled_from_damaged_copies = checked
-            .recovery
-            .as_ref()
-            .is_some_and(|recovery| recovery.is_joined() && recovery.holes.is_empty());
-        if is_reassembled_from_damaged_copies {
+        // Each damaged WAL shows the voters only up to its first gap.
+        let may_wals_lag_behind_recovered_db = checked.recovery.as_ref().is_some_and(|recovery| {
+            let parts_without_intact_copy = &recovery.holes;
+            recovery.is_joined() && parts_without_intact_copy.is_empty()
+        });
+        if may_wals_lag_behind_recovered_db {
             return Vec::new();
         }
 
@@ -205,8 +206,8 @@ impl MemberRoster {
 
 fn merge_members_of_dbs(gathered: &Gathered<'_>) -> BTreeMap<MemberId, Member> {
     let mut members: BTreeMap<MemberId, Member> = BTreeMap::new();
-    let chosen = gathered.chosen().into_iter();
-    for state in chosen.chain(gathered.facts).filter_map(|input| input.state.as_ref()) {
+    let recovery_source = gathered.chosen().into_iter();
+    for state in recovery_source.chain(gathered.facts).filter_map(|input| input.state.as_ref()) {
         for member in &state.members {
             let merged_member = members.entry(member.id).or_insert_with(|| member.clone());
             // A db only contains a member's name and client URLs after the member has started.
@@ -234,7 +235,7 @@ fn drop_unusable_name_and_urls(member: &mut Member) {
 
 /// Each member's command line contains all members. A command that is too long cannot be run and
 /// would only use memory.
-fn drop_urls_exceeding_argument_limit(members: &mut BTreeMap<MemberId, Member>) {
+fn drop_urls_too_long_for_command_line(members: &mut BTreeMap<MemberId, Member>) {
     let initial_cluster_length =
         |member: &Member| joined_length(&member.peer_urls, member.name.len() + "=".len());
     let has_too_many_members = members.len() > MAX_MEMBERS;
@@ -253,26 +254,26 @@ fn drop_urls_exceeding_argument_limit(members: &mut BTreeMap<MemberId, Member>) 
 
 /// Adds the voters that `wal` shows to have run, and those that it shows being added, so that it
 /// would also show their start.
-fn add_evidence_from_wal(evidence: &mut Stored, wal: &LogFacts, voters: &[MemberId]) {
+fn record_which_voters_have_run(old_membership: &mut Stored, wal: &LogFacts, voters: &[MemberId]) {
     let has_proposed_entry = |id: &&MemberId| {
         let request_id_prefix = id.0 as u16;
         wal.proposers.contains_key(&request_id_prefix)
     };
-    let known_to_have_run = &mut evidence.heard;
+    let known_to_have_run = &mut old_membership.heard;
     known_to_have_run.extend(voters.iter().filter(has_proposed_entry));
 
     let Some(last_change) = &wal.change else { return };
-    let old_membership = &last_change.before;
+    let before_change = &last_change.before;
     let is_newly_added = |id: &MemberId| {
-        !old_membership.voters.contains(&id.0) && !old_membership.learners.contains(&id.0)
+        !before_change.voters.contains(&id.0) && !before_change.learners.contains(&id.0)
     };
-    let logged_since_joining = &mut evidence.watched;
-    logged_since_joining.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
+    let members_whose_start_would_be_logged = &mut old_membership.watched;
+    members_whose_start_would_be_logged.extend(member_ids(&wal.conf.voters).filter(is_newly_added));
 }
 
 /// Returns `members` without the former members whose name a current member has. An old backup
 /// still lists them, and they would make the name of their successor look ambiguous.
-fn without_replaced_members(
+fn without_former_members_whose_name_is_reused(
     gathered: &Gathered<'_>,
     members: &BTreeMap<MemberId, Member>,
 ) -> BTreeMap<MemberId, Member> {

@@ -17,7 +17,7 @@ use crate::{base::finding::Code, recovery::diagnose::cluster::comparison::facts:
 pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut StepList) {
     let mut running_members = running_members_worth_saving(nodes.gathered);
     if form_quorum(nodes.gathered, &running_members) && running_members.len() > 1 {
-        next.extend(
+        next.add_with_headline(
             "check whether the members are healthy",
             [health_check_step(nodes, &running_members)],
         );
@@ -27,7 +27,10 @@ pub(super) fn add_running_member_steps(nodes: &ClusterNodes<'_>, next: &mut Step
     }
 
     let snapshot_steps = running_members.iter().map(|member| member_snapshot_step(nodes, member));
-    next.extend("take a snapshot, provided that clients can still write", snapshot_steps);
+    next.add_with_headline(
+        "take a snapshot, provided that clients can still write",
+        snapshot_steps,
+    );
 }
 
 /// What etcd has bootstrapped on a wiped dir is not worth a snapshot if another input may have the
@@ -40,7 +43,7 @@ fn running_members_worth_saving<'g>(gathered: &Gathered<'g>) -> Vec<&'g Facts> {
             || input.state.as_ref().is_some_and(|state| state.revision <= EMPTY_STORE_REVISION)
     };
     let has_older_data =
-        gathered.facts.iter().any(|input| !is_new_cluster(input) && !input.has_nothing());
+        gathered.facts.iter().any(|input| !is_new_cluster(input) && !input.never_stored_data());
 
     let mut running: Vec<&Facts> = gathered.facts.iter().filter(|input| input.running).collect();
     if has_older_data {
@@ -84,9 +87,9 @@ fn health_check_step(nodes: &ClusterNodes<'_>, running_members: &[&Facts]) -> St
     );
     let health_check = step(why, etcdctl.line(&["endpoint", "health"]));
 
-    let short_why = "check whether the running members have a leader. Enough are running to form \
+    let brief_why = "check whether the running members have a leader. Enough are running to form \
         a quorum";
-    nodes.with_short_leader_check(health_check, short_why)
+    nodes.replace_by_leader_check_in_brief_advice(health_check, brief_why)
 }
 
 fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
@@ -102,7 +105,7 @@ fn member_snapshot_step(nodes: &ClusterNodes<'_>, data_dir: &Facts) -> Step {
 }
 
 /// The step uses etcdsnap if the node's settings are known. Otherwise it uses etcdctl, and only the
-/// short procedure uses etcdsnap.
+/// brief advice uses etcdsnap.
 pub(super) fn save_snapshot_step(
     nodes: &ClusterNodes<'_>,
     client_urls: &[String],
@@ -118,13 +121,12 @@ pub(super) fn save_snapshot_step(
         format!("{why}{}{}", etcdctl.certificate_hint(), etcdctl.password_hint()),
         etcdctl.with_environment(&etcdsnap_command),
     );
-    // A node may have no etcdctl.
-    let may_node_lack_etcdctl = nodes.settings.is_some();
-    if may_node_lack_etcdctl {
+    let runs_on_node_that_may_lack_etcdctl = nodes.is_unit_or_manifest_known();
+    if runs_on_node_that_may_lack_etcdctl {
         return etcdsnap_step;
     }
 
     let etcdctl_command = etcdctl.line(&["snapshot", "save", &output.to_string_lossy()]);
     step(format!("{why}{}", etcdctl.password_hint()), etcdctl_command)
-        .with_short_form([etcdsnap_step])
+        .replaced_in_brief_advice_by([etcdsnap_step])
 }

@@ -3,7 +3,7 @@
 use super::{
     context::Gathered,
     new_cluster_steps::{key_count_clause, quorum_lost_clause},
-    recover_command::{EarlierBump, recover_task},
+    recover_command::{PastRestoreBumpFlag, recover_task},
     step::{Step, step, step_with_loss_warning, with_condition},
 };
 use crate::{
@@ -23,10 +23,10 @@ const IF_NO_OTHER_COPY: &str =
 pub(super) fn salvage_step(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
 ) -> Option<Step> {
     let Some(salvage) = &checked.salvage else {
-        return salvage_db_without_wal_step(gathered, given);
+        return salvage_db_without_wal_step(gathered, user_options);
     };
 
     let unverified = match salvage.doubtful_keys.len() {
@@ -42,7 +42,12 @@ pub(super) fn salvage_step(
         key_count_clause(salvage),
     );
     let output_name = format!("salvaged-{}", salvage.revision);
-    let command = salvage_command(gathered, given, &output_name, salvage.bump_revision);
+    let command = recover_command_with_salvage_flag(
+        gathered,
+        user_options,
+        &output_name,
+        salvage.bump_revision,
+    );
 
     let only_if = if checked.recovery.is_some() {
         "only if you need newer data than the recovery above provides, even if that data is \
@@ -59,27 +64,38 @@ pub(super) fn salvage_step(
 /// Returns the salvage step if the only input is a data dir whose db was copied while etcd wrote to
 /// it, and which has no WAL to identify its member. Otherwise returns `None`. Such a db is only
 /// pieced together on request, so the step cannot name a revision.
-fn salvage_db_without_wal_step(gathered: &Gathered<'_>, given: &RecoverySettings) -> Option<Step> {
+fn salvage_db_without_wal_step(
+    gathered: &Gathered<'_>,
+    user_options: &RecoverySettings,
+) -> Option<Step> {
     let [input] = gathered.facts else { return None };
-    let is_member_identified = input.member.is_some();
+    let has_wal_with_member_id = input.member.is_some();
     let was_copied_during_writes = input.has(Code::HotCopy);
-    if input.is_file || is_member_identified || !was_copied_during_writes {
+    if input.is_backup_file() || has_wal_with_member_id || !was_copied_during_writes {
         return None;
     }
 
     let why = "salvage the readable data for a new cluster. Unlike `salvage`, this command keeps \
         the member list and bumps the revision";
-    let command = salvage_command(gathered, given, "salvaged", REVISION_BUMP_UNIT);
+    let output_name = "salvaged";
+    let command =
+        recover_command_with_salvage_flag(gathered, user_options, output_name, REVISION_BUMP_UNIT);
     Some(with_condition(step(why, command), IF_NO_OTHER_COPY))
 }
 
-fn salvage_command(
+fn recover_command_with_salvage_flag(
     gathered: &Gathered<'_>,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     output_name: &str,
-    new_bump: u64,
+    new_cluster_bump: u64,
 ) -> String {
-    let with_salvage = RecoverySettings { prefers_salvage: true, ..given.clone() };
-    let task = recover_task(gathered, &with_salvage, EarlierBump::Omitted, output_name, new_bump);
+    let with_salvage = RecoverySettings { prefers_salvage: true, ..user_options.clone() };
+    let task = recover_task(
+        gathered,
+        &with_salvage,
+        PastRestoreBumpFlag::Omitted,
+        output_name,
+        new_cluster_bump,
+    );
     gathered.command_line(&task)
 }

@@ -4,9 +4,9 @@ use super::{
     context::Gathered,
     corrupt_alarm_steps::{disarm_corrupt_alarm_step, is_corrupt_alarm_active},
     divergence_steps::{
-        add_snapshot_source_condition, back_up_diverged_members_steps, back_up_each_voter_steps,
-        confirm_agreement_step, identify_diverged_members, list_differing_keys_step,
-        may_be_running, member_name_list, stop_diverged_members_steps,
+        back_up_diverged_members_steps, back_up_each_voter_steps, identify_diverged_members,
+        list_differing_keys_step, make_conditional_on_snapshot_attribution, may_be_running,
+        member_name_list, stop_diverged_members_steps, verify_equal_revisions_step,
     },
     doctor_commands::doctor_command_for_all,
     etcdctl::EtcdctlCommands,
@@ -14,15 +14,15 @@ use super::{
     new_cluster_steps::{OldCluster, add_recovery_steps},
     node_commands::ClusterNodes,
     nospace_steps::{add_clear_nospace_steps, should_clear_nospace_first},
-    recover_command::{EarlierBump, recover_task},
-    rejoin_steps::RemainingCluster,
+    recover_command::{PastRestoreBumpFlag, recover_task},
+    rejoin_steps::ClusterToRejoin,
     replace_steps::add_replacement_steps,
     salvage_steps::salvage_step,
     start_steps::add_start_steps,
     step::{Step, mark_as_fallback, set_condition, step, with_condition},
     step_list::StepList,
     task::Task,
-    undecided_steps::{add_steps_without_chosen_input, candidate_state_steps},
+    undecided_steps::{add_steps_without_recovery_source, check_each_recovery_alternative_steps},
     wal_dir_steps::find_missing_wals_step,
     words::QUORUM_IS_LOST,
 };
@@ -47,17 +47,17 @@ use crate::{
 pub(super) fn add_single_timeline_steps(
     nodes: &ClusterNodes<'_>,
     checked: &CheckedDecision,
-    given: &RecoverySettings,
-    remaining_cluster: &RemainingCluster<'_>,
+    user_options: &RecoverySettings,
+    cluster_to_rejoin: &ClusterToRejoin<'_>,
     next: &mut StepList,
 ) {
     let gathered = nodes.gathered;
-    let old_cluster = add_old_cluster_steps(nodes, checked, remaining_cluster, next);
+    let old_cluster = add_old_cluster_steps(nodes, checked, cluster_to_rejoin, next);
 
     if let Some(RecoveryObstacle::AmbiguousRestore(_, restore_problem)) = checked.obstacle {
-        next.extend(
+        next.add_with_headline(
             "pass the backup and the revision bump that were used to restore the cluster",
-            [restore_source_step(gathered, given, restore_problem)],
+            [restore_source_step(gathered, user_options, restore_problem)],
         );
     }
 
@@ -67,33 +67,39 @@ pub(super) fn add_single_timeline_steps(
             .as_ref()
             .is_some_and(|divergence| needs_snapshot_of_each_member(gathered, divergence)) =>
         {
-            let mut steps = candidate_state_steps(gathered, checked);
+            let mut steps = check_each_recovery_alternative_steps(gathered, checked);
             set_condition(&mut steps, "only if no quorum agrees and you know which data to keep");
             next.steps.extend(steps);
         }
-        None => add_steps_without_chosen_input(gathered, checked, next),
+        None => add_steps_without_recovery_source(gathered, checked, next),
         Some(_chosen) if gathered.has_running_member() => {
             next.steps.push(stop_and_check_again_step(gathered, checked, old_cluster))
         }
-        Some(chosen) => {
-            let summary =
-                add_recovery_steps(nodes, checked, given, chosen, old_cluster, &mut next.steps);
-            next.summarize_if_first(summary);
+        Some(recovery_source) => {
+            let summary = add_recovery_steps(
+                nodes,
+                checked,
+                user_options,
+                recovery_source,
+                old_cluster,
+                &mut next.steps,
+            );
+            next.set_headline_unless_already_set(summary);
         }
     }
 
-    let mut salvage = salvage_step(gathered, checked, given);
+    let mut salvage = salvage_step(gathered, checked, user_options);
     if old_cluster == OldCluster::MayBeRunning {
         mark_as_fallback(salvage.as_mut_slice(), QUORUM_IS_LOST);
     }
-    next.extend("find more copies of the data, or save what is still readable", salvage);
+    next.add_with_headline("find more copies of the data, or save what is still readable", salvage);
 }
 
 /// Adds the steps that keep the existing cluster, and returns what they assume about it.
 fn add_old_cluster_steps(
     nodes: &ClusterNodes<'_>,
     checked: &CheckedDecision,
-    remaining_cluster: &RemainingCluster<'_>,
+    cluster_to_rejoin: &ClusterToRejoin<'_>,
     next: &mut StepList,
 ) -> OldCluster {
     let gathered = nodes.gathered;
@@ -101,10 +107,12 @@ fn add_old_cluster_steps(
     let diverged_members =
         divergence.and_then(|divergence| identify_diverged_members(gathered, divergence));
 
-    if let Some(quorum) = working_quorum(gathered, divergence, diverged_members.as_deref()) {
+    if let Some(quorum) =
+        voters_that_may_continue_old_cluster(gathered, divergence, diverged_members.as_deref())
+    {
         let intact = IntactMembers::new(gathered, &quorum, &diverged_members.unwrap_or_default());
         if intact.is_majority(&quorum) {
-            add_intact_quorum_steps(nodes, checked, &quorum, &intact, remaining_cluster, next);
+            add_intact_quorum_steps(nodes, checked, &quorum, &intact, cluster_to_rejoin, next);
             return OldCluster::CanStart;
         }
     }
@@ -113,17 +121,17 @@ fn add_old_cluster_steps(
         && needs_snapshot_of_each_member(gathered, divergence)
     {
         add_save_and_compare_steps(nodes, divergence, next);
-        let wal_shows_wrong_members = divergence.evidence() == DivergenceEvidence::Wal;
-        if !wal_shows_wrong_members {
+        let wal_identifies_diverged_members = divergence.evidence() == DivergenceEvidence::Wal;
+        if !wal_identifies_diverged_members {
             return OldCluster::Unavailable;
         }
     } else {
-        next.extend("find the missing WALs", find_missing_wals_step(gathered));
+        next.add_with_headline("find the missing WALs", find_missing_wals_step(gathered));
     }
 
-    match remaining_cluster.add_minority_rejoin_steps(&mut next.steps) {
+    match cluster_to_rejoin.add_rejoin_steps_if_others_may_have_quorum(&mut next.steps) {
         Some(action_summaries) => {
-            next.summarize_if_first(action_summaries);
+            next.set_headline_unless_already_set(action_summaries);
             OldCluster::MayBeRunning
         }
         None => OldCluster::Unavailable,
@@ -135,7 +143,7 @@ fn add_intact_quorum_steps(
     checked: &CheckedDecision,
     quorum: &Quorum,
     intact: &IntactMembers,
-    remaining_cluster: &RemainingCluster<'_>,
+    cluster_to_rejoin: &ClusterToRejoin<'_>,
     next: &mut StepList,
 ) {
     let gathered = nodes.gathered;
@@ -143,7 +151,7 @@ fn add_intact_quorum_steps(
     let diverged_members = &intact.excluded_as_diverged;
     let diverged_names = member_name_list(gathered, diverged_members);
 
-    next.extend(
+    next.add_with_headline(
         &format!("save the data of {diverged_names}"),
         back_up_diverged_members_steps(nodes, diverged_members),
     );
@@ -152,28 +160,29 @@ fn add_intact_quorum_steps(
     }
 
     let start_summaries = add_start_steps(nodes, checked, quorum, intact, &mut next.steps);
-    next.summarize_if_first(start_summaries);
+    next.set_headline_unless_already_set(start_summaries);
     add_replacement_and_alarm_steps(nodes, checked, quorum, intact, &mut next.steps);
 
     if let Some(divergence) = &checked.divergence
         && !diverged_members.is_empty()
     {
         if diverged_members.iter().any(|id| may_be_running(gathered, *id)) {
-            next.steps.push(confirm_agreement_step(nodes, divergence));
+            next.steps.push(verify_equal_revisions_step(nodes, divergence));
         }
         if divergence.has_snapshots() {
             let added_steps = next.steps.get_mut(first_added_step..).unwrap_or_default();
-            add_snapshot_source_condition(gathered, divergence, added_steps);
+            make_conditional_on_snapshot_attribution(gathered, divergence, added_steps);
         }
+        let is_first_action_in_headline = next.headline_actions.is_empty();
         let keep_data_hint =
-            if next.action_summaries.is_empty() { ", and keep the old data" } else { "" };
-        next.action_summaries.push(format!("replace {diverged_names}{keep_data_hint}"));
+            if is_first_action_in_headline { ", and keep the old data" } else { "" };
+        next.headline_actions.push(format!("replace {diverged_names}{keep_data_hint}"));
     }
 
     let urls = intact.client_urls(gathered).concat();
-    let removed_names = remaining_cluster.add_removed_member_steps(&urls, &mut next.steps);
-    if !next.action_summaries.is_empty() && !removed_names.is_empty() {
-        next.action_summaries.push(format!("add {} again", joined_with_and(&removed_names)));
+    let removed_names = cluster_to_rejoin.add_removed_member_steps(&urls, &mut next.steps);
+    if !next.headline_actions.is_empty() && !removed_names.is_empty() {
+        next.headline_actions.push(format!("add {} again", joined_with_and(&removed_names)));
     }
 }
 
@@ -222,7 +231,7 @@ fn stop_and_check_again_step(
 /// Returns the voters with which the existing cluster may continue, or `None` if the inputs do not
 /// show that it can. `diverged_members` are those with wrong data, if they are identified. The
 /// caller must still check that a quorum remains without them.
-fn working_quorum(
+fn voters_that_may_continue_old_cluster(
     gathered: &Gathered<'_>,
     divergence: Option<&DataDivergence>,
     diverged_members: Option<&[MemberId]>,
@@ -240,13 +249,16 @@ fn working_quorum(
         let is_correct_data_unknown = evidence == DivergenceEvidence::Missing;
         let runs_with_unidentified_members =
             gathered.has_running_member() && diverged_members.is_none();
-        if is_correct_data_unknown || divergence.has_snapshots() || runs_with_unidentified_members {
+        let are_voters_to_keep_unknown =
+            is_correct_data_unknown || divergence.has_snapshots() || runs_with_unidentified_members;
+        if are_voters_to_keep_unknown {
             return None;
         }
     }
 
-    let has_chosen_dir = gathered.chosen().is_some_and(|chosen| !chosen.is_file);
-    gathered.survey.quorum.clone().filter(|quorum| quorum.majority && has_chosen_dir)
+    let recovers_from_data_dir =
+        gathered.chosen().is_some_and(|recovery_source| recovery_source.is_data_dir());
+    gathered.survey.quorum.clone().filter(|quorum| quorum.majority && recovers_from_data_dir)
 }
 
 /// In a cluster that may still run, nothing suggests that a voter is lost just because its data dir
@@ -268,8 +280,7 @@ fn quorum_assuming_absent_voters_intact(
 /// snapshot files, no member runs, one input was chosen for recovery, and all have the same keys at
 /// the same revisions. Then only stored values are damaged, which the WAL repairs.
 fn needs_snapshot_of_each_member(gathered: &Gathered<'_>, divergence: &DataDivergence) -> bool {
-    let is_repaired_by_wal =
-        gathered.survey.chosen.is_some() && divergence.differs_only_in_values();
+    let is_repaired_by_wal = gathered.has_recovery_source() && divergence.differs_only_in_values();
     gathered.has_running_member() || divergence.has_snapshots() || !is_repaired_by_wal
 }
 
@@ -289,21 +300,21 @@ fn add_save_and_compare_steps(
             let wrong_paths = gathered.path_list(&divergence.wrong_inputs());
             let find_source =
                 format!("take a snapshot of each member to find the source of {wrong_paths}");
-            next.extend_with_summaries(
+            next.add_with_headline_actions(
                 &[find_source.as_str(), "replace that member"],
                 backup_steps,
             );
         }
         _ if divergence.has_snapshots() => {
             let action_summaries = ["see which keys differ", "take a snapshot of each member"];
-            next.extend_with_summaries(
+            next.add_with_headline_actions(
                 &action_summaries,
                 diff_step.into_iter().chain(backup_steps),
             );
         }
         _ => {
             let action_summaries = ["take a snapshot of each member", "compare them"];
-            next.extend_with_summaries(
+            next.add_with_headline_actions(
                 &action_summaries,
                 backup_steps.into_iter().chain(diff_step),
             );
@@ -316,11 +327,18 @@ fn add_save_and_compare_steps(
 /// not match the given backups, a placeholder replaces them in the command.
 fn restore_source_step(
     gathered: &Gathered<'_>,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     restore_problem: UncertainRestore,
 ) -> Step {
-    let mut task =
-        recover_task(gathered, given, EarlierBump::Placeholder, "recovered", REVISION_BUMP_UNIT);
+    let output_name = "recovered";
+    let new_cluster_bump = REVISION_BUMP_UNIT;
+    let mut task = recover_task(
+        gathered,
+        user_options,
+        PastRestoreBumpFlag::Placeholder,
+        output_name,
+        new_cluster_bump,
+    );
     let mut action =
         "recover with the backup that the cluster was restored from, and omit all other backups"
             .to_owned();
@@ -331,7 +349,7 @@ fn restore_source_step(
     );
     if wal_contradicts_backups && let Task::Recover { paths, .. } = &mut task {
         let backups = paths.extract_if(.., |path| {
-            gathered.facts.iter().any(|input| input.is_file && input.path == *path)
+            gathered.facts.iter().any(|input| input.is_backup_file() && input.path == *path)
         });
         let backups =
             joined_with_and(&Vec::from_iter(backups.map(|path| path.display().to_string())));

@@ -3,7 +3,7 @@
 use super::{
     context::{ComparedInput, Gathered, files_to_move_before_start, has_warning},
     intact_members::{IntactMembers, startable_data_dir},
-    move_steps::{REAL_PATH_HINT, move_files_aside_command},
+    move_steps::{USE_ORIGINAL_DIR_HINT, move_files_aside_command},
     node_commands::ClusterNodes,
     roster::MemberRoster,
     step::{Step, step},
@@ -56,14 +56,14 @@ pub(super) fn add_start_steps(
         steps,
         is_single_voter: voter_count == 1,
         has_loss_caveat: loss_caveat.is_some(),
-        pending_introduction: format!(
+        data_loss_note_to_show_once: format!(
             "{}. {loss_statement}",
             describe_intact_quorum(gathered, intact, voter_count)
         ),
     };
 
     let mut action_summaries =
-        Vec::from_iter(builder.add_preparation(&stopped_members).map(str::to_owned));
+        Vec::from_iter(builder.plan_and_summarize_preparation(&stopped_members).map(str::to_owned));
     let mut repairs_permissions = false;
     for (position, &id) in stopped_members.iter().enumerate() {
         if let Some(repair) = builder.repair_permissions_step(id) {
@@ -74,7 +74,7 @@ pub(super) fn add_start_steps(
         let is_first_member = position == 0;
         builder.add_start_step(id, is_first_member);
     }
-    builder.attach_short_procedure(&stopped_members, &loss_statement);
+    builder.start_all_in_one_step_in_brief_advice(&stopped_members, &loss_statement);
 
     if repairs_permissions {
         action_summaries.push("repair the permissions".to_owned());
@@ -90,13 +90,13 @@ struct StartStepBuilder<'b> {
     is_single_voter: bool,
     has_loss_caveat: bool,
     /// Says whether data may be lost. The first step that uses this text takes it.
-    pending_introduction: String,
+    data_loss_note_to_show_once: String,
 }
 
 impl StartStepBuilder<'_> {
     /// Returns what the user must do before starting `members`, for the summary. Only a full disk
     /// gets its step here.
-    fn add_preparation(&mut self, members: &[MemberId]) -> Option<&'static str> {
+    fn plan_and_summarize_preparation(&mut self, members: &[MemberId]) -> Option<&'static str> {
         let gathered = self.nodes.gathered;
         let data_dirs = || members.iter().filter_map(|id| startable_data_dir(gathered, *id));
 
@@ -104,12 +104,13 @@ impl StartStepBuilder<'_> {
             self.add_free_disk_space_step(dir_on_full_disk);
             Some("free 64 MB or more")
         } else if data_dirs().any(|dir| !files_to_move_before_start(dir).is_empty()) {
-            let summary_already_states_loss = self.is_single_voter && !self.has_loss_caveat;
-            if summary_already_states_loss {
-                self.pending_introduction.clear();
+            let summary_already_says_nothing_is_lost =
+                self.is_single_voter && !self.has_loss_caveat;
+            if summary_already_says_nothing_is_lost {
+                self.data_loss_note_to_show_once.clear();
             }
             Some("move the damaged files away")
-        } else if self.nodes.are_containers {
+        } else if self.nodes.are_bitnami_containers {
             Some("turn ETCD_DISASTER_RECOVERY off")
         } else if self.is_single_voter && data_dirs().any(|dir| has_warning(dir, Code::TornWal)) {
             Some("check that the WAL is complete")
@@ -119,10 +120,10 @@ impl StartStepBuilder<'_> {
     }
 
     fn add_free_disk_space_step(&mut self, data_dir: &Facts) {
-        let introduction = std::mem::take(&mut self.pending_introduction);
+        let data_loss_note = std::mem::take(&mut self.data_loss_note_to_show_once);
         let why = format!(
             "free at least 64 MB on the disk of each member before you start etcd. Do not remove \
-             any file from a data dir. This command shows the free space{introduction}"
+             any file from a data dir. This command shows the free space{data_loss_note}"
         );
         let wal_dir = data_dir.wal_dir.as_ref().unwrap_or(&data_dir.path);
         let command = shell::line(["df".as_ref(), "-h".as_ref(), &*shell::operand(wal_dir)]);
@@ -139,7 +140,7 @@ impl StartStepBuilder<'_> {
             MissingPermission::find_for_dir_owner(&data_dir.path, data_dir.wal_dir.as_deref())?;
         let display_name = self.roster.display_name(id);
         let why = format!(
-            "give etcd's user access to its files on {display_name}'s node. {REAL_PATH_HINT}"
+            "give etcd's user access to its files on {display_name}'s node. {USE_ORIGINAL_DIR_HINT}"
         );
         Some(step(why, missing_permission.command))
     }
@@ -157,16 +158,16 @@ impl StartStepBuilder<'_> {
         let rebuilt = if is_only_db { "the db" } else { "what it needs" };
 
         let display_name = self.roster.display_name(id);
-        let introduction = std::mem::take(&mut self.pending_introduction);
+        let data_loss_note = std::mem::take(&mut self.data_loss_note_to_show_once);
         let why = format!(
-            "move {files} away on {display_name}'s node. {REAL_PATH_HINT}. etcd rebuilds \
-             {rebuilt} from the WAL when it starts{introduction}"
+            "move {files} away on {display_name}'s node. {USE_ORIGINAL_DIR_HINT}. etcd rebuilds \
+             {rebuilt} from the WAL when it starts{data_loss_note}"
         );
         self.steps.push(step(why, move_files_aside_command(files_to_move)));
     }
 
     fn add_start_step(&mut self, id: MemberId, is_first_member: bool) {
-        let blocks_until_quorum = !self.is_single_voter && !self.nodes.are_containers;
+        let blocks_until_quorum = !self.is_single_voter && !self.nodes.are_bitnami_containers;
         let blocking_hint = if is_first_member && blocks_until_quorum {
             ". The command blocks until quorum is reached, so do not wait for it"
         } else {
@@ -174,24 +175,28 @@ impl StartStepBuilder<'_> {
         };
 
         let display_name = self.roster.display_name(id);
-        let introduction = std::mem::take(&mut self.pending_introduction);
+        let data_loss_note = std::mem::take(&mut self.data_loss_note_to_show_once);
         let why = format!(
             "start {display_name} on its node with its original data \
-             dir{}{blocking_hint}{introduction}",
-            self.nodes.start_caveat()
+             dir{}{blocking_hint}{data_loss_note}",
+            self.nodes.static_pod_hint()
         );
-        self.steps.push(
-            self.nodes.start_step(&why, &[self.roster.name(id)]).omitted_from_short_procedure(),
-        );
+        self.steps
+            .push(self.nodes.start_step(&why, &[self.roster.name(id)]).omitted_from_brief_advice());
     }
 
-    /// In the short procedure, one step starts all `members`.
-    fn attach_short_procedure(&mut self, members: &[MemberId], loss_statement: &str) {
+    /// In the brief advice, one step starts all `members`.
+    fn start_all_in_one_step_in_brief_advice(
+        &mut self,
+        members: &[MemberId],
+        loss_statement: &str,
+    ) {
         let timing = if members.len() > 1 { ", at the same time" } else { "" };
         let why = format!("{}{timing}. {loss_statement}", self.summarize_start(members));
-        let start_all = self.nodes.short_start_step(&why, &self.roster.names_of(members));
+        let start_all =
+            self.nodes.start_step_preferring_etcdsnap(&why, &self.roster.names_of(members));
         if let Some(last_step) = self.steps.last_mut() {
-            last_step.in_short_procedure = Some(vec![start_all]);
+            last_step.substitutes_in_brief_advice = Some(vec![start_all]);
         }
     }
 
@@ -210,7 +215,7 @@ fn describe_intact_quorum(
         return String::new();
     }
 
-    let has_damaged_files = gathered.damaged_member_count(&intact.voters) > 0
+    let has_damaged_files = gathered.count_members_with_damaged_files(&intact.voters) > 0
         || gathered.must_move_files_before_start(&intact.voters);
     if has_damaged_files {
         format!(

@@ -31,34 +31,34 @@ pub struct Step {
     preparations: Vec<String>,
     /// The action of the command, and its explanation.
     #[serde(skip)]
-    action: String,
+    explained_action: String,
     /// `why` without the situation.
     #[serde(skip)]
-    why_without_condition: String,
+    text_without_only_if_prefix: String,
     /// The steps that replace this one in `Answer::next_short`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) in_short_procedure: Option<Vec<Step>>,
+    pub(super) substitutes_in_brief_advice: Option<Vec<Step>>,
     /// The steps that replace this one in `Answer::next_for_copy`, or `None` if it stays.
     #[serde(skip)]
-    pub(super) for_copied_dir: Option<Vec<Step>>,
+    pub(super) substitutes_if_node_unknown: Option<Vec<Step>>,
 }
 
 impl Step {
-    /// Creates an unconditional step in which the user runs `command`. `action` says what that does
-    /// and why.
-    pub(crate) fn new(action: String, command: String) -> Self {
+    /// Creates an unconditional step in which the user runs `command`. `explained_action` says what
+    /// that does and why.
+    pub(crate) fn new(explained_action: String, command: String) -> Self {
         Self {
             only_if: None,
-            why: action.clone(),
+            why: explained_action.clone(),
             command,
             fallback_if: None,
             warns_of_loss: false,
             acts_on_node: false,
             preparations: Vec::new(),
-            why_without_condition: action.clone(),
-            action,
-            in_short_procedure: None,
-            for_copied_dir: None,
+            text_without_only_if_prefix: explained_action.clone(),
+            explained_action,
+            substitutes_in_brief_advice: None,
+            substitutes_if_node_unknown: None,
         }
     }
 
@@ -70,8 +70,8 @@ impl Step {
         preparations: impl IntoIterator<Item = S>,
     ) -> Self {
         self.preparations.extend(preparations.into_iter().map(Into::into));
-        self.why_without_condition = Vec::from_iter(self.actions()).join(". Then ");
-        self.why.clone_from(&self.why_without_condition);
+        self.text_without_only_if_prefix = Vec::from_iter(self.actions()).join(". Then ");
+        self.why.clone_from(&self.text_without_only_if_prefix);
         self
     }
 
@@ -81,14 +81,17 @@ impl Step {
         Self { acts_on_node: true, ..self }
     }
 
-    /// Sets the steps that replace this one in the short procedure, `Answer::next_short`. An empty
-    /// `short_steps` omits it there.
-    pub(super) fn with_short_form(self, short_steps: impl IntoIterator<Item = Step>) -> Self {
-        Self { in_short_procedure: Some(short_steps.into_iter().collect()), ..self }
+    /// Sets the steps that replace this one in the brief advice, `Answer::next_short`. An empty
+    /// `substitutes` omits it there.
+    pub(super) fn replaced_in_brief_advice_by(
+        self,
+        substitutes: impl IntoIterator<Item = Step>,
+    ) -> Self {
+        Self { substitutes_in_brief_advice: Some(substitutes.into_iter().collect()), ..self }
     }
 
-    pub(super) fn omitted_from_short_procedure(self) -> Self {
-        self.with_short_form([])
+    pub(super) fn omitted_from_brief_advice(self) -> Self {
+        self.replaced_in_brief_advice_by([])
     }
 
     /// Returns a copy of this step to replace `manual`, a step of the full recovery instructions,
@@ -97,13 +100,13 @@ impl Step {
     /// The copy applies in the same situation as `manual` (`only_if`, `fallback_if`), and keeps its
     /// own `only_if` if `manual` has none. It has no replacements of its own.
     /// Its explanation has no "only if" prefix, which the caller adds once for each run of steps.
-    pub(super) fn in_place_of(&self, manual: &Step) -> Self {
+    pub(super) fn inheriting_conditions_of(&self, manual: &Step) -> Self {
         Self {
             only_if: manual.only_if.clone().or_else(|| self.only_if.clone()),
-            why: self.why_without_condition.clone(),
+            why: self.text_without_only_if_prefix.clone(),
             fallback_if: manual.fallback_if,
-            in_short_procedure: None,
-            for_copied_dir: None,
+            substitutes_in_brief_advice: None,
+            substitutes_if_node_unknown: None,
             ..self.clone()
         }
     }
@@ -111,13 +114,13 @@ impl Step {
     /// Returns the explanation without its "only if" prefix, for output that prints the condition
     /// above the steps.
     pub fn why_alone(&self) -> &str {
-        &self.why_without_condition
+        &self.text_without_only_if_prefix
     }
 
     /// Returns what the user must do in this step: the preparations, and last the action that the
     /// command performs.
     pub fn actions(&self) -> impl Iterator<Item = &str> {
-        self.preparations.iter().chain([&self.action]).map(String::as_str)
+        self.preparations.iter().chain([&self.explained_action]).map(String::as_str)
     }
 }
 
@@ -132,45 +135,59 @@ pub(super) fn step_with_loss_warning(
     Step { warns_of_loss: true, ..step(warning, command) }
 }
 
-/// Replaces all of `steps` in the short procedure, `Answer::next_short`. The last step
-/// gets the replacement, and the others get an empty one, which omits them.
-pub(super) fn replace_in_short_procedure(steps: &mut [Step], mut for_last_step: Vec<Step>) {
-    for step in steps.iter_mut().rev() {
-        step.in_short_procedure = Some(std::mem::take(&mut for_last_step));
+pub(super) fn replace_all_in_brief_advice(steps: &mut [Step], substitutes: Vec<Step>) {
+    let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
+    for omitted in omitted_steps {
+        omitted.substitutes_in_brief_advice = Some(Vec::new());
     }
+    last_step.substitutes_in_brief_advice = Some(substitutes);
 }
 
-/// Replaces all of `steps` in the procedure shown for a copy of a data dir,
-/// `Answer::next_for_copy`. The last step gets the replacement, and the others get an empty one,
-/// which omits them.
-pub(super) fn replace_in_procedure_for_copied_dir(
-    steps: &mut [Step],
-    mut for_last_step: Vec<Step>,
-) {
-    for step in steps.iter_mut().rev() {
-        step.for_copied_dir = Some(std::mem::take(&mut for_last_step));
+pub(super) fn replace_all_in_advice_for_unknown_node(steps: &mut [Step], substitutes: Vec<Step>) {
+    let Some((last_step, omitted_steps)) = steps.split_last_mut() else { return };
+    for omitted in omitted_steps {
+        omitted.substitutes_if_node_unknown = Some(Vec::new());
     }
+    last_step.substitutes_if_node_unknown = Some(substitutes);
 }
 
-/// Builds a shorter procedure from the manual `steps`. Each is swapped for the steps that
-/// `replacement` returns, or kept if that is `None`. Replacements inherit its "only if" condition,
-/// which is stated once for each run of steps that share it.
-pub(super) fn with_replacements(
-    steps: &[Step],
-    replacement: fn(&Step) -> Option<&[Step]>,
+/// The version of the advice that prefers etcdsnap's commands to manual ones: `Answer::next_short`.
+pub(super) fn brief_advice(manual_steps: &[Step]) -> Vec<Step> {
+    apply_substitutes(manual_steps, |step| step.substitutes_in_brief_advice.as_deref())
+}
+
+/// The version of the advice for a data dir whose node is unknown, such as a copy:
+/// `Answer::next_for_copy`.
+pub(super) fn advice_for_unknown_node(manual_steps: &[Step]) -> Vec<Step> {
+    apply_substitutes(manual_steps, |step| step.substitutes_if_node_unknown.as_deref())
+}
+
+/// A step without substitutes is kept. A condition is stated once for each run of steps that share
+/// it.
+fn apply_substitutes(
+    manual_steps: &[Step],
+    substitutes_of: fn(&Step) -> Option<&[Step]>,
 ) -> Vec<Step> {
-    let mut procedure = Vec::new();
-    for manual_step in steps {
-        let substitutes = replacement(manual_step).unwrap_or(std::slice::from_ref(manual_step));
-        procedure.extend(substitutes.iter().map(|substitute| substitute.in_place_of(manual_step)));
+    let mut steps = Vec::new();
+    for manual_step in manual_steps {
+        let substitutes = substitutes_of(manual_step).unwrap_or(std::slice::from_ref(manual_step));
+        steps.extend(
+            substitutes.iter().map(|substitute| substitute.inheriting_conditions_of(manual_step)),
+        );
     }
 
-    for group in procedure.chunk_by_mut(|step, next| step.only_if == next.only_if) {
-        if let Some(condition) = group.first().and_then(|first| first.only_if.clone()) {
-            set_condition(group, &condition);
-        }
+    for group in steps.chunk_by_mut(|step, next| step.only_if == next.only_if) {
+        state_condition_in_first_explanation(group);
     }
-    procedure
+    steps
+}
+
+fn state_condition_in_first_explanation(steps: &mut [Step]) {
+    if let Some(first) = steps.first_mut()
+        && let Some(only_if) = &first.only_if
+    {
+        first.why = format!("{only_if}: {}", first.why);
+    }
 }
 
 pub(super) fn with_condition(mut step: Step, only_if: &str) -> Step {
@@ -181,12 +198,10 @@ pub(super) fn with_condition(mut step: Step, only_if: &str) -> Step {
 /// Sets the condition `only_if` on all `steps`, and prefixes it to the explanation of the first, so
 /// that the user reads it once.
 pub(super) fn set_condition(steps: &mut [Step], only_if: &str) {
-    if let Some(first) = steps.first_mut() {
-        first.why = format!("{only_if}: {}", first.why);
-    }
-    for step in steps {
+    for step in steps.iter_mut() {
         step.only_if = Some(only_if.to_owned());
     }
+    state_condition_in_first_explanation(steps);
 }
 
 /// Marks the suggested `steps` as only needed if the earlier ones cannot work. `situation` tells

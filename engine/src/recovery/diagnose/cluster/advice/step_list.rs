@@ -1,4 +1,4 @@
-//! Collects steps, and a summary of the first ones.
+//! Collects steps, and a headline of the first ones.
 
 use super::step::Step;
 
@@ -7,29 +7,32 @@ use super::step::Step;
 pub(super) struct StepList {
     pub steps: Vec<Step>,
     /// The first actions, each in a few words.
-    pub action_summaries: Vec<String>,
+    pub headline_actions: Vec<String>,
 }
 
 impl StepList {
-    /// The summary tells the user what to do first. So `actions` become the summary only if there
+    /// The headline tells the user what to do first. So `actions` become the headline only if there
     /// is none yet and a step exists.
-    pub fn summarize_if_first(&mut self, actions: impl IntoIterator<Item: Into<String>>) {
-        if self.action_summaries.is_empty() && !self.steps.is_empty() {
-            self.action_summaries.extend(actions.into_iter().map(Into::<String>::into));
+    pub fn set_headline_unless_already_set(
+        &mut self,
+        actions: impl IntoIterator<Item: Into<String>>,
+    ) {
+        if self.headline_actions.is_empty() && !self.steps.is_empty() {
+            self.headline_actions.extend(actions.into_iter().map(Into::<String>::into));
         }
     }
 
     /// Appends `steps`, which `action` summarizes in a few words.
-    pub fn extend(&mut self, action: &str, steps: impl IntoIterator<Item = Step>) {
-        self.extend_with_summaries(&[action], steps);
+    pub fn add_with_headline(&mut self, action: &str, steps: impl IntoIterator<Item = Step>) {
+        self.add_with_headline_actions(&[action], steps);
     }
 
-    pub fn extend_with_summaries(
+    pub fn add_with_headline_actions(
         &mut self,
-        action_summaries: &[&str],
+        headline_actions: &[&str],
         steps: impl IntoIterator<Item = Step>,
     ) {
         self.steps.extend(steps);
-        self.summarize_if_first(action_summaries.iter().copied());
+        self.set_headline_unless_already_set(headline_actions.iter().copied());
     }
 }

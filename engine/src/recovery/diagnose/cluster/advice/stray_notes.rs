@@ -42,12 +42,12 @@ pub(crate) fn with_unused_file_notes(
     let leftovers_with_unique_data = &mut facts.strays;
 
     if let Some(recovery) = recovery {
-        let reports = Vec::from_iter(
+        let file_loss_reports = Vec::from_iter(
             recovery.ledger.iter().filter(|report| report.input_index == input_index),
         );
-        revise_backup_warnings(findings, recovery, &reports);
-        for file in
-            leftovers_with_unique_data.extract_if(.., |file| has_no_missing_writes(file, recovery))
+        retract_backup_warnings_superseded_by_recovery(findings, recovery, &file_loss_reports);
+        for file in leftovers_with_unique_data
+            .extract_if(.., |file| are_all_writes_of_file_recovered(file, recovery))
         {
             let obsolete_warning = leftovers::unused_data_finding(opened, &file);
             findings.retain(|finding| *finding != obsolete_warning);
@@ -58,7 +58,7 @@ pub(crate) fn with_unused_file_notes(
             is_proven_complete(recovery) && can_start && leftovers_with_unique_data.is_empty();
         findings.extend(harmless_file_notes(
             opened,
-            &reports,
+            &file_loss_reports,
             leftovers_with_unique_data,
             may_suggest_removal,
         ));
@@ -74,37 +74,39 @@ pub(crate) fn with_unused_file_notes(
     Ok(facts)
 }
 
-fn revise_backup_warnings(
+fn retract_backup_warnings_superseded_by_recovery(
     findings: &mut Vec<Finding>,
     recovery: &Recovery,
-    reports: &[&LedgerLine],
+    file_loss_reports: &[&LedgerLine],
 ) {
-    let recovery_reports_unapplied_part = reports
+    let is_unapplied_backup_data_reported_as_loss = file_loss_reports
         .iter()
         .any(|report| may_lose_writes(report) && report.origin == PartOrigin::Unapplied);
-    if recovery_reports_unapplied_part {
-        findings.retain(|finding| !reports_unapplied_part(finding));
+    if is_unapplied_backup_data_reported_as_loss {
+        findings.retain(|finding| !warns_of_unapplied_backup_data(finding));
     }
 
     // These warnings come from revisions and keys alone. The ledger has the last word.
     if is_proven_complete(recovery) {
-        for finding in findings.iter_mut().filter(|finding| finding.code == Code::ArchiveHistory) {
+        let warns_of_other_archived_timeline =
+            |finding: &&mut Finding| finding.code == Code::ArchiveHistory;
+        for finding in findings.iter_mut().filter(warns_of_other_archived_timeline) {
             finding.severity = Severity::Note;
         }
     }
 }
 
-fn has_no_missing_writes(unused_file: &Stray, recovery: &Recovery) -> bool {
-    let reports =
+fn are_all_writes_of_file_recovered(unused_file: &Stray, recovery: &Recovery) -> bool {
+    let file_loss_reports =
         || recovery.ledger.iter().filter(|report| Path::new(&report.path) == unused_file.path);
-    let was_compared = reports().next().is_some();
+    let was_compared = file_loss_reports().next().is_some();
     let is_wal_segment = matches!(unused_file.kind, StrayKind::Log { .. });
-    was_compared && !is_wal_segment && !reports().any(may_lose_writes)
+    was_compared && !is_wal_segment && !file_loss_reports().any(may_lose_writes)
 }
 
 fn harmless_file_notes(
     opened: &Opened,
-    reports: &[&LedgerLine],
+    file_loss_reports: &[&LedgerLine],
     leftovers_with_unique_data: &[Stray],
     may_suggest_removal: bool,
 ) -> Vec<Finding> {
@@ -115,11 +117,12 @@ fn harmless_file_notes(
     };
 
     let mut notes = Vec::new();
-    for reports_of_file in reports.chunk_by(|report, next| report.path == next.path) {
+    for reports_of_file in file_loss_reports.chunk_by(|report, next| report.path == next.path) {
         if let Some(report) = reports_of_file.first()
             && !reports_of_file.iter().any(is_reported_elsewhere)
         {
-            let is_removable = may_suggest_removal && can_delete_without_loss(report, reports);
+            let is_removable =
+                may_suggest_removal && can_delete_without_loss(report, file_loss_reports);
             notes.extend(leftover_file_note(opened, report, is_removable));
         }
     }
@@ -128,16 +131,17 @@ fn harmless_file_notes(
 
 /// Returns whether `finding` says that part of an archive or of a chain of incremental backups was
 /// not applied. The caller drops such findings when the recovery reports the missing writes itself.
-fn reports_unapplied_part(finding: &Finding) -> bool {
+fn warns_of_unapplied_backup_data(finding: &Finding) -> bool {
     matches!(finding.code, Code::ArchiveHistory | Code::DeltasLeftOut | Code::PartLeftOut)
 }
 
 /// Returns whether the file or directory that `file_report` reports on can be deleted without loss.
-/// Every report in `reports` at or below its path must say that the recovered data has its writes
+/// Every report at or below its path must say that the recovered data has its writes
 /// (`Contained`), or that it holds no etcd data (`Companion`).
-fn can_delete_without_loss(file_report: &LedgerLine, reports: &[&LedgerLine]) -> bool {
-    let mut reports_below =
-        reports.iter().filter(|report| Path::new(&report.path).starts_with(&file_report.path));
+fn can_delete_without_loss(file_report: &LedgerLine, file_loss_reports: &[&LedgerLine]) -> bool {
+    let mut reports_below = file_loss_reports
+        .iter()
+        .filter(|report| Path::new(&report.path).starts_with(&file_report.path));
     reports_below.all(|report| {
         let are_writes_recovered = report.status == LedgerStatus::Contained;
         let holds_no_etcd_data = report.status == LedgerStatus::Companion;
@@ -154,7 +158,8 @@ fn can_delete_without_loss(file_report: &LedgerLine, reports: &[&LedgerLine]) ->
 fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) -> Option<Finding> {
     let path = Path::new(&report.path);
     let is_among_member_files = leftovers::is_in_member_or_wal_dir(opened, path);
-    let is_db_from_leader = opened.files()?.received.iter().any(|(_, received)| received == path);
+    let is_db_from_leader =
+        opened.member_files()?.received.iter().any(|(_, received)| received == path);
     // Certificates and settings beside `member` are not ours to judge.
     let holds_no_etcd_data = report.status == LedgerStatus::Companion;
     let is_users_own_file = holds_no_etcd_data && !is_among_member_files;
@@ -175,11 +180,11 @@ fn leftover_file_note(opened: &Opened, report: &LedgerLine, is_removable: bool) 
                 .any(Path::is_symlink)
     };
     // A server reads this log unless it gets the WAL dir that the caller gave.
-    let is_in_overridden_default_wal_dir = opened.files().is_some_and(|files| {
+    let etcd_reads_it_without_wal_dir_flag = opened.member_files().is_some_and(|files| {
         files.wal_dir != files.member.join("wal") && path.starts_with(files.member.join("wal"))
     });
     if is_removable
-        && !is_in_overridden_default_wal_dir
+        && !etcd_reads_it_without_wal_dir_flag
         && is_among_member_files
         && exists_without_symlinks()
     {

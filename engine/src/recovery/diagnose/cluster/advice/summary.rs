@@ -2,7 +2,10 @@
 
 use super::{
     cluster_id_mismatch::voters_with_other_cluster_id,
-    context::{ComparedInput, Gathered, has_recoverable_db, is_proven_complete, may_lose_writes},
+    context::{
+        ComparedInput, Gathered, has_recoverable_db, is_proven_complete, may_lose_writes,
+        needs_other_etcd_version,
+    },
     loss_findings::has_proven_loss,
     start_steps::possible_loss_caveat,
     words::append_sentence,
@@ -37,39 +40,42 @@ pub(super) fn overall_verdict(gathered: &Gathered<'_>, checked: &CheckedDecision
         let mildest_verdict = gathered.facts.iter().filter_map(Facts::verdict).min();
         // If there are intact paths, choosing one of them would lose the data of the others.
         let best_possible_without_choice = Verdict::RecoverableWithLoss;
-        return mildest_verdict.unwrap_or(Verdict::SalvageOnly).max(best_possible_without_choice);
+        return mildest_verdict
+            .unwrap_or(Verdict::SalvageOnly)
+            .worsened_to(best_possible_without_choice);
     };
 
     if !checked.is_recovery_complete() {
-        chosen_verdict.max(Verdict::RecoverableWithLoss)
+        chosen_verdict.worsened_to(Verdict::RecoverableWithLoss)
     } else if needs_action_before_start(gathered, checked) {
-        chosen_verdict.max(Verdict::Recoverable)
+        chosen_verdict.worsened_to(Verdict::Recoverable)
     } else {
-        chosen_verdict.max(Verdict::Healthy)
+        chosen_verdict.worsened_to(Verdict::Healthy)
     }
 }
 
 fn needs_action_before_start(gathered: &Gathered<'_>, checked: &CheckedDecision) -> bool {
-    let old_membership_lacks_quorum =
+    let uncommitted_conf_change_blocks_election =
         gathered.quorum().is_some_and(|quorum| quorum.outvoted.is_some());
     let has_unreadable_input =
         matches!(checked.obstacle, Some(RecoveryObstacle::UnreadableInputs(_)));
-    let is_chosen_unsafe = gathered.chosen_index().is_some_and(|chosen| {
-        checked.is_unsafe_to_start(chosen, &gathered.facts[chosen.as_usize()])
+    let is_chosen_unsafe = gathered.recovery_source_index().is_some_and(|recovery_source| {
+        checked.is_unsafe_to_start(recovery_source, &gathered.facts[recovery_source.as_usize()])
     });
     let has_dir_on_other_timeline = !checked.dirs_of_other_histories.is_empty();
 
     let is_only_voter_unusable =
         gathered.quorum().is_some_and(|quorum| quorum.conf.voters.len() == 1 && !quorum.majority);
+    let judges_whole_cluster = gathered.facts.len() > 1;
     let has_too_few_voters =
-        is_only_voter_unusable || (gathered.facts.len() > 1 && lacks_majority(gathered));
+        is_only_voter_unusable || (judges_whole_cluster && lacks_majority(gathered));
 
-    old_membership_lacks_quorum
+    uncommitted_conf_change_blocks_election
         || is_chosen_unsafe
         || has_unreadable_input
         || gathered.wiped_voter_count() > 0
         || gathered.has_finding(Code::DbLocked)
-        || gathered.has_finding(Code::RefusingRelease)
+        || gathered.facts.iter().any(needs_other_etcd_version)
         || has_dir_on_other_timeline
         || (has_too_few_voters && !gathered.has_running_member())
 }
@@ -85,12 +91,12 @@ fn lacks_majority(gathered: &Gathered<'_>) -> bool {
 pub(super) fn summarize_diagnosis(gathered: &Gathered<'_>, checked: &CheckedDecision) -> String {
     let is_running = gathered.has_running_member();
     if checked.obstacle.is_none() && checked.recovery.is_none() && !is_running {
-        return why_nothing_was_chosen(gathered).to_owned();
+        return why_no_recovery_source_was_chosen(gathered).to_owned();
     }
 
     let mut sentences = Vec::from_iter(wiped_voters_sentence(gathered));
     sentences.extend(data_sentence(gathered, checked));
-    sentences.extend(hindrance_sentence(gathered, checked).map(str::to_owned));
+    sentences.extend(start_blocker_or_alarm_sentence(gathered, checked).map(str::to_owned));
     if let Some(quorum) = quorum_with_known_voters(gathered)
         && (!is_running || lacks_majority(gathered))
     {
@@ -143,8 +149,9 @@ fn recovery_sentence(
 ) -> Option<String> {
     const MAX_LISTED_PATHS: usize = 2;
 
+    let has_no_known_cluster_to_start = quorum_with_known_voters(gathered).is_none();
     let sentence = if has_proven_loss(recovery) {
-        match neighbour_with_lost_writes(recovery) {
+        match file_next_to_inputs_with_lost_writes(recovery) {
             Some(path) => format!("the recovered data is missing writes that are in {path}"),
             None => "some writes cannot be recovered".to_owned(),
         }
@@ -166,7 +173,7 @@ fn recovery_sentence(
         "no data is lost".to_owned()
     } else if !recovery.repairs.is_empty() {
         "the db can be repaired".to_owned()
-    } else if quorum_with_known_voters(gathered).is_none() {
+    } else if has_no_known_cluster_to_start {
         format!("{} can be restored", recovery.base)
     } else {
         return None;
@@ -174,7 +181,10 @@ fn recovery_sentence(
     Some(sentence)
 }
 
-fn hindrance_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Option<&'static str> {
+fn start_blocker_or_alarm_sentence(
+    gathered: &Gathered<'_>,
+    checked: &CheckedDecision,
+) -> Option<&'static str> {
     let has_wrong_member_list = checked
         .start_predictions
         .iter()
@@ -186,14 +196,14 @@ fn hindrance_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision) -> Opt
         "the files are not compatible with this etcd release"
     };
 
-    let hindrances = [
+    let sentence_by_code = [
         (Code::DbLocked, "another process has locked the db"),
         (Code::RefusingRelease, refusal),
         (Code::Removed, "a member was removed"),
         (Code::Corrupt, "the CORRUPT alarm is active"),
         (Code::Nospace, "the NOSPACE alarm is active"),
     ];
-    hindrances
+    sentence_by_code
         .into_iter()
         .find_map(|(code, sentence)| gathered.has_finding(code).then_some(sentence))
 }
@@ -220,7 +230,7 @@ fn quorum_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision, quorum: &
     }
 
     if quorum.majority {
-        let damaged = gathered.damaged_member_count(&quorum.intact);
+        let damaged = gathered.count_members_with_damaged_files(&quorum.intact);
         if gathered.must_move_files_before_start(&quorum.intact) {
             format!("{intact} of {voters} voters can start after the damaged files are moved away")
         } else if damaged > 0 {
@@ -244,17 +254,18 @@ fn quorum_sentence(gathered: &Gathered<'_>, checked: &CheckedDecision, quorum: &
 /// data back once its damaged files are moved away. Nothing may hint at further writes, such as a
 /// newly created WAL, or leftover files with data that the member lacks (`strays`).
 fn is_rebuilt_without_loss(gathered: &Gathered<'_>, checked: &CheckedDecision) -> bool {
-    let is_only_voter_rebuilt = |quorum: &Quorum| {
+    let etcd_rebuilds_only_voter_from_wal = |quorum: &Quorum| {
+        let can_elect_leader = quorum.majority;
         quorum.conf.voters.len() == 1
-            && quorum.majority
+            && can_elect_leader
             && gathered.must_move_files_before_start(&quorum.intact)
     };
     let hints_at_more_writes = |input: &Facts| {
         let has_leftovers_with_unique_data = !input.strays.is_empty();
         input.has(Code::NewWal) || has_leftovers_with_unique_data
     };
-    gathered.quorum().is_some_and(is_only_voter_rebuilt)
-        && gathered.chosen().is_some_and(|input| !input.is_file)
+    gathered.quorum().is_some_and(etcd_rebuilds_only_voter_from_wal)
+        && gathered.chosen().is_some_and(Facts::is_data_dir)
         && checked.divergence.is_none()
         && !gathered.facts.iter().any(hints_at_more_writes)
         && possible_loss_caveat(gathered, checked).is_none()
@@ -312,14 +323,16 @@ fn most_trusted_dir_of<'g>(
 ) -> Option<ComparedInput<'g>> {
     let trusted_dir = gathered.trusted_dirs_of(members).first().copied();
     trusted_dir.or_else(|| {
-        gathered.inputs().find(|input| !input.facts.is_file && input.belongs_to_one_of(members))
+        gathered
+            .inputs()
+            .find(|input| input.facts.is_data_dir() && input.belongs_to_one_of(members))
     })
 }
 
 /// Returns a path for the summary to name, if all writes known to be missing from the recovery are
 /// in files found next to the inputs: leftovers in a data dir, or other backups in a folder.
 /// Returns `None` if there is no such loss, or any other loss too.
-fn neighbour_with_lost_writes(recovery: &Recovery) -> Option<&str> {
+fn file_next_to_inputs_with_lost_writes(recovery: &Recovery) -> Option<&str> {
     let losses = || recovery.ledger.iter().filter(|report| report.status == LedgerStatus::LeftOut);
     let parts_without_intact_copy = &recovery.holes;
     let has_no_other_loss = parts_without_intact_copy.is_empty()
@@ -330,7 +343,7 @@ fn neighbour_with_lost_writes(recovery: &Recovery) -> Option<&str> {
 }
 
 /// Returns the summary that explains why no input was chosen for recovery.
-fn why_nothing_was_chosen(gathered: &Gathered<'_>) -> &'static str {
+fn why_no_recovery_source_was_chosen(gathered: &Gathered<'_>) -> &'static str {
     let has_usable_data = gathered.facts.iter().any(has_recoverable_db);
     match gathered.survey.kinship {
         Kinship::Clusters(_) => "these members belong to different clusters",
@@ -338,7 +351,7 @@ fn why_nothing_was_chosen(gathered: &Gathered<'_>) -> &'static str {
         Kinship::One if has_usable_data => {
             "the inputs differ, and etcdsnap cannot determine which is correct"
         }
-        Kinship::One if gathered.facts.iter().all(Facts::has_nothing) => {
+        Kinship::One if gathered.facts.iter().all(Facts::never_stored_data) => {
             "nothing was ever stored here"
         }
         Kinship::One => "none of the inputs contains intact data",

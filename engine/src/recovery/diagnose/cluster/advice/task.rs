@@ -170,8 +170,8 @@ impl RecoverySettings {
             paths.retain(|path| !is_input(path));
             let at_front = 0..0;
             paths.splice(at_front, user_paths.iter().map(|argument| argument.path.clone()));
-            let was_backup_built_from_earlier_inputs = self.restore_source.is_some();
-            if was_backup_built_from_earlier_inputs {
+            let were_some_user_paths_merged_into_one_backup = self.restore_source.is_some();
+            if were_some_user_paths_merged_into_one_backup {
                 *wal_dirs =
                     user_paths.into_iter().filter_map(|argument| argument.wal_dir).collect();
             }

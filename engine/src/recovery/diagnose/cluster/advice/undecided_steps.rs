@@ -25,25 +25,29 @@ use crate::{
 
 /// With several candidate states, the user compares them and picks one. Otherwise the steps save
 /// what is left of each input.
-pub(super) fn add_steps_without_chosen_input(
+pub(super) fn add_steps_without_recovery_source(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
     next: &mut StepList,
 ) {
     if let [first, second, ..] = checked.choices.as_slice() {
         next.steps.extend(compare_choices_step(gathered, first, second));
-        next.extend("see where the inputs differ", candidate_state_steps(gathered, checked));
+        next.add_with_headline(
+            "see where the inputs differ",
+            check_each_recovery_alternative_steps(gathered, checked),
+        );
         return;
     }
 
     let steps = &mut next.steps;
-    for (number, input) in (1..).zip(gathered.facts) {
-        add_received_db_steps(gathered, number, input, steps);
-        add_writes_since_restore_step(gathered, number, input, steps);
+    for (input_number, input) in (1..).zip(gathered.facts) {
+        add_steps_to_save_db_sent_by_leader(gathered, input_number, input, steps);
+        add_writes_since_restore_step(gathered, input_number, input, steps);
 
         // An intact path needs no salvage, and salvage cannot read big-endian files.
-        let has_loss_without_remedy = input.verdict() == Some(Verdict::RecoverableWithLoss)
-            && steps.iter().all(|step| step.only_if.is_some());
+        let has_step_that_always_applies = steps.iter().any(|step| step.only_if.is_none());
+        let has_loss_without_remedy =
+            input.verdict() == Some(Verdict::RecoverableWithLoss) && !has_step_that_always_applies;
         let needs_salvage =
             input.verdict() == Some(Verdict::SalvageOnly) || has_loss_without_remedy;
         let can_salvage_read_it = !input.has(Code::BigEndian);
@@ -52,7 +56,9 @@ pub(super) fn add_steps_without_chosen_input(
             steps.push(list_readable_data_step(gathered, input));
         }
     }
-    next.summarize_if_first(["find an intact backup, or save the data that is still readable"]);
+    next.set_headline_unless_already_set([
+        "find an intact backup, or save the data that is still readable",
+    ]);
 }
 
 fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice) -> Option<Step> {
@@ -76,21 +82,21 @@ fn compare_choices_step(gathered: &Gathered<'_>, first: &Choice, second: &Choice
     Some(step(why, gathered.command_line(&Task::Diff(first_path, second_path))))
 }
 
-fn add_received_db_steps(
+fn add_steps_to_save_db_sent_by_leader(
     gathered: &Gathered<'_>,
-    file_number: usize,
+    input_number: usize,
     data_dir: &Facts,
     steps: &mut Vec<Step>,
 ) {
-    let received_db = data_dir.recovery_methods().iter().find_map(|method| match method {
+    let db_sent_by_leader = data_dir.recovery_methods().iter().find_map(|method| match method {
         Way::Received(path) => Some(path),
         _ => None,
     });
-    let Some(received_db) = received_db else { return };
+    let Some(db_sent_by_leader) = db_sent_by_leader else { return };
 
-    let output = PathBuf::from(format!("received-{file_number}.db"));
+    let output = PathBuf::from(format!("received-{input_number}.db"));
     let save = Task::Save {
-        input: received_db.clone(),
+        input: db_sent_by_leader.clone(),
         is_file: true,
         wal_dir: None,
         way: Way::Plain,
@@ -118,7 +124,7 @@ fn list_readable_data_step(gathered: &Gathered<'_>, input: &Facts) -> Step {
 /// Returns a `doctor` step for each state that the user can choose to recover, limited to the
 /// inputs of that state. A state that uses all inputs gets no step, because that check would repeat
 /// this answer.
-pub(super) fn candidate_state_steps(
+pub(super) fn check_each_recovery_alternative_steps(
     gathered: &Gathered<'_>,
     checked: &CheckedDecision,
 ) -> Vec<Step> {
@@ -168,10 +174,10 @@ fn doctor_task_limited_to(gathered: &Gathered<'_>, selected: &[InputIndex]) -> T
 
 /// Adds the step that saves the writes made since a restore, if only the WAL of the restored
 /// `member` is left. A restore puts the older keys only into the db, so the WAL cannot supply them.
-/// `file_number` makes the output file name unique.
+/// `input_number` makes the output file name unique.
 fn add_writes_since_restore_step(
     gathered: &Gathered<'_>,
-    file_number: usize,
+    input_number: usize,
     member: &Facts,
     steps: &mut Vec<Step>,
 ) {
@@ -179,14 +185,14 @@ fn add_writes_since_restore_step(
         return;
     }
 
-    let output = PathBuf::from(format!("written-since-restore-{file_number}.db"));
+    let output = PathBuf::from(format!("written-since-restore-{input_number}.db"));
     let save = Task::save_data_dir(member, Way::FromWal, output);
-    let dependent_writes_warning =
+    let unreplayable_writes_warning =
         member.log.as_ref().map(LogFacts::lacks_dependent).unwrap_or_default();
     let why = format!(
         "save the writes made to {} since the restore. The result omits older keys, which exist \
          only in the original backup. To recover those keys too, specify that backup as an \
-         additional input{dependent_writes_warning}",
+         additional input{unreplayable_writes_warning}",
         member.path.display()
     );
     steps.push(step_with_loss_warning(why, gathered.command_line(&save)));

@@ -17,13 +17,13 @@ use crate::{
 
 pub(super) fn add_unused_file_steps(
     gathered: &Gathered<'_>,
-    given: &RecoverySettings,
+    user_options: &RecoverySettings,
     steps: &mut Vec<Step>,
 ) {
-    let arguments = given.paths_as_given(gathered.facts);
+    let arguments = user_options.paths_as_given(gathered.facts);
     let is_argument = |input: &&Facts| arguments.iter().any(|argument| argument.path == input.path);
     for data_dir in gathered.facts.iter().filter(is_argument) {
-        let advisor = UnusedFileAdvisor { gathered, given, data_dir };
+        let advisor = UnusedFileAdvisor { gathered, user_options, data_dir };
         for unused_file in &data_dir.strays {
             if !advisor.was_already_examined(unused_file) && !advisor.is_superseded(unused_file) {
                 advisor.add_check_steps(unused_file, steps);
@@ -34,7 +34,7 @@ pub(super) fn add_unused_file_steps(
 
 struct UnusedFileAdvisor<'a> {
     gathered: &'a Gathered<'a>,
-    given: &'a RecoverySettings,
+    user_options: &'a RecoverySettings,
     /// The input with which the files were found.
     data_dir: &'a Facts,
 }
@@ -42,15 +42,14 @@ struct UnusedFileAdvisor<'a> {
 impl UnusedFileAdvisor<'_> {
     fn was_already_examined(&self, unused_file: &Stray) -> bool {
         // The choice of a backup has weighed the others in its folder.
-        let was_compared_with_backup = |input: &Facts| {
+        let was_selected_over_it_from_same_folder = |input: &Facts| {
             matches!(unused_file.kind, StrayKind::Db(_))
                 && input.has(Code::BackupChosen)
                 && input.path.parent() == unused_file.path.parent()
         };
-        self.gathered
-            .facts
-            .iter()
-            .any(|input| input.path == unused_file.path || was_compared_with_backup(input))
+        self.gathered.facts.iter().any(|input| {
+            input.path == unused_file.path || was_selected_over_it_from_same_folder(input)
+        })
     }
 
     fn is_superseded(&self, unused_file: &Stray) -> bool {
@@ -62,11 +61,11 @@ impl UnusedFileAdvisor<'_> {
                     |file: &Stray| matches!(file.kind, StrayKind::Db(newer) if newer > revision);
                 self.data_dir.strays.iter().any(is_newer_db)
                     || trusted_inputs
-                        .filter_map(Facts::usable)
+                        .filter_map(Facts::recoverable_state)
                         .any(|state| state.revision >= revision)
             }
-            StrayKind::Log { lacking: missing_entries, .. } => {
-                let last_missing_index = missing_entries.map_or(0, |(_, last)| last);
+            StrayKind::Log { lacking: range_missing_from_members_wal, .. } => {
+                let last_missing_index = range_missing_from_members_wal.map_or(0, |(_, last)| last);
                 trusted_inputs.any(|input| {
                     let has_entries = input
                         .log
@@ -174,7 +173,7 @@ impl UnusedFileAdvisor<'_> {
 
     /// Repeats the diagnosis with other paths in place of this data dir and its WAL dir.
     fn doctor_command_using(&self, new_data_dir: &Path, new_wal_dir: Option<&Path>) -> String {
-        let mut task = doctor_task_with_replacements(self.gathered, self.given, |input| {
+        let mut task = doctor_task_with_replacements(self.gathered, self.user_options, |input| {
             (input.path == self.data_dir.path).then(|| new_data_dir.to_owned())
         });
         if let Some(new_wal_dir) = new_wal_dir
@@ -187,7 +186,7 @@ impl UnusedFileAdvisor<'_> {
 
     /// If one data dir gets a WAL dir argument, each of them needs one.
     fn wal_dir_arguments_using(&self, new_wal_dir: &Path) -> Vec<PathBuf> {
-        let arguments = self.given.paths_as_given(self.gathered.facts);
+        let arguments = self.user_options.paths_as_given(self.gathered.facts);
         let mut wal_dirs = Vec::new();
         for input in self.gathered.facts {
             let is_argument = arguments.iter().any(|argument| argument.path == input.path);

@@ -13,7 +13,7 @@ use crate::{
 /// Whether this is a data dir without a log. In an empty one nothing is missing: a server that
 /// never joined its cluster leaves no log.
 pub(super) fn lacks_wal(input: &Facts) -> bool {
-    input.has(Code::WalMissing) && !input.is_file && input.verdict() != Some(Verdict::Empty)
+    input.has(Code::WalMissing) && input.is_data_dir() && input.verdict() != Some(Verdict::Empty)
 }
 
 /// Returns the instruction to remove `--wal-dir` before starting on a recovered data dir, which
