@@ -11,7 +11,7 @@ use super::{
     folder::RevisionDropCause,
     intact_db::IntactDb,
     line::{LedgerLine, PartKind},
-    nearby_files::NearbyFiles,
+    nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError, LedgerInput},
     reason::LedgerReason,
     requests::highest_revision_seen_by_clients,
@@ -24,31 +24,31 @@ use crate::{
 };
 
 impl Ledger {
-    /// The lines from `first_line` on are the results for one backup or one copy of a member.
-    /// Returns whether a restore could explain them: they report writes that the recovered data may
-    /// lack, and none of them rules a restore out. A line does that if it shows entries of the
-    /// recovered data's own raft log, or if the WAL shows that the recovered data itself has lost
-    /// writes.
-    pub(super) fn may_restore_explain_losses_from(&self, first_line: usize) -> bool {
-        let allows_restore = |line: &LedgerLine| {
-            !line.cause.is_contradicted_by_entries() && !line.shares_log_entries()
+    /// The reports from `first_report_index` on are the results for one backup or one copy of a
+    /// member. Returns whether a restore could explain them: they report writes that the recovered
+    /// data may lack, and none of them rules a restore out. A report does that if it shows entries
+    /// of the recovered data's own raft log, or if the WAL shows that the recovered data itself has
+    /// lost writes.
+    pub(super) fn may_restore_explain_losses_from(&self, first_report_index: usize) -> bool {
+        let allows_restore = |report: &LedgerLine| {
+            !report.cause.wal_replay_contradicts_recovered_data() && !report.shares_log_entries()
         };
-        self.has_possible_loss_from(first_line)
-            && self.possible_losses_from(first_line).all(allows_restore)
+        self.has_possible_loss_from(first_report_index)
+            && self.possible_losses_from(first_report_index).all(allows_restore)
     }
 
-    /// The lines from `first_line` on are the results for one backup or one copy of a member.
-    /// Returns whether they prove writes that the recovered data lacks, and do not only report a
-    /// lack of evidence.
-    pub(super) fn has_proven_loss_from(&self, first_line: usize) -> bool {
-        self.possible_losses_from(first_line).any(|line| {
+    /// The reports from `first_report_index` on are the results for one backup or one copy of a
+    /// member. Returns whether they prove writes that the recovered data lacks, and do not only
+    /// report a lack of evidence.
+    pub(super) fn has_proven_loss_from(&self, first_report_index: usize) -> bool {
+        self.possible_losses_from(first_report_index).any(|report| {
             // The logs before and after any restore differ, so only the fork of a db shows other
             // writes.
-            if line.has_diverged() {
-                let differs_after_any_restore = line.kind == PartKind::Wal;
-                !differs_after_any_restore
+            if report.has_diverged() {
+                let may_differ_only_by_restarted_raft_log = report.kind == PartKind::Wal;
+                !may_differ_only_by_restarted_raft_log
             } else {
-                line.contradicts_recovered_data()
+                report.contradicts_recovered_data()
             }
         })
     }
@@ -66,37 +66,38 @@ struct OldCopy {
     has_unrecovered_writes: bool,
 }
 
-impl NearbyFiles<'_> {
+impl UnusedFileChecker<'_> {
     /// The user may give a data dir, and also an old member dir inside it, as `input`. That must
     /// not give a worse answer than the data dir alone. So if this old dir is from before a
-    /// deliberate restore, a note replaces its results, which are the lines from `first_line` on.
+    /// deliberate restore, a note replaces its results, which are the reports from
+    /// `first_report_index` on.
     ///
     /// That is only done for a lack of evidence. If the results prove writes that the recovered
     /// data lacks, they stay, because a user who names this dir may want those writes back.
-    pub fn skip_given_dir_if_abandoned(
+    pub fn dismiss_given_dir_if_superseded_by_restore(
         &self,
         ledger: &mut Ledger,
         input: &LedgerInput<'_>,
-        first_line: usize,
+        first_report_index: usize,
     ) -> Result<(), LedgerError> {
         let is_inside_other_input =
             self.given_inputs.iter().any(|other| input.path.parent() == Some(other.path));
-        let is_member_dir = self.main_input.files().is_some();
+        let is_member_dir = self.main_input.member_files().is_some();
         if !is_inside_other_input || !is_member_dir {
             return Ok(());
         }
 
-        let has_unrecovered_writes = ledger.has_proven_loss_from(first_line);
-        if has_unrecovered_writes || !ledger.may_restore_explain_losses_from(first_line) {
+        let has_unrecovered_writes = ledger.has_proven_loss_from(first_report_index);
+        if has_unrecovered_writes || !ledger.may_restore_explain_losses_from(first_report_index) {
             return Ok(());
         }
 
-        if self.is_abandoned_by_restore(input, has_unrecovered_writes)? {
-            ledger.replace_lines_from(
-                first_line,
+        if self.is_superseded_by_deliberate_restore(input, has_unrecovered_writes)? {
+            ledger.replace_reports_from(
+                first_report_index,
                 input.path,
                 PartKind::File,
-                LedgerReason::AbandonedByRestore,
+                LedgerReason::SupersededByDeliberateRestore,
             );
         }
         Ok(())
@@ -106,7 +107,7 @@ impl NearbyFiles<'_> {
     /// clearly accepted, because the cluster has been backed up since. Its later writes are then no
     /// loss. `has_unrecovered_writes` says whether it is proven to have writes that the recovered
     /// data lacks.
-    pub fn is_abandoned_by_restore(
+    pub fn is_superseded_by_deliberate_restore(
         &self,
         input: &LedgerInput<'_>,
         has_unrecovered_writes: bool,
@@ -114,11 +115,13 @@ impl NearbyFiles<'_> {
         let archived_wal = None;
         let db_and_wal = DbAndWal::read(input, archived_wal)?;
 
-        // `revision_drop_cause` is set if the next backup in the folder has a lower revision than
-        // `input`. If that backup shows a restore, it is the later backup that is needed here. If
-        // the cluster went back for another reason, nobody has accepted that. If the files may only
-        // be in the wrong order, because copying them changed their times, the fall says nothing.
-        let was_backed_up_after_restore = match self.revision_drop_cause {
+        // `cause_of_revision_drop_between_backups` is set if the next backup in the folder has a
+        // lower revision than `input`. If that backup shows a restore, it is the later backup that
+        // is needed here. If the cluster went back for another reason, nobody has accepted that. If
+        // the files may only be in the wrong order, because copying them changed their times, the
+        // fall says nothing.
+        let was_cluster_backed_up_after_restore = match self.cause_of_revision_drop_between_backups
+        {
             Some(RevisionDropCause::Restore) => true,
             Some(RevisionDropCause::MemberRollback | RevisionDropCause::Unknown) => false,
             Some(RevisionDropCause::UnreliableFileTimes) | None => {
@@ -127,8 +130,10 @@ impl NearbyFiles<'_> {
         };
 
         match &db_and_wal.db {
-            Some(db) if was_backed_up_after_restore => self.proof.records_allow_restore_after(db),
-            _ => Ok(was_backed_up_after_restore),
+            Some(db) if was_cluster_backed_up_after_restore => {
+                self.evidence.may_db_predate_last_restore(db)
+            }
+            _ => Ok(was_cluster_backed_up_after_restore),
         }
     }
 
@@ -146,15 +151,15 @@ impl NearbyFiles<'_> {
         else {
             return Ok(false);
         };
-        if self.may_be_lost_by_accident(&old_copy, db_and_wal)? {
+        if self.may_writes_be_lost_unintentionally(&old_copy, db_and_wal)? {
             return Ok(false);
         }
         let predates_current_wal =
-            old_copy.is_renamed_member_dir && self.proof.is_before_restored_log(db_and_wal)?;
+            old_copy.is_renamed_member_dir && self.evidence.is_before_restored_log(db_and_wal)?;
 
-        let contained_backups =
-            self.proof.inputs_with_contained_db.iter().filter(|input| input.is_backup());
-        for backup in contained_backups {
+        let backups_in_recovered_data =
+            self.evidence.inputs_with_fully_recovered_db.iter().filter(|input| input.is_backup());
+        for backup in backups_in_recovered_data {
             let Some(backup_db) = &backup.db else { continue };
             let Some(backup_input) = self.given_inputs.for_input(backup.input_index) else {
                 continue;
@@ -164,10 +169,10 @@ impl NearbyFiles<'_> {
 
             // A restore clears the list of removed members. If the backup has an old member there,
             // it may simply continue the old copy.
-            let remembers_old_member =
+            let may_continue_old_copy_without_restore =
                 !old_copy.facts.members.is_disjoint(&backup_db.removed_members);
             if self.is_written_after_backup(&old_copy, opened_backup, backup_facts.time)
-                || remembers_old_member
+                || may_continue_old_copy_without_restore
             {
                 continue;
             }
@@ -179,7 +184,7 @@ impl NearbyFiles<'_> {
             // lies between the two if the old copy is from before that WAL, and the entries of that
             // WAL produced the backup.
             if predates_current_wal
-                && self.proof.match_db_with_recovered_log(backup_db, backup_db.position())?
+                && self.evidence.match_db_with_recovered_log(backup_db, backup_db.position())?
                     == WalMatch::Confirmed
             {
                 return Ok(true);
@@ -205,13 +210,13 @@ impl NearbyFiles<'_> {
             db_and_wal.wal.is_some() && self.is_next_to_current_member_dir(input.path);
         // If such a dir is not on disk, it lies in a tar file, and `time` may only be the time of
         // that file.
-        let is_time_reliable = !is_renamed_member_dir || input.path.exists();
+        let is_dir_inside_tar = is_renamed_member_dir && !input.path.exists();
         let has_db = db_and_wal.db.is_some();
         Some(OldCopy {
             facts,
             has_db,
             is_renamed_member_dir,
-            is_time_reliable,
+            is_time_reliable: !is_dir_inside_tar,
             has_unrecovered_writes,
         })
     }
@@ -222,15 +227,16 @@ impl NearbyFiles<'_> {
     /// The sign is that this db had diverged from the recovered data even before the last restore.
     /// Two things still show a decision: somebody has renamed the member dir, or another backup in
     /// the folder shows an earlier restore.
-    fn may_be_lost_by_accident(
+    fn may_writes_be_lost_unintentionally(
         &self,
         old_copy: &OldCopy,
         db_and_wal: &DbAndWal<'_>,
     ) -> Result<bool, LedgerError> {
         let Some(db) = &db_and_wal.db else { return Ok(false) };
-        Ok(!old_copy.is_renamed_member_dir
-            && self.proof.has_diverged_before_restore(db)?
-            && !self.has_sibling_after_earlier_restore(&old_copy.facts))
+        let was_discarded_by_admin = old_copy.is_renamed_member_dir;
+        Ok(!was_discarded_by_admin
+            && self.evidence.has_diverged_before_restore(db)?
+            && !self.other_backup_shows_restore_that_discarded(&old_copy.facts))
     }
 
     /// Whether the timestamps show that `old_copy`, a backup or member dir that is suspected to be
@@ -254,16 +260,21 @@ impl NearbyFiles<'_> {
     /// Whether another backup in the directory shows that the cluster was restored to a revision
     /// below that of `old_backup`, before the last restore of the recovered data. That earlier
     /// restore then explains why the last writes of `old_backup` are missing.
-    fn has_sibling_after_earlier_restore(&self, old_backup: &BackupFacts) -> bool {
-        let last_restored_revision = Some(self.proof.recovered_db.min_revision_at_bootstrap());
-        let mut other_backups =
-            self.siblings.iter().filter_map(|sibling| sibling.role.facts_if_older_backup());
+    fn other_backup_shows_restore_that_discarded(&self, old_backup: &BackupFacts) -> bool {
+        let last_restored_revision =
+            Some(self.evidence.recovered_db.min_revision_at_raft_log_start());
+        let mut other_backups = self
+            .siblings
+            .iter()
+            .filter_map(|unchosen_file| unchosen_file.role.facts_if_older_backup());
 
         other_backups.any(|backup| {
             let restored_revision = backup.lowest_start_revision();
+            let has_discarded_old_writes = restored_revision < old_backup.revision;
+            let precedes_last_restore = restored_revision < last_restored_revision;
             backup.follows_restore(&[old_backup])
-                && restored_revision < old_backup.revision
-                && restored_revision < last_restored_revision
+                && has_discarded_old_writes
+                && precedes_last_restore
         })
     }
 
@@ -279,20 +290,22 @@ impl NearbyFiles<'_> {
         backup_db: &IntactDb<'_>,
         backup_facts: &BackupFacts,
     ) -> bool {
-        if backup_facts.order_to(&old_copy.facts) == BackupOrder::AfterRestore {
+        let is_confirmed_by_timestamps =
+            backup_facts.order_to(&old_copy.facts) == BackupOrder::AfterRestore;
+        if is_confirmed_by_timestamps {
             return true;
         }
 
         let may_be_source_of_restore = old_copy.has_db && !old_copy.has_unrecovered_writes;
-        let is_backup_newer = match old_copy.facts.revision {
+        let is_backup_newer_by_content = match old_copy.facts.revision {
             Some(old_revision @ 1..) if may_be_source_of_restore => {
                 old_revision < backup_db.revision
             }
-            Some(old_revision @ 1..) => old_revision < backup_db.min_revision_at_bootstrap(),
+            Some(old_revision @ 1..) => old_revision < backup_db.min_revision_at_raft_log_start(),
             _ => {
                 let old_has_other_members = old_copy.facts.members.is_disjoint(&backup_db.members);
                 let backup_has_current_members =
-                    self.proof.recovered_db.members == backup_db.members;
+                    self.evidence.recovered_db.members == backup_db.members;
                 old_copy.is_renamed_member_dir
                     && old_has_other_members
                     && backup_has_current_members
@@ -301,10 +314,11 @@ impl NearbyFiles<'_> {
 
         // A later restore may have had a lower bump, so revisions alone do not order two timelines.
         // A member's WAL shows the current one.
+        let is_current_timeline_known = self.evidence.has_wal_of_recovered_db();
         let may_trust_revision_order =
-            !old_copy.has_unrecovered_writes || self.proof.has_wal_of_recovered_db();
+            !old_copy.has_unrecovered_writes || is_current_timeline_known;
         backup_facts.follows_restore(&[&old_copy.facts])
-            && is_backup_newer
+            && is_backup_newer_by_content
             && may_trust_revision_order
     }
 
@@ -341,11 +355,11 @@ impl DbAndWal<'_> {
 
         let wal = self.wal.as_ref()?;
         let revision = highest_revision_seen_by_clients(wal);
-        let is_revision_known = revision > 0;
+        let can_compare_revision_with_index = revision > 0;
         Some(BackupFacts {
             time,
             revision: Some(revision),
-            index: is_revision_known.then_some(wal.last_known_index),
+            index: can_compare_revision_with_index.then_some(wal.last_known_index),
             members: wal.owner.into_iter().collect_set(),
             ..BackupFacts::default()
         })
@@ -355,12 +369,12 @@ impl DbAndWal<'_> {
 /// When the last WAL segment of the data dir `opened` was written, or, for a backup, when that was
 /// taken. It serves to put old copies and backups in order. Returns `None` if no time can be read.
 pub fn last_write_time(opened: &Opened, options: &Options) -> Option<Time> {
-    let last_segment = opened.files().and_then(|files| files.segments.last());
+    let last_segment = opened.member_files().and_then(|files| files.segments.last());
     let path = last_segment.map_or(&opened.located().db, |(_, segment_path)| segment_path);
     // `unpacking` also finds files that are not plainly on disk, such as the entries of a tar file.
     let modified = options.unpacking.file_metadata(path).ok().flatten().map(|file| file.modified);
 
-    let is_backup = opened.files().is_none();
+    let is_backup = opened.member_files().is_none();
     if is_backup && let Some(modified) = modified {
         return Some(BackupFacts::likely_time(path, modified));
     }

@@ -1,4 +1,4 @@
-//! Goes through the inputs, the best proven first, and writes the lines.
+//! Goes through the inputs, the best proven first, and writes the reports.
 
 use std::{cmp::Reverse, collections::BTreeMap, path::Path};
 
@@ -8,9 +8,9 @@ use super::{
     line::{LedgerLine, PartKind, PartOrigin},
     log_entries::WalEntries,
     member_lines::EarlierResults,
-    nearby_files::NearbyFiles,
+    nearby_files::UnusedFileChecker,
     parts::{DbAndWal, InputWithDb, LedgerError, LedgerInput},
-    proof::{ContainedWal, ContainmentProof},
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
     reason::LedgerReason,
     requests::MAX_PLAUSIBLE_REVISION,
 };
@@ -39,13 +39,20 @@ pub struct RecoveredData<'s> {
 }
 
 impl RecoveredData<'_> {
+    fn is_merged_from_damaged_inputs(&self) -> bool {
+        self.joined_entries.is_some()
+    }
+
+    fn is_built_on_db_of(&self, input_index: InputIndex) -> bool {
+        input_index == self.base_input && !self.is_merged_from_damaged_inputs()
+    }
+
     fn is_rebuilt_from_wal(&self, inputs: &[DbAndWal<'_>]) -> bool {
         let was_replayed_on_empty_db =
-            self.opened.report().is_some_and(|replay| replay.base == Base::Empty);
+            self.opened.wal_replay().is_some_and(|replay| replay.base == Base::Empty);
         let is_base_rebuilt =
             inputs.for_input(self.base_input).is_some_and(|base| base.is_rebuilt_from_wal);
-        let is_built_on_one_input = self.joined_entries.is_none();
-        was_replayed_on_empty_db || (is_built_on_one_input && is_base_rebuilt)
+        was_replayed_on_empty_db || (is_base_rebuilt && !self.is_merged_from_damaged_inputs())
     }
 }
 
@@ -56,38 +63,39 @@ pub struct Ledger {
     pub lines: Vec<LedgerLine>,
     /// No revision that can be read anywhere is higher.
     pub highest_revision: i64,
-    /// Whether an input may have had a much higher revision than `highest`.
+    /// Whether an input may have had a much higher revision than `highest_revision`.
     pub is_highest_revision_unknown: bool,
     /// Whether a log was applied to a db of another history. No cluster ever had such a state.
     pub has_mismatched_wal: bool,
 }
 
 /// What must be read of an input besides its opened state.
-struct ExtraFiles {
+struct RereadFiles {
     /// The entries of the run, if the input is a continuous archive.
     archived_wal: Option<ArchivedWal>,
     /// The db file as it is on disk, if entries were applied to it although it has lost writes.
     damaged_db: Option<Source>,
 }
 
-impl ExtraFiles {
+impl RereadFiles {
     /// Reads what opening `input` did not keep. The applied entries of a continuous archive are
     /// only read if there are other inputs to compare them with.
     fn read(
         input: &LedgerInput<'_>,
-        has_other_inputs: bool,
+        has_other_inputs_to_compare_with: bool,
         options: &Options,
     ) -> Result<Self, LedgerError> {
         let mut files = Self { archived_wal: None, damaged_db: None };
         let Ok(opened) = input.opened else { return Ok(files) };
-        let include_applied_entries = has_other_inputs;
+        let include_applied_entries = has_other_inputs_to_compare_with;
         files.archived_wal = opened.read_archived_wal(include_applied_entries, options)?;
 
         // The entries that were applied to a damaged db got wrong revisions, so only its file
         // counts.
         let was_wal_replayed_on_db =
-            opened.report().is_some_and(|replay| replay.base == Base::Db && replay.applied > 0);
-        if was_wal_replayed_on_db && !input.is_intact {
+            opened.wal_replay().is_some_and(|replay| replay.base == Base::Db && replay.applied > 0);
+        let has_replay_given_wrong_revisions = was_wal_replayed_on_db && !input.is_intact;
+        if has_replay_given_wrong_revisions {
             files.damaged_db = Some(opened.reopen_db_file(options.access)?);
         }
         Ok(files)
@@ -96,8 +104,8 @@ impl ExtraFiles {
 
 impl Ledger {
     /// Checks whether the `recovered` data has all writes of the `given_inputs`. The result has one
-    /// line, which is a status with its reason, for each db, WAL and other file in them. `options`
-    /// open the files inside the inputs.
+    /// report, which is a status with its reason, for each db, WAL and other file in them.
+    /// `options` open the files inside the inputs.
     ///
     /// It works in three passes: the WALs that the recovered data has applied, then the intact dbs,
     /// then everything else. Each pass can use what the earlier ones have proven.
@@ -108,61 +116,69 @@ impl Ledger {
         progress: &dyn Progress,
     ) -> Result<Self, LedgerError> {
         let has_several_inputs = given_inputs.len() > 1;
-        let mut extra_files = Vec::new();
+        let mut reread_files = Vec::new();
         for input in given_inputs {
-            extra_files.push(ExtraFiles::read(input, has_several_inputs, options)?);
+            reread_files.push(RereadFiles::read(input, has_several_inputs, options)?);
         }
-        let dbs_and_wals = read_dbs_and_wals(recovered, given_inputs, &extra_files)?;
+        let dbs_and_wals = read_dbs_and_wals(recovered, given_inputs, &reread_files)?;
 
         let recovered_db = IntactDb::from_opened(recovered.opened)?;
         let is_rebuilt_from_wal = recovered.is_rebuilt_from_wal(&dbs_and_wals);
-        let mut proof =
-            ContainmentProof::new(&recovered_db, is_rebuilt_from_wal, &dbs_and_wals, progress);
+        let mut evidence =
+            RecoveryEvidence::new(&recovered_db, is_rebuilt_from_wal, &dbs_and_wals, progress);
         let mut ledger = Self { highest_revision: recovered_db.revision, ..Self::default() };
 
-        let mut replay_warnings = ledger.check_applied_wals(&mut proof, recovered, given_inputs)?;
-        proof.record_wals_with_last_recovered_entry()?;
-        let mut db_lines = check_intact_dbs(&mut proof, recovered)?;
+        let mut replay_warnings =
+            ledger.check_applied_wals(&mut evidence, recovered, given_inputs)?;
+        evidence.record_wals_with_last_recovered_entry()?;
+        let mut db_reports = check_intact_dbs(&mut evidence, recovered)?;
 
         for (db_and_wal, input) in dbs_and_wals.iter().zip(given_inputs) {
             let input_index = db_and_wal.input_index;
-            let first_line = ledger.lines.len();
+            let first_report_index = ledger.lines.len();
             let earlier_results = EarlierResults {
-                db_line: db_lines.remove(&input_index),
+                db_report: db_reports.remove(&input_index),
                 replay_warning: replay_warnings.remove(&input_index),
-                contained_wal: proof.contained_wal_of(input_index),
+                recovered_wal_prefix: evidence.recovered_wal_prefix_of(input_index),
             };
-            let has_all_writes = ledger.report_db_and_wal(&proof, db_and_wal, earlier_results)?;
+            let is_whole_wal_recovered =
+                ledger.report_db_and_wal(&evidence, db_and_wal, earlier_results)?;
 
             match input.opened {
                 Ok(opened) => {
-                    ledger.report_applied_deltas(opened, first_line);
-                    ledger.check_lost_commit(&proof, db_and_wal, opened, options)?;
+                    ledger.report_applied_deltas(opened, first_report_index);
+                    ledger.check_for_lost_bolt_commit(&evidence, db_and_wal, opened, options)?;
                     if may_depend_on_replay_of(recovered, &recovered_db, input_index, opened) {
-                        ledger.check_double_replay(&proof, db_and_wal, opened, options)?;
+                        ledger.check_for_entries_applied_twice(
+                            &evidence, db_and_wal, opened, options,
+                        )?;
                     }
 
-                    let nearby_files = NearbyFiles::new(
-                        &proof,
+                    let file_checker = UnusedFileChecker::new(
+                        &evidence,
                         input,
                         opened,
-                        has_all_writes,
+                        is_whole_wal_recovered,
                         given_inputs,
                         options,
                     );
-                    nearby_files.skip_given_dir_if_abandoned(&mut ledger, input, first_line)?;
-                    ledger.report_unused_parts(&nearby_files)?;
+                    file_checker.dismiss_given_dir_if_superseded_by_restore(
+                        &mut ledger,
+                        input,
+                        first_report_index,
+                    )?;
+                    ledger.report_data_unused_by_recovery(&file_checker)?;
                 }
                 Err(error) => ledger.report_unreadable(input.path, error),
             }
 
-            for line in &mut ledger.lines[first_line..] {
-                line.input_index = input_index;
-                line.input = input.path.display().to_string();
+            for report in &mut ledger.lines[first_report_index..] {
+                report.input_index = input_index;
+                report.input = input.path.display().to_string();
             }
         }
 
-        ensure_damaged_dbs_unchanged(given_inputs, &extra_files)?;
+        ensure_damaged_dbs_unchanged(given_inputs, &reread_files)?;
         Ok(ledger)
     }
 
@@ -174,58 +190,59 @@ impl Ledger {
 
     pub(super) fn possible_losses_from(
         &self,
-        first_line: usize,
+        first_report_index: usize,
     ) -> impl Iterator<Item = &LedgerLine> {
-        self.lines.iter().skip(first_line).filter(|line| line.may_lack_writes())
+        self.lines.iter().skip(first_report_index).filter(|report| report.is_possible_loss())
     }
 
     /// Reports each delta snapshot that was applied to `opened` as contained in the recovered data.
-    /// It does nothing if a line of that input, from `first_line` on, reports a possible loss,
-    /// because that line already names the lacking revisions.
-    fn report_applied_deltas(&mut self, opened: &Opened, first_line: usize) {
-        if self.has_possible_loss_from(first_line) {
+    /// It does nothing if a report on that input, from `first_report_index` on, shows a possible
+    /// loss, because that report already names the lacking revisions.
+    fn report_applied_deltas(&mut self, opened: &Opened, first_report_index: usize) {
+        let are_deltas_part_of_reported_loss = self.has_possible_loss_from(first_report_index);
+        if are_deltas_part_of_reported_loss {
             return;
         }
 
         for delta_path in opened.applied_deltas() {
-            let line = LedgerLine::new(LedgerReason::DeltaOfContainedDb);
-            self.add_line(
+            let report = LedgerLine::new(LedgerReason::DeltaOfFullyRecoveredDb);
+            self.add_report(
                 delta_path,
                 PartKind::Delta,
-                LedgerLine { origin: PartOrigin::Delta, ..line },
+                LedgerLine { origin: PartOrigin::Delta, ..report },
             );
         }
     }
 
-    pub(super) fn has_possible_loss_from(&self, first_line: usize) -> bool {
-        self.possible_losses_from(first_line).next().is_some()
+    pub(super) fn has_possible_loss_from(&self, first_report_index: usize) -> bool {
+        self.possible_losses_from(first_report_index).next().is_some()
     }
 
-    pub(super) fn add_line(&mut self, path: &Path, kind: PartKind, line: LedgerLine) {
+    pub(super) fn add_report(&mut self, path: &Path, kind: PartKind, report: LedgerLine) {
         let path = path.display().to_string();
-        self.lines.push(LedgerLine { path, kind, part: kind.as_str(), ..line });
+        self.lines.push(LedgerLine { path, kind, part: kind.as_str(), ..report });
     }
 
-    pub(super) fn add_line_with_reason(
+    pub(super) fn add_report_with_reason(
         &mut self,
         path: &Path,
         kind: PartKind,
         reason: LedgerReason,
     ) {
-        self.add_line(path, kind, LedgerLine::new(reason));
+        self.add_report(path, kind, LedgerLine::new(reason));
     }
 
-    /// Replaces the lines from the index `first_line` on, which are all about `path`, by one line
-    /// with this `reason`.
-    pub(super) fn replace_lines_from(
+    /// Replaces the reports from the index `first_report_index` on, which are all about `path`, by
+    /// one report with this `reason`.
+    pub(super) fn replace_reports_from(
         &mut self,
-        first_line: usize,
+        first_report_index: usize,
         path: &Path,
         kind: PartKind,
         reason: LedgerReason,
     ) {
-        self.lines.truncate(first_line);
-        self.add_line_with_reason(path, kind, reason);
+        self.lines.truncate(first_report_index);
+        self.add_report_with_reason(path, kind, reason);
     }
 
     /// Notes that some input shows `revision`, so that a new cluster begins above it.
@@ -237,10 +254,10 @@ impl Ledger {
     /// Anything else may hide any revision, so the highest revision of the inputs is then unknown.
     pub(super) fn report_unreadable(&mut self, path: &Path, error: &str) {
         if is_empty_dir(path) {
-            self.add_line_with_reason(path, PartKind::File, LedgerReason::EmptyDirectory);
+            self.add_report_with_reason(path, PartKind::File, LedgerReason::EmptyDirectory);
         } else {
             self.is_highest_revision_unknown = true;
-            self.add_line_with_reason(
+            self.add_report_with_reason(
                 path,
                 PartKind::File,
                 LedgerReason::Unreadable { error: error.to_owned() },
@@ -257,24 +274,24 @@ impl Ledger {
 fn read_dbs_and_wals<'a>(
     recovered: &RecoveredData<'a>,
     given_inputs: &[LedgerInput<'a>],
-    extra_files: &'a [ExtraFiles],
+    reread_files: &'a [RereadFiles],
 ) -> Result<Vec<DbAndWal<'a>>, LedgerError> {
     let mut dbs_and_wals = Vec::new();
-    for ((input_index, input), extra) in given_inputs.with_input_indexes().zip(extra_files) {
-        let mut db_and_wal = DbAndWal::read(input, extra.archived_wal.as_ref())?;
+    for ((input_index, input), reread) in given_inputs.with_input_indexes().zip(reread_files) {
+        let mut db_and_wal = DbAndWal::read(input, reread.archived_wal.as_ref())?;
         db_and_wal.input_index = input_index;
-        if let Some(db_file) = &extra.damaged_db {
+        if let Some(db_file) = &reread.damaged_db {
             db_and_wal.damaged_db = Some(db_file.bytes());
         }
         dbs_and_wals.push(db_and_wal);
     }
 
     if let Some(joined_entries) = recovered.joined_entries {
-        let joined_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
+        let merged_wal = WalEntries { entries: joined_entries.to_vec(), ..WalEntries::default() };
         let index_after_last_input = InputIndex::new(given_inputs.len());
         dbs_and_wals.push(DbAndWal {
             input_index: index_after_last_input,
-            wal: Some(joined_wal),
+            wal: Some(merged_wal),
             ..DbAndWal::default()
         });
     }
@@ -284,13 +301,15 @@ fn read_dbs_and_wals<'a>(
 /// The results are void if a file has changed while it was read.
 fn ensure_damaged_dbs_unchanged(
     given_inputs: &[LedgerInput<'_>],
-    extra_files: &[ExtraFiles],
+    reread_files: &[RereadFiles],
 ) -> Result<(), LedgerError> {
-    for (input, extra) in given_inputs.iter().zip(extra_files) {
+    for (input, reread) in given_inputs.iter().zip(reread_files) {
         if let Ok(opened) = input.opened
-            && let Some(db_file) = &extra.damaged_db
+            && let Some(db_file) = &reread.damaged_db
         {
-            db_file.check().map_err(|change| opened.file_changed_error(change))?;
+            db_file
+                .require_readable_and_unchanged()
+                .map_err(|change| opened.file_changed_error(change))?;
         }
     }
     Ok(())
@@ -307,59 +326,58 @@ fn may_depend_on_replay_of(
     input_index: InputIndex,
     input: &Opened,
 ) -> bool {
-    let is_built_on_one_input = recovered.joined_entries.is_none();
-    if is_built_on_one_input {
-        return input_index == recovered.base_input;
-    }
-    input.known_current_revision().is_some_and(|revision| revision == recovered_db.revision)
+    let may_have_supplied_last_merged_writes = recovered.is_merged_from_damaged_inputs()
+        && input.known_current_revision() == Some(recovered_db.revision);
+    recovered.is_built_on_db_of(input_index) || may_have_supplied_last_merged_writes
 }
 
 /// Checks whether the recovered data has the writes of each intact db, and returns these results by
 /// the index of the input.
 ///
 /// The dbs are compared from the newest to the oldest. Each one that the recovered data contains is
-/// recorded in `proof`, together with the WAL entries that it has applied, and serves as evidence
-/// for the older ones.
+/// recorded in `evidence`, together with the WAL entries that it has applied, and serves as
+/// evidence for the older ones.
 fn check_intact_dbs(
-    proof: &mut ContainmentProof<'_, '_>,
+    evidence: &mut RecoveryEvidence<'_, '_>,
     recovered: &RecoveredData<'_>,
 ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
-    let mut intact_dbs = Vec::from_iter(proof.inputs.iter().filter_map(DbAndWal::with_intact_db));
+    let mut intact_dbs =
+        Vec::from_iter(evidence.inputs.iter().filter_map(DbAndWal::with_intact_db));
     intact_dbs.shared_sort_by_key(|InputWithDb { input, db }| {
         let base_first = input.input_index != recovered.base_input;
         let newest_first = Reverse((db.revision, db.applied_index));
         (base_first, newest_first, &input.path)
     });
 
-    let mut db_lines = BTreeMap::new();
+    let mut db_reports = BTreeMap::new();
     for InputWithDb { input, db } in intact_dbs {
-        let mut contained_wal = proof.contained_wal_of(input.input_index);
-        let covers_entries_of_db = |contained_wal: Option<ContainedWal>| {
-            contained_wal.is_some_and(|contained| contained.last_index >= db.applied_index)
+        let mut recovered_wal_prefix = evidence.recovered_wal_prefix_of(input.input_index);
+        let covers_entries_of_db = |recovered_wal_prefix: Option<RecoveredWalPrefix>| {
+            recovered_wal_prefix
+                .is_some_and(|recovered_prefix| recovered_prefix.last_index >= db.applied_index)
         };
 
         // The db that the recovery started from needs no comparison. The exceptions are data that
         // was joined from several inputs, and data in which another WAL has replaced the last
         // entries that were replayed onto that db.
-        let is_base =
-            input.input_index == recovered.base_input && recovered.joined_entries.is_none();
+        let is_base = recovered.is_built_on_db_of(input.input_index);
         let are_replayed_entries_kept =
-            !input.is_wal_replayed || covers_entries_of_db(contained_wal);
-        let line = if is_base && are_replayed_entries_kept {
+            !input.is_wal_replayed || covers_entries_of_db(recovered_wal_prefix);
+        let report = if is_base && are_replayed_entries_kept {
             LedgerLine::new(LedgerReason::BaseOfRecoveredData)
         } else {
-            proof.check_db(input, db, &mut contained_wal)?
+            evidence.check_db(input, db, &mut recovered_wal_prefix)?
         };
 
-        if let Some(contained) = contained_wal {
-            proof.record_contained_wal(input.input_index, contained);
+        if let Some(recovered_prefix) = recovered_wal_prefix {
+            evidence.record_recovered_wal_prefix(input.input_index, recovered_prefix);
         }
-        let lacks_uncommitted_entries =
-            input.position_before_uncommitted.is_some() && !covers_entries_of_db(contained_wal);
-        if !line.may_lack_writes() && !lacks_uncommitted_entries {
-            proof.inputs_with_contained_db.push(input);
+        let lacks_uncommitted_entries = input.position_before_uncommitted.is_some()
+            && !covers_entries_of_db(recovered_wal_prefix);
+        if !report.is_possible_loss() && !lacks_uncommitted_entries {
+            evidence.inputs_with_fully_recovered_db.push(input);
         }
-        db_lines.insert(input.input_index, line);
+        db_reports.insert(input.input_index, report);
     }
-    Ok(db_lines)
+    Ok(db_reports)
 }

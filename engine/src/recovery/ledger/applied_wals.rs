@@ -7,10 +7,10 @@ use super::{
     damaged_db::DamagedDbScan,
     intact_db::{EMPTY_DB_REVISION, IntactDb},
     leases_and_auth::has_write,
-    line::{LedgerLine, TimelineRelation},
+    line::{LedgerLine, RelationToRecoveredData},
     log_entries::{WalEntries, decode_request},
     parts::{DbAndWal, LedgerError, LedgerInput},
-    proof::{ContainedWal, ContainmentProof},
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
     reason::{LedgerReason, WalEvidence},
     requests::{
         RevisionCondition, highest_revision_seen_by_clients, may_put_key, revision_conditions,
@@ -25,7 +25,7 @@ use crate::{
 };
 
 /// A bump that is no multiple of this suggests that the backup is the wrong one.
-const USUAL_BUMP_UNIT: i64 = 1000;
+const HUMAN_CHOSEN_BUMP_MULTIPLE: i64 = 1000;
 
 /// The claim that the log of an input was applied to another db than its own. The ledger checks it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -43,7 +43,7 @@ impl AppliedWal {
     /// Records the last WAL replay on `opened`, for a later check that the WAL belongs to that db.
     /// Returns `None` if no WAL was replayed.
     pub fn from_last_replay(wal_input_index: InputIndex, opened: &Opened) -> Option<Self> {
-        let replay = opened.report()?;
+        let replay = opened.wal_replay()?;
         Some(Self {
             input_index: wal_input_index,
             index_before: replay.consistent_index,
@@ -52,61 +52,63 @@ impl AppliedWal {
         })
     }
 
-    fn starts_at_restore_of(self, wal: &WalEntries<'_>) -> bool {
+    fn starts_at_snapshot_restore_in(self, wal: &WalEntries<'_>) -> bool {
         wal.restore_index == Some(self.index_before)
     }
 }
 
 impl Ledger {
-    /// Checks each WAL that was applied to build the `recovered` data, and records in `proof` that
-    /// the recovered data has those entries.
+    /// Checks each WAL that was applied to build the `recovered` data, and records in `evidence`
+    /// that the recovered data has those entries.
     ///
     /// A WAL of another member, or one from after a restore, may not belong to the db that it was
-    /// applied to. For each such WAL that is not proven to fit, the result has a line that reports
+    /// applied to. For each such WAL that is not proven to fit, the result has a report of
     /// the doubt, by the index of its input.
     pub(super) fn check_applied_wals(
         &mut self,
-        proof: &mut ContainmentProof<'_, '_>,
+        evidence: &mut RecoveryEvidence<'_, '_>,
         recovered: &RecoveredData<'_>,
         given_inputs: &[LedgerInput<'_>],
     ) -> Result<BTreeMap<InputIndex, LedgerLine>, LedgerError> {
-        let inputs = proof.inputs;
+        let inputs = evidence.inputs;
         let base = inputs.for_input(recovered.base_input);
         let mut warnings = BTreeMap::new();
 
         if let Some(joined_entries) = recovered.joined_entries {
-            if let Some(last_index) =
-                applied_index_in_joined_wal(proof.recovered_db, joined_entries, base)?
-            {
-                let joined_wal_input = InputIndex::new(given_inputs.len());
-                proof.record_applied_wal(joined_wal_input, last_index);
+            if let Some(last_index) = applied_index_in_merged_wal_unless_contradicted(
+                evidence.recovered_db,
+                joined_entries,
+                base,
+            )? {
+                let virtual_input_of_merged_wal = InputIndex::new(given_inputs.len());
+                evidence.record_applied_wal(virtual_input_of_merged_wal, last_index);
             }
             return Ok(warnings);
         }
 
         // The db before any other input's WAL was applied to it is not available if it was opened
         // with such a WAL.
-        let replay_on_db_file = replay_on_standalone_db_file(recovered, given_inputs);
-        let mut original_db = None;
-        if replay_on_db_file.is_none()
+        let replay_done_when_opening = replay_on_standalone_db_file(recovered, given_inputs);
+        let mut db_before_replay = None;
+        if replay_done_when_opening.is_none()
             && let Some(base) = base
         {
-            original_db = base.db.as_ref();
-            proof.record_wal_of_base(base, recovered.applied_wals.first());
+            db_before_replay = base.db.as_ref();
+            evidence.record_wal_of_base_input_as_recovered(base, recovered.applied_wals.first());
         }
 
-        for &replay in replay_on_db_file.iter().chain(recovered.applied_wals) {
+        for &replay in replay_done_when_opening.iter().chain(recovered.applied_wals) {
             let Some(input) = inputs.for_input(replay.input_index) else { continue };
             let Some(wal) = &input.wal else { continue };
 
-            let mut wal_match = proof.check_wal_continues_db(
+            let mut wal_match = evidence.check_wal_continues_db(
                 wal,
                 replay,
-                original_db,
+                db_before_replay,
                 recovered.is_restore_confirmed,
             )?;
             if wal_match == WalMatch::Unknown
-                && proof.damaged_db_confirms_replay(input, replay, original_db)?
+                && evidence.damaged_db_confirms_replay(input, replay, db_before_replay)?
             {
                 wal_match = WalMatch::Confirmed;
             }
@@ -121,7 +123,7 @@ impl Ledger {
             if wal_match != WalMatch::Confirmed || began_with_restore {
                 self.raise_highest_revision(highest_revision_seen_by_clients(wal));
             }
-            proof.record_applied_wal(replay.input_index, replay.last_index);
+            evidence.record_applied_wal(replay.input_index, replay.last_index);
         }
         Ok(warnings)
     }
@@ -133,7 +135,7 @@ impl Ledger {
 ///
 /// If the log ends before the recovered data does, the recovered data has normally applied all of
 /// it, unless there was a forced start, or the db belongs to another cluster.
-fn applied_index_in_joined_wal(
+fn applied_index_in_merged_wal_unless_contradicted(
     recovered_db: &IntactDb<'_>,
     entries: &[EntryRef<'_>],
     base: Option<&DbAndWal<'_>>,
@@ -147,13 +149,13 @@ fn applied_index_in_joined_wal(
 
     // A forced start in the lost end of the WAL drops uncommitted entries. So an entry counts only
     // if it was committed, or if its writes are found in the recovered data.
-    let may_have_forced_start = !recovered_db.removed_members.is_empty();
-    if may_have_forced_start {
+    if recovered_db.may_have_forced_new_cluster() {
         let commit_index =
             base.and_then(|base| base.wal.as_ref()).map_or(0, |wal| wal.commit_index);
         let last_found_index =
             find_last_applied_write(recovered_db, entries)?.map_or(0, |write| write.raft_index);
-        return Ok(Some(last_found_index.max(commit_index).min(applied_index)));
+        let last_surely_kept_index = last_found_index.max(commit_index);
+        return Ok(Some(last_surely_kept_index.min(applied_index)));
     }
 
     // Someone may have copied an old db into a cluster that had just started. Then the WAL begins
@@ -185,7 +187,7 @@ fn warning_about_replay(
     let reason = match wal_match {
         WalMatch::Confirmed => return None,
         WalMatch::Contradicted => LedgerReason::AppliedToDivergedTimeline,
-        WalMatch::Unknown if replay.starts_at_restore_of(wal) => {
+        WalMatch::Unknown if replay.starts_at_snapshot_restore_in(wal) => {
             LedgerReason::AppliedToUnprovenBackup
         }
         WalMatch::Unknown => LedgerReason::AppliedToUnprovenDb,
@@ -195,27 +197,32 @@ fn warning_about_replay(
     let applied_range = has_applied_entries.then(|| (replay.index_before + 1, replay.last_index));
     Some(LedgerLine {
         entries: applied_range,
-        timeline: TimelineRelation::SameRaftLog,
+        timeline: RelationToRecoveredData::SameRaftLog,
         ..LedgerLine::new(reason)
     })
 }
 
-impl<'a> ContainmentProof<'_, 'a> {
+impl<'a> RecoveryEvidence<'_, 'a> {
     fn record_applied_wal(&mut self, input_index: InputIndex, last_index: u64) {
-        let contained = ContainedWal::in_same_raft_log(last_index, WalEvidence::Applied);
-        self.record_contained_wal(input_index, contained);
+        let recovered_prefix =
+            RecoveredWalPrefix::in_same_raft_log(last_index, WalEvidence::Applied);
+        self.record_recovered_wal_prefix(input_index, recovered_prefix);
     }
 
     /// The WAL of the db that the recovery began with is a part of the recovered raft log, unless a
     /// restore has begun a new log after it.
-    fn record_wal_of_base(&mut self, base: &DbAndWal<'_>, next_replay: Option<&AppliedWal>) {
-        let is_followed_by_restore = next_replay.is_some_and(|replay| {
+    fn record_wal_of_base_input_as_recovered(
+        &mut self,
+        base: &DbAndWal<'_>,
+        next_replay: Option<&AppliedWal>,
+    ) {
+        let has_restore_begun_new_raft_log = next_replay.is_some_and(|replay| {
             let next_wal =
                 self.inputs.for_input(replay.input_index).and_then(|input| input.wal.as_ref());
-            next_wal.is_some_and(|wal| replay.starts_at_restore_of(wal))
+            next_wal.is_some_and(|wal| replay.starts_at_snapshot_restore_in(wal))
         });
 
-        if base.is_wal_replayed && !is_followed_by_restore {
+        if base.is_wal_replayed && !has_restore_begun_new_raft_log {
             let last_index =
                 next_replay.map_or(self.recovered_db.applied_index, |replay| replay.index_before);
             self.record_applied_wal(base.input_index, last_index);
@@ -225,15 +232,16 @@ impl<'a> ContainmentProof<'_, 'a> {
     /// `wal` was applied to a db from another input. Checks whether both have one timeline. A
     /// conflict with another applied WAL is a contradiction too.
     ///
-    /// `original_db` is that db as it was before, unless the user gave it together with the WAL.
+    /// `db_before_replay` is that db as it was before, unless the user gave it together with the
+    /// WAL.
     fn check_wal_continues_db(
         &self,
         wal: &WalEntries<'_>,
         replay: AppliedWal,
-        original_db: Option<&IntactDb<'_>>,
+        db_before_replay: Option<&IntactDb<'_>>,
         is_restore_confirmed: bool,
     ) -> Result<WalMatch, mvcc::Error> {
-        if self.first_conflict(wal).is_some() {
+        if self.first_conflicting_recovered_entry(wal).is_some() {
             return Ok(WalMatch::Contradicted);
         }
 
@@ -243,23 +251,28 @@ impl<'a> ContainmentProof<'_, 'a> {
             && wal.restore_index.is_none()
             && !has_write(entries_before_replay);
         if starts_on_empty_db
-            || self.prove_by_shared_entries(wal).is_some_and(|contained| contained.is_same_raft_log)
+            || self
+                .recovered_prefix_by_shared_entries(wal)
+                .is_some_and(|recovered_prefix| recovered_prefix.is_same_raft_log)
         {
             return Ok(WalMatch::Confirmed);
         }
 
         // The WAL of a restored cluster has no entry from before the restore that could be compared
         // with the db.
-        if replay.starts_at_restore_of(wal) {
+        if replay.starts_at_snapshot_restore_in(wal) {
             // A restore keeps the revision, or people add a round number to it. Any other distance
             // suggests the wrong backup.
-            let is_round_bump_from =
-                |revision: i64| (replay.revision_before - revision) % USUAL_BUMP_UNIT == 0;
-            let is_bump_plausible = original_db.is_none_or(|db| {
-                is_round_bump_from(db.revision) || is_round_bump_from(db.key_space.last_record())
+            let is_round_bump_from = |revision: i64| {
+                (replay.revision_before - revision) % HUMAN_CHOSEN_BUMP_MULTIPLE == 0
+            };
+            let is_bump_plausible = db_before_replay.is_none_or(|db| {
+                is_round_bump_from(db.revision)
+                    || is_round_bump_from(db.key_space.revision_of_last_record())
             });
             let is_proven = is_restore_confirmed
-                || (is_bump_plausible && self.clients_saw_replayed_revisions(wal, replay)?);
+                || (is_bump_plausible
+                    && self.txn_compares_confirm_replayed_revisions(wal, replay)?);
             return Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown });
         }
 
@@ -277,7 +290,7 @@ impl<'a> ContainmentProof<'_, 'a> {
             }
         }
 
-        let is_proven = self.clients_saw_replayed_revisions(wal, replay)?;
+        let is_proven = self.txn_compares_confirm_replayed_revisions(wal, replay)?;
         Ok(if is_proven { WalMatch::Confirmed } else { WalMatch::Unknown })
     }
 
@@ -287,7 +300,7 @@ impl<'a> ContainmentProof<'_, 'a> {
     /// Their transactions compare keys with revisions. If most of those that lie after the start of
     /// the replay exist in the recovered data, with the same keys, then the WAL was applied to the
     /// right db.
-    fn clients_saw_replayed_revisions(
+    fn txn_compares_confirm_replayed_revisions(
         &self,
         wal: &WalEntries<'_>,
         replay: AppliedWal,
@@ -320,18 +333,18 @@ impl<'a> ContainmentProof<'_, 'a> {
     }
 
     /// Whether the damaged db of `input` still has records that equal those which its WAL made when
-    /// it was applied to `original_db`. That proves that the WAL continues this backup. It only
-    /// counts if no revision bump was assumed, because any backup gives the same revisions with a
-    /// bump that was chosen to fit.
+    /// it was applied to `db_before_replay`. That proves that the WAL continues this backup. It
+    /// only counts if no revision bump was assumed, because any backup gives the same revisions
+    /// with a bump that was chosen to fit.
     fn damaged_db_confirms_replay(
         &self,
         input: &DbAndWal<'a>,
         replay: AppliedWal,
-        original_db: Option<&IntactDb<'_>>,
+        db_before_replay: Option<&IntactDb<'_>>,
     ) -> Result<bool, mvcc::Error> {
         let Some(damaged_db) = input.damaged_db else { return Ok(false) };
         let is_replayed_without_bump =
-            original_db.is_some_and(|db| db.revision == replay.revision_before);
+            db_before_replay.is_some_and(|db| db.revision == replay.revision_before);
         if !is_replayed_without_bump {
             return Ok(false);
         }

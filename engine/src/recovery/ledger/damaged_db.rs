@@ -1,4 +1,4 @@
-//! The line of a damaged db, from the leaves that can still be read.
+//! The report on a damaged db, from the leaves that can still be read.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,7 +10,7 @@ use super::{
         is_difference_from_disk_damage,
     },
     line::{LedgerLine, MAX_LISTED},
-    proof::ContainmentProof,
+    proof::RecoveryEvidence,
     reason::LedgerReason,
 };
 use crate::{
@@ -24,7 +24,7 @@ use crate::{
         pb::wire::KeyValueRef,
     },
     keyspace::{
-        mvcc::{Error, Record, is_readable_by_clients as is_client_key},
+        mvcc::{Error, Record, is_readable_by_clients},
         schema::{MetaRecords, Store},
         snapshot::Image,
     },
@@ -40,13 +40,13 @@ pub struct DamagedDbScan<'a> {
     pub highest_revision: Option<i64>,
     /// The first and the last revision after the recovered data's. A revision counts if its record
     /// or its neighbour confirms it.
-    later_revisions: Option<RevisionRange>,
+    revisions_after_recovered_data: Option<RevisionRange>,
     /// The keys of those revisions.
-    later_keys: BTreeSet<&'a [u8]>,
+    keys_written_after_recovered_data: BTreeSet<&'a [u8]>,
     /// The newest revision at which the recovered data has an equal record.
-    newest_shared_revision: i64,
+    newest_matching_revision: i64,
     /// The revisions at which the recovered data has another key.
-    revisions_with_other_key: BTreeSet<i64>,
+    revisions_with_conflicting_key: BTreeSet<i64>,
     /// The first records that the recovered data has with other content, by their keys in the
     /// bucket.
     disputed_records: BTreeMap<&'a [u8], DisputedRecord<'a>>,
@@ -59,7 +59,7 @@ pub struct DamagedDbScan<'a> {
     has_both_meta_pages: bool,
     /// The highest consistent index in any root page, also in a free one. It may be from before a
     /// restore.
-    highest_index_in_any_root: Option<u64>,
+    highest_index_in_live_or_freed_pages: Option<u64>,
     /// The highest revision of a compaction in any root page, also in a free one.
     pub compact_revision: Option<i64>,
 }
@@ -73,14 +73,14 @@ struct DisputedRecord<'a> {
 impl<'a> DamagedDbScan<'a> {
     /// Scans every page of `db_file`, whether its tree reaches that page or not. It notes the
     /// highest revision and consistent index that it finds, and compares each plausible record with
-    /// the recovered data, which `proof` has.
-    pub fn read(proof: &ContainmentProof<'_, 'a>, db_file: &'a [u8]) -> Result<Self, Error> {
+    /// the recovered data, which `evidence` has.
+    pub fn read(evidence: &RecoveryEvidence<'_, 'a>, db_file: &'a [u8]) -> Result<Self, Error> {
         let pages = Pages::open(db_file);
         let mut page_scan = Self::from_readable_metadata(db_file);
 
         let no_pages_to_skip = PageSet::new(pages.count());
-        for leaf in scan(&pages, &no_pages_to_skip, proof.progress)? {
-            proof.progress.go_on()?;
+        for leaf in scan(&pages, &no_pages_to_skip, evidence.progress)? {
+            evidence.progress.go_on()?;
             let mut previous_revision: Option<i64> = None;
             for item in leaf.open(&pages).items() {
                 let Ok(key) = Record::key_of(&item) else {
@@ -101,7 +101,7 @@ impl<'a> DamagedDbScan<'a> {
                     kv.mod_revision == revision || (key.tombstone && follows_previous_record);
                 if is_revision_plausible {
                     page_scan.compare_record(
-                        proof.recovered_db,
+                        evidence.recovered_db,
                         &pages,
                         item,
                         Record { key, kv },
@@ -113,8 +113,8 @@ impl<'a> DamagedDbScan<'a> {
     }
 
     fn read_if_meta_bucket(&mut self, item: &Item<'_>) {
-        self.highest_index_in_any_root =
-            self.highest_index_in_any_root.max(consistent_index_in_meta_bucket(item));
+        self.highest_index_in_live_or_freed_pages =
+            self.highest_index_in_live_or_freed_pages.max(consistent_index_in_meta_bucket(item));
         self.compact_revision = self.compact_revision.max(compact_revision_in_meta_bucket(item));
     }
 
@@ -131,8 +131,8 @@ impl<'a> DamagedDbScan<'a> {
         if let Ok((meta, _findings)) = MetaRecords::read(&Store::new(db)) {
             page_scan.consistent_index = meta.consistent_index;
             page_scan.term = meta.term;
-            page_scan.highest_revision =
-                Some(meta.compact_revision()).filter(|revision| *revision > 0);
+            let min_reached_revision = meta.compact_revision();
+            page_scan.highest_revision = (min_reached_revision > 0).then_some(min_reached_revision);
         }
 
         page_scan.has_both_meta_pages = db.metas().slots.iter().all(Result::is_ok);
@@ -169,14 +169,14 @@ impl<'a> DamagedDbScan<'a> {
 
         let recovered_kv = Record::decode(&recovered_item)?.kv;
         if recovered_kv.key != kv.key {
-            self.revisions_with_other_key.insert(revision);
+            self.revisions_with_conflicting_key.insert(revision);
         }
 
         let are_equal = recovered_kv.key == kv.key
             && recovered_kv.lease == kv.lease
             && recovered_db.value_equals(&recovered_kv, kv.value);
         if are_equal {
-            self.newest_shared_revision = self.newest_shared_revision.max(revision);
+            self.newest_matching_revision = self.newest_matching_revision.max(revision);
         } else if self.disputed_records.len() < MAX_LISTED && !record.key.tombstone {
             self.disputed_records
                 .insert(item.key, DisputedRecord { damaged_db_value: item.value, recovered_kv });
@@ -185,44 +185,45 @@ impl<'a> DamagedDbScan<'a> {
     }
 
     fn add_later_record(&mut self, revision: i64, key: &'a [u8]) {
-        let range =
-            self.later_revisions.get_or_insert(RevisionRange { first: revision, last: revision });
+        let range = self
+            .revisions_after_recovered_data
+            .get_or_insert(RevisionRange { first: revision, last: revision });
         range.first = range.first.min(revision);
         range.last = range.last.max(revision);
 
-        if is_client_key(key) {
-            self.later_keys.insert(key);
+        if is_readable_by_clients(key) {
+            self.keys_written_after_recovered_data.insert(key);
         }
     }
 
     /// Decides whether the recovered data has all writes of this damaged db, and returns the result
-    /// as a line of the ledger. `is_covered_by_wal` says whether the recovered data has all WAL
+    /// as a report. `are_its_wal_entries_recovered` says whether the recovered data has all WAL
     /// entries that its server can have written to it.
-    pub fn check_containment(
+    pub fn check_for_unrecovered_writes(
         &self,
-        proof: &ContainmentProof<'_, '_>,
-        is_covered_by_wal: bool,
+        evidence: &RecoveryEvidence<'_, '_>,
+        are_its_wal_entries_recovered: bool,
     ) -> Result<LedgerLine, Error> {
-        if let Some(RevisionRange { first, last }) = self.later_revisions {
-            let line =
-                LedgerLine::new(LedgerReason::DamagedAndNewer).with_affected_keys(&self.later_keys);
-            return Ok(LedgerLine { revisions: Some((first, last)), ..line });
+        if let Some(RevisionRange { first, last }) = self.revisions_after_recovered_data {
+            let report = LedgerLine::new(LedgerReason::DamagedAndNewer)
+                .with_affected_keys(&self.keys_written_after_recovered_data);
+            return Ok(LedgerLine { revisions: Some((first, last)), ..report });
         }
-        if self.revisions_with_other_key.len() > MAX_RECORDS_CHANGED_BY_DAMAGE {
-            return Ok(LedgerLine::new(LedgerReason::DamagedWithOtherKeys));
+        if self.revisions_with_conflicting_key.len() > MAX_RECORDS_CHANGED_BY_DAMAGE {
+            return Ok(LedgerLine::new(LedgerReason::DamagedWithConflictingKeys));
         }
 
-        let unverified_keys = self.keys_with_unverified_value(proof)?;
+        let unverified_keys = self.keys_with_unverified_value(evidence)?;
         if !unverified_keys.is_empty() {
-            return Ok(LedgerLine::new(LedgerReason::DamagedWithOtherValues)
+            return Ok(LedgerLine::new(LedgerReason::DamagedWithConflictingValues)
                 .with_affected_keys(&unverified_keys));
         }
 
-        let reason = if is_covered_by_wal {
+        let reason = if are_its_wal_entries_recovered {
             LedgerReason::DamagedButCoveredByWal
-        } else if self.ends_with_same_entry(proof.recovered_db) {
+        } else if self.ends_with_same_entry(evidence.recovered_db) {
             LedgerReason::DamagedButEndsAtSameEntry
-        } else if self.is_earlier_than(proof.recovered_db) {
+        } else if self.is_earlier_than(evidence.recovered_db) {
             LedgerReason::DamagedButEarlier
         } else {
             LedgerReason::DamagedWithUnknownEnd
@@ -233,16 +234,16 @@ impl<'a> DamagedDbScan<'a> {
     /// The keys whose value in the recovered data may be corrupt, because this damaged db has
     /// another record at the same revision. `disputed_records` has both versions of such records.
     ///
-    /// `proof` gives access to all dbs and WALs of the recovery. The recovered data's version is
+    /// `evidence` gives access to all dbs and WALs of the recovery. The recovered data's version is
     /// trusted if at least two members have it and fewer have the other one, or if a WAL, which has
     /// checksums, has its put.
     fn keys_with_unverified_value(
         &self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
     ) -> Result<BTreeSet<&'a [u8]>, Error> {
         let mut unverified_keys = BTreeSet::new();
         // The checksums of the WAL then cover every recovered value.
-        let are_values_covered_by_wal_checksums = proof.is_rebuilt_from_wal;
+        let are_values_covered_by_wal_checksums = evidence.is_rebuilt_from_wal;
         if are_values_covered_by_wal_checksums {
             return Ok(unverified_keys);
         }
@@ -251,8 +252,9 @@ impl<'a> DamagedDbScan<'a> {
             &self.disputed_records
         {
             let record_id = RecordId::for_revision(encoded_revision.to_vec());
-            let is_verified = proof.members_confirm_record(&record_id, Some(damaged_db_value))?
-                || proof.is_put_in_applied_wal(recovered_kv);
+            let is_verified = evidence
+                .recovered_value_wins_member_vote_against(&record_id, Some(damaged_db_value))?
+                || evidence.is_put_in_applied_wal(recovered_kv);
             if !is_verified {
                 unverified_keys.insert(recovered_kv.key);
             }
@@ -264,7 +266,7 @@ impl<'a> DamagedDbScan<'a> {
     /// have no other keys, leases or users. Then it has no write of its own.
     fn ends_with_same_entry(&self, recovered_db: &IntactDb<'_>) -> bool {
         // etcd 3.4, which stores no term, changes its leases without a new index.
-        let index_covers_lease_changes = recovered_db.term.is_some();
+        let index_covers_lease_changes = recovered_db.is_from_etcd_3_5_or_later();
         let has_same_leases_and_auth = match &self.readable_db {
             Some(readable_db) => {
                 readable_db.revision == recovered_db.revision
@@ -278,12 +280,13 @@ impl<'a> DamagedDbScan<'a> {
 
         // A free root page with a higher index shows that the active root is stale, unless a
         // restore has reset the index.
-        let has_stale_root = self.highest_index_in_any_root > Some(recovered_db.applied_index)
+        let freed_page_shows_later_commit = self.highest_index_in_live_or_freed_pages
+            > Some(recovered_db.applied_index)
             && !recovered_db.is_known_to_be_restored();
-        let is_last_commit_visible = self.has_both_meta_pages && !has_stale_root;
+        let is_last_commit_visible = self.has_both_meta_pages && !freed_page_shows_later_commit;
 
-        let shares_any_record = self.newest_shared_revision > 0;
-        let is_same_timeline = shares_any_record && self.revisions_with_other_key.is_empty();
+        let shares_any_record = self.newest_matching_revision > 0;
+        let is_same_timeline = shares_any_record && self.revisions_with_conflicting_key.is_empty();
         let has_same_last_entry = self.consistent_index == Some(recovered_db.applied_index)
             && self.term == recovered_db.term;
         is_last_commit_visible
@@ -301,24 +304,25 @@ impl<'a> DamagedDbScan<'a> {
     fn is_earlier_than(&self, recovered_db: &IntactDb<'_>) -> bool {
         let Some(readable_db) = &self.readable_db else { return false };
         self.highest_revision == Some(readable_db.revision)
-            && self.newest_shared_revision == readable_db.revision
+            && self.newest_matching_revision == readable_db.revision
             && readable_db.revision < recovered_db.revision
-            && readable_db.may_precede_without_forced_start(readable_db.position(), recovered_db)
+            && readable_db
+                .may_precede_without_force_new_cluster(readable_db.position(), recovered_db)
     }
 
     /// Whether this damaged file has records that equal those of the recovered data after
     /// `revision`, and no other keys or later revisions. Then its member numbered its writes as the
     /// recovered data does. A few records with other values are put down to the damage.
     pub fn confirms_records_after(&self, revision: i64) -> bool {
-        self.newest_shared_revision > revision
-            && self.revisions_with_other_key.is_empty()
+        self.newest_matching_revision > revision
+            && self.revisions_with_conflicting_key.is_empty()
             && self.disputed_records.len() <= MAX_RECORDS_CHANGED_BY_DAMAGE
-            && self.later_revisions.is_none()
+            && self.revisions_after_recovered_data.is_none()
     }
 
     /// Whether this damaged file has records with a higher revision than the recovered data has.
     pub fn has_later_records(&self) -> bool {
-        self.later_revisions.is_some()
+        self.revisions_after_recovered_data.is_some()
     }
 
     /// The raft index of the last entry that this damaged db has applied, if that can be read.
@@ -330,7 +334,7 @@ impl<'a> DamagedDbScan<'a> {
         if is_consistent_index_current {
             self.consistent_index
         } else {
-            self.consistent_index.max(self.highest_index_in_any_root)
+            self.consistent_index.max(self.highest_index_in_live_or_freed_pages)
         }
     }
 }

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use super::{
-    db_pair::DbPair,
-    leases_and_auth::{RecordId, describe_leases_and_auth, remove_differences_explained_by},
+    db_pair::OldAndNewDb,
+    leases_and_auth::{RecordId, remove_differences_explained_by},
     line::LedgerLine,
     reason::LedgerReason,
 };
@@ -12,22 +12,22 @@ use crate::keyspace::mvcc::Error;
 
 /// What is known about the order of two dbs whose records agree.
 #[derive(Clone, Copy)]
-pub(super) struct DbOrder {
+pub(super) struct OrderShownByKeys {
     /// Whether both have one raft log.
     pub shares_log_entries: bool,
     /// Whether the old db is shown to be the earlier one.
     pub is_old_earlier: bool,
     /// Whether the new db was restored from the old one's revision, and has taken writes since.
-    pub is_restored_and_used: bool,
+    pub is_new_restored_from_old_and_written_to: bool,
 }
 
-impl DbPair<'_> {
+impl OldAndNewDb<'_> {
     /// Reports the leases, users and roles of the old db that the new db lacks or may lack. Returns
     /// `None` if there are none. These have no revisions, so only WAL entries, or the `order` that
     /// the keys of both dbs have shown, tell which of two differing versions is the newer.
     pub fn find_loss_in_leases_and_auth(
         &self,
-        order: DbOrder,
+        order: OrderShownByKeys,
     ) -> Result<Option<LedgerLine>, Error> {
         let differences = self.unexplained_lease_and_auth_differences(order);
         if differences.is_empty() {
@@ -42,52 +42,60 @@ impl DbPair<'_> {
             return Ok(None);
         }
 
-        let is_proven_loss =
-            !self.may_old_leases_and_users_be_older() || self.is_any_difference_a_loss();
+        let is_proven_loss = !self.may_new_leases_and_auth_derive_from_old()
+            || self.rules_out_later_changes_in_new_db();
         let reason = if is_proven_loss {
             LedgerReason::LeasesOrUsersAreNewer
         } else {
             LedgerReason::LeasesOrUsersDiffer
         };
-        Ok(Some(LedgerLine {
-            others: describe_leases_and_auth(&differences),
-            keys_written: Some(0),
-            ..LedgerLine::new(reason)
-        }))
+        let report = LedgerLine::new(reason).with_affected_leases_and_auth(&differences);
+        Ok(Some(LedgerLine { keys_written: Some(0), ..report }))
     }
 
     /// The leases, users and roles in which the old and the new db differ, without those that later
     /// changes explain or may explain. `order` is what their keys have shown about the two dbs.
-    fn unexplained_lease_and_auth_differences(&self, order: DbOrder) -> BTreeSet<RecordId> {
+    fn unexplained_lease_and_auth_differences(
+        &self,
+        order: OrderShownByKeys,
+    ) -> BTreeSet<RecordId> {
         let old_db = self.old_db;
         let mut differences = old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
 
         // The old db may have applied uncommitted entries. They are judged with its WAL, and not
         // here.
-        let uncommitted_entries =
-            self.old_input.wal.iter().flat_map(|wal| wal.after(self.old_position.applied_index));
-        for entry in uncommitted_entries.take_while(|entry| entry.index <= old_db.applied_index) {
+        let replayed_uncommitted_entries = self
+            .old_input
+            .wal
+            .iter()
+            .flat_map(|wal| wal.after(self.old_db_compared_up_to.applied_index));
+        for entry in
+            replayed_uncommitted_entries.take_while(|entry| entry.index <= old_db.applied_index)
+        {
             remove_differences_explained_by(&mut differences, entry);
         }
 
         // If the old db has seen more changes of users and roles than the new one, no later change
         // explains anything.
-        if !self.may_old_leases_and_users_be_older() {
+        if !self.may_new_leases_and_auth_derive_from_old() {
             return differences;
         }
 
-        let last_common_index = self.last_common_index(order);
-        let has_all_later_entries = self
-            .new_history
-            .remove_differences_explained_after(&mut differences, last_common_index);
+        let index_before_changes_unknown_to_old_db =
+            self.index_before_changes_unknown_to_old_db(order);
+        let has_all_later_entries = self.new_db_evidence.remove_differences_explained_after(
+            &mut differences,
+            index_before_changes_unknown_to_old_db,
+        );
         let unknown_entries_may_have_added_records =
-            order.is_restored_and_used && !has_all_later_entries;
+            order.is_new_restored_from_old_and_written_to && !has_all_later_entries;
         if unknown_entries_may_have_added_records {
             // The writes since the restore may have added anything, so only what the old db has
             // counts. Leases do not: one with keys would have shown as a difference in the keys,
             // and one without holds no data.
             differences.retain(|record_id| {
-                !record_id.is_lease() && old_db.leases_and_auth.contains(record_id)
+                let holds_client_data = !record_id.is_lease();
+                holds_client_data && old_db.leases_and_auth.contains(record_id)
             });
         }
 
@@ -103,9 +111,9 @@ impl DbPair<'_> {
     /// etcd counts the changes of users and roles, so a higher count in the old db rules that out.
     /// The count says nothing if it includes uncommitted entries, or if the new db has applied all
     /// entries of the old one anyway.
-    fn may_old_leases_and_users_be_older(&self) -> bool {
+    fn may_new_leases_and_auth_derive_from_old(&self) -> bool {
         let old_has_uncommitted_entries =
-            self.old_position.applied_index < self.old_db.applied_index;
+            self.old_db_compared_up_to.applied_index < self.old_db.applied_index;
         old_has_uncommitted_entries
             || self.new_has_all_entries_of_old()
             || self.old_db.leases_and_auth.may_precede(&self.new_db.leases_and_auth)
@@ -118,13 +126,13 @@ impl DbPair<'_> {
     /// That is so if the new db has applied exactly the entries of the old one. It is also so if it
     /// has the same keys, and stopped at an earlier entry of the same raft log. etcd 3.4, which
     /// stores no term, does not record that entry reliably.
-    fn is_any_difference_a_loss(&self) -> bool {
+    fn rules_out_later_changes_in_new_db(&self) -> bool {
         let Self { old_db, new_db, .. } = *self;
-        let is_new_index_reliable = new_db.term.is_some();
+        let is_new_index_reliable = new_db.is_from_etcd_3_5_or_later();
         let has_new_stopped_earlier = old_db.revision == new_db.revision
             && new_db.applied_index < old_db.applied_index
             && is_new_index_reliable
-            && new_db.may_precede_without_forced_start(new_db.position(), old_db);
+            && new_db.may_precede_without_force_new_cluster(new_db.position(), old_db);
         has_new_stopped_earlier || self.new_has_all_entries_of_old()
     }
 
@@ -135,25 +143,25 @@ impl DbPair<'_> {
     /// entry that the new one is known to have of it. If a restore began the new log, all of its
     /// entries are later, so the index is 0. Otherwise a forced start of a new cluster may have
     /// replaced the old db's last entries, and the index is not after that start.
-    fn last_common_index(&self, order: DbOrder) -> u64 {
-        let mut last_old_index = self.old_position.applied_index;
-        if let Some(contained) = self.contained_wal
+    fn index_before_changes_unknown_to_old_db(&self, order: OrderShownByKeys) -> u64 {
+        let mut last_old_index = self.old_db_compared_up_to.applied_index;
+        if let Some(recovered_prefix) = self.recovered_wal_prefix
             && self.new_has_all_entries_of_old()
         {
-            last_old_index = last_old_index.min(contained.last_index);
+            last_old_index = last_old_index.min(recovered_prefix.last_index);
         }
         if order.shares_log_entries {
             return last_old_index;
         }
 
-        let new_log_began_with_restore = self.new_history.restore_index().is_some();
+        let new_log_began_with_restore = self.new_db_evidence.restore_index().is_some();
         if new_log_began_with_restore {
             let index_before_first_entry = 0;
             return index_before_first_entry;
         }
 
-        match self.new_history.forced_start_index() {
-            Some(forced_start_index) => forced_start_index.min(last_old_index),
+        match self.new_db_evidence.force_new_cluster_index() {
+            Some(force_new_cluster_index) => force_new_cluster_index.min(last_old_index),
             None => last_old_index,
         }
     }

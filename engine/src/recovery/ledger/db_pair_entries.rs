@@ -1,7 +1,7 @@
 //! Checks whether the WAL entries between two dbs lead from the old one to the new one.
 
 use super::{
-    db_pair::DbPair,
+    db_pair::OldAndNewDb,
     line::LedgerLine,
     reason::LedgerReason,
     records::RecordComparison,
@@ -23,46 +23,51 @@ pub(super) enum EntryEvidence {
 }
 
 /// A raft index from which the new db's entries may continue the old db.
-struct SimulationStart {
+struct WalSimulationStart {
     raft_index: u64,
     evidence_if_keys_match: EntryEvidence,
 }
 
-impl DbPair<'_> {
+impl OldAndNewDb<'_> {
     /// Applies the new db's WAL entries to the keys of the old db, and checks that they lead to the
-    /// keys of the new db. `wal_match` says whether the entries before the old db's index have made
-    /// the old db.
+    /// keys of the new db. `new_wal_made_old_db` says whether the entries before the old db's index
+    /// have made the old db.
     pub fn check_entries_between_dbs(
         &self,
         comparison: &RecordComparison<'_>,
-        last_write_revision: i64,
-        wal_match: WalMatch,
+        last_old_write_revision: i64,
+        new_wal_made_old_db: WalMatch,
     ) -> Result<EntryEvidence, Error> {
-        let Self { new_history, old_db, new_db, old_position, .. } = *self;
-        let is_last_old_write_compacted = old_db.compact_revision > last_write_revision;
+        let Self { new_db_evidence, old_db, new_db, old_db_compared_up_to, .. } = *self;
+        let is_last_old_write_compacted = old_db.compact_revision > last_old_write_revision;
         if is_last_old_write_compacted {
             return Ok(EntryEvidence::Inconclusive);
         }
 
-        for start in self.possible_simulation_starts(comparison, last_write_revision, wal_match) {
-            let later = new_history.entries_after(start.raft_index);
+        for start in self.indexes_where_new_wal_may_continue_old_db(
+            comparison,
+            last_old_write_revision,
+            new_wal_made_old_db,
+        ) {
+            let later = new_db_evidence.entries_after(start.raft_index);
             if !later.is_complete {
                 continue;
             }
             let is_nothing_to_simulate =
-                later.entries.is_empty() && last_write_revision == new_db.revision;
+                later.entries.is_empty() && last_old_write_revision == new_db.revision;
             if is_nothing_to_simulate {
                 return Ok(EntryEvidence::Inconclusive);
             }
 
-            let start_revision = comparison.bumped_revision.unwrap_or(old_position.revision);
+            let start_revision =
+                comparison.new_db_bumped_to_revision.unwrap_or(old_db_compared_up_to.revision);
             let simulation = simulate_and_compare(
                 old_db,
-                last_write_revision,
+                last_old_write_revision,
                 start_revision,
                 &later.entries,
                 new_db,
-                new_history.progress,
+                new_db_evidence.progress,
             )?;
             let matches_except_for_missing_keys =
                 simulation.revision == new_db.revision && simulation.differing_keys.is_empty();
@@ -72,50 +77,52 @@ impl DbPair<'_> {
 
             // No write can prove that the restore itself created the old db, but its raft index
             // then lies before the first write in the restored cluster's WAL.
-            let is_old_freshly_restored = start.raft_index == old_position.applied_index
-                && wal_match == WalMatch::Unknown
-                && new_history.is_before_first_write_since_restore(start.raft_index);
-            let is_correct_start = wal_match == WalMatch::Confirmed
+            let is_old_freshly_restored = start.raft_index == old_db_compared_up_to.applied_index
+                && new_wal_made_old_db == WalMatch::Unknown
+                && new_db_evidence.is_before_first_write_since_restore(start.raft_index);
+            let has_new_db_lost_revisions = simulation.revision > new_db.revision;
+            let do_entries_belong_after_old_db = new_wal_made_old_db == WalMatch::Confirmed
                 || matches_except_for_missing_keys
-                || (is_old_freshly_restored && simulation.revision > new_db.revision);
-            if simulation.is_certain && is_correct_start {
+                || (is_old_freshly_restored && has_new_db_lost_revisions);
+            if simulation.is_certain && do_entries_belong_after_old_db {
                 return Ok(EntryEvidence::Contradiction(Box::new(
                     self.describe_mismatch(&simulation),
                 )));
             }
         }
 
-        self.check_for_vanished_keys(last_write_revision, wal_match)
+        self.check_for_vanished_keys(last_old_write_revision, new_wal_made_old_db)
     }
 
     /// The beginning of a restored raft log, in case the old db is the restored backup, and the old
     /// db's own raft index.
-    fn possible_simulation_starts(
+    fn indexes_where_new_wal_may_continue_old_db(
         &self,
         comparison: &RecordComparison<'_>,
-        last_write_revision: i64,
-        wal_match: WalMatch,
-    ) -> Vec<SimulationStart> {
+        last_old_write_revision: i64,
+        new_wal_made_old_db: WalMatch,
+    ) -> Vec<WalSimulationStart> {
         // A restore with `--bump-revision` shows the backup's revision. Without it, only a lower
         // bound is known.
-        let matches_restored_revision = match comparison.restored_revision {
-            Some(restored_revision) => restored_revision == last_write_revision,
-            None => last_write_revision >= self.new_db.min_revision_at_bootstrap(),
+        let may_end_at_restored_revision = match comparison.new_db_restored_from_revision {
+            Some(restored_revision) => restored_revision == last_old_write_revision,
+            None => last_old_write_revision >= self.new_db.min_revision_at_raft_log_start(),
         };
         let old_may_be_restored_backup =
-            wal_match != WalMatch::Confirmed && matches_restored_revision;
+            new_wal_made_old_db != WalMatch::Confirmed && may_end_at_restored_revision;
 
         let mut starts = Vec::new();
-        if old_may_be_restored_backup && let Some(raft_index) = self.new_history.restore_index() {
-            starts.push(SimulationStart {
+        if old_may_be_restored_backup && let Some(raft_index) = self.new_db_evidence.restore_index()
+        {
+            starts.push(WalSimulationStart {
                 raft_index,
                 evidence_if_keys_match: EntryEvidence::NewRestoredFromOld,
             });
         }
-        let may_share_raft_log = wal_match != WalMatch::Contradicted;
+        let may_share_raft_log = new_wal_made_old_db != WalMatch::Contradicted;
         if may_share_raft_log {
-            starts.push(SimulationStart {
-                raft_index: self.old_position.applied_index,
+            starts.push(WalSimulationStart {
+                raft_index: self.old_db_compared_up_to.applied_index,
                 evidence_if_keys_match: EntryEvidence::NewContinuesOld,
             });
         }
@@ -136,40 +143,40 @@ impl DbPair<'_> {
         LedgerLine::new(reason).with_affected_keys(&affected_keys)
     }
 
-    /// Looks for keys that the old db had at `last_write_revision`, and that the new db lacks
+    /// Looks for keys that the old db had at `last_old_write_revision`, and that the new db lacks
     /// although no WAL entry deletes them. They are a `Contradiction`: the new db has lost data.
     /// This is only checked if the new db has compacted past that revision, so that the tombstones
     /// may be gone.
     fn check_for_vanished_keys(
         &self,
-        last_write_revision: i64,
-        wal_match: WalMatch,
+        last_old_write_revision: i64,
+        new_wal_made_old_db: WalMatch,
     ) -> Result<EntryEvidence, Error> {
-        let Self { new_history, old_db, new_db, old_position, .. } = *self;
-        let new_still_has_all_later_tombstones = new_db.compact_revision <= last_write_revision;
+        let Self { new_db_evidence, old_db, new_db, old_db_compared_up_to, .. } = *self;
+        let new_still_has_all_later_tombstones = new_db.compact_revision <= last_old_write_revision;
         if new_still_has_all_later_tombstones {
             return Ok(EntryEvidence::Inconclusive);
         }
 
         // All entries between both dbs can only be known if they are proven to have one raft log.
-        let is_same_raft_log = wal_match == WalMatch::Confirmed;
-        let start_index = if is_same_raft_log { old_position.applied_index } else { 0 };
-        let later = new_history.entries_after(start_index);
+        let is_same_raft_log = new_wal_made_old_db == WalMatch::Confirmed;
+        let start_index = if is_same_raft_log { old_db_compared_up_to.applied_index } else { 0 };
+        let later = new_db_evidence.entries_after(start_index);
         let has_all_entries = later.is_complete && is_same_raft_log;
 
         let vanished_keys = find_vanished_keys(
             old_db,
-            last_write_revision,
+            last_old_write_revision,
             &later.entries,
             has_all_entries,
             new_db,
-            new_history.progress,
+            new_db_evidence.progress,
         )?;
         if vanished_keys.is_empty() {
             return Ok(EntryEvidence::Inconclusive);
         }
 
-        let line = LedgerLine::new(LedgerReason::KeysVanished).with_affected_keys(&vanished_keys);
-        Ok(EntryEvidence::Contradiction(Box::new(line)))
+        let report = LedgerLine::new(LedgerReason::KeysVanished).with_affected_keys(&vanished_keys);
+        Ok(EntryEvidence::Contradiction(Box::new(report)))
     }
 }

@@ -4,36 +4,36 @@
 use std::collections::BTreeSet;
 
 use super::{
-    db_pair::DbPair,
+    db_pair::OldAndNewDb,
     intact_db::EMPTY_DB_REVISION,
-    leases_and_auth::{RecordId, describe_leases_and_auth},
+    leases_and_auth::RecordId,
     leaves::is_difference_from_disk_damage,
-    line::{LedgerLine, TimelineRelation},
+    line::{LedgerLine, RelationToRecoveredData},
     reason::LedgerReason,
     records::RecordComparison,
 };
 use crate::{
     formats::{bolt::salvage::Pages, pb::wire::KeyValueRef},
     keyspace::{
-        mvcc::{Error, Record, is_readable_by_clients as is_client_key},
+        mvcc::{Error, Record, is_readable_by_clients},
         schema::bucket,
     },
 };
 
-impl DbPair<'_> {
+impl OldAndNewDb<'_> {
     /// The new db is shown to lack writes of the old one if records differ, if the old db is ahead,
     /// or if the new db was restored from an earlier revision.
     pub fn find_loss_in_records(
         &self,
         comparison: &RecordComparison<'_>,
-        last_write_revision: i64,
+        last_old_write_revision: i64,
         may_share_log: bool,
     ) -> Result<Option<LedgerLine>, Error> {
-        if let Some(line) = self.explain_differing_records(comparison, may_share_log)? {
-            return Ok(Some(line));
+        if let Some(report) = self.explain_differing_records(comparison, may_share_log)? {
+            return Ok(Some(report));
         }
 
-        if last_write_revision > self.new_db.revision {
+        if last_old_write_revision > self.new_db.revision {
             return self
                 .describe_old_writes_after(
                     self.new_db.revision,
@@ -42,12 +42,12 @@ impl DbPair<'_> {
                 .map(Some);
         }
 
-        if let Some(restored_revision) = comparison.restored_revision
-            && restored_revision < last_write_revision
+        if let Some(restored_revision) = comparison.new_db_restored_from_revision
+            && restored_revision < last_old_write_revision
         {
             let reason = LedgerReason::AfterRestoredRevision { revision: restored_revision };
-            let line = self.describe_old_writes_after(restored_revision, reason)?;
-            return Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }));
+            let report = self.describe_old_writes_after(restored_revision, reason)?;
+            return Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }));
         }
         Ok(None)
     }
@@ -64,15 +64,19 @@ impl DbPair<'_> {
         // On diverged timelines everything differs. One other value, with equal records after it,
         // is damage.
         let differs_in_one_value = !comparison.has_diverged && comparison.differing_keys.len() == 1;
-        let agrees_later = differing_revision < comparison.newest_shared_revision;
+        let has_equal_records_after_difference =
+            differing_revision < comparison.newest_matching_revision;
         let has_same_index = self.old_db.applied_index == self.new_db.applied_index;
         let is_same_raft_log = self.new_has_all_entries_of_old()
-            || (may_share_log && differs_in_one_value && (agrees_later || has_same_index));
+            || (may_share_log
+                && differs_in_one_value
+                && (has_equal_records_after_difference || has_same_index));
         if is_same_raft_log && self.are_new_records_correct(&comparison.disputed_records)? {
             return Ok(None);
         }
 
-        let is_damage = is_same_raft_log || (differs_in_one_value && agrees_later);
+        let is_damage =
+            is_same_raft_log || (differs_in_one_value && has_equal_records_after_difference);
         if is_damage {
             return self
                 .describe_damaged_record(comparison, differing_revision, is_same_raft_log)
@@ -81,16 +85,16 @@ impl DbPair<'_> {
 
         // The timelines have diverged after the last equal record before the difference. At least
         // the old db's last write is its own.
-        let last_equal_revision = if comparison.newest_shared_revision < differing_revision {
-            comparison.newest_shared_revision.max(EMPTY_DB_REVISION)
+        let last_equal_revision = if comparison.newest_matching_revision < differing_revision {
+            comparison.newest_matching_revision.max(EMPTY_DB_REVISION)
         } else {
             differing_revision - 1
         };
-        let revision_before_last_old_write = self.old_db.revision - 1;
-        let diverged_after = last_equal_revision.min(revision_before_last_old_write);
-        let line =
+        let latest_possible_fork_revision = self.old_db.revision - 1;
+        let diverged_after = last_equal_revision.min(latest_possible_fork_revision);
+        let report =
             self.describe_old_writes_after(diverged_after, LedgerReason::DivergedTimeline)?;
-        Ok(Some(LedgerLine { timeline: TimelineRelation::Diverged, ..line }))
+        Ok(Some(LedgerLine { timeline: RelationToRecoveredData::Diverged, ..report }))
     }
 
     /// Whether the new db has the right copy of every disputed record, in which it differs from the
@@ -101,7 +105,7 @@ impl DbPair<'_> {
         disputed_records: &BTreeSet<RecordId>,
     ) -> Result<bool, Error> {
         let is_covered_by_wal_checksums =
-            self.new_history.is_rebuilt_from_wal && self.new_has_all_entries_of_old();
+            self.new_db_evidence.is_rebuilt_from_wal && self.new_has_all_entries_of_old();
         if is_covered_by_wal_checksums {
             return Ok(true);
         }
@@ -122,7 +126,7 @@ impl DbPair<'_> {
             && let Some(old_value) = old_value
             && let Some(new_value) = new_value
         {
-            let old_pages = self.old_input.raw_db_file.map(Pages::open);
+            let old_pages = self.old_input.db_bytes_for_corruption_check.map(Pages::open);
             if old_pages
                 .is_some_and(|pages| is_difference_from_disk_damage(&pages, old_value, new_value))
             {
@@ -132,8 +136,8 @@ impl DbPair<'_> {
             if let Ok(old_kv) = KeyValueRef::decode(old_value)
                 && let Ok(new_kv) = KeyValueRef::decode(new_value)
             {
-                let is_old_in_wal = self.new_history.is_put_in_applied_wal(&old_kv);
-                let is_new_in_wal = self.new_history.is_put_in_applied_wal(&new_kv);
+                let is_old_in_wal = self.new_db_evidence.is_put_in_applied_wal(&old_kv);
+                let is_new_in_wal = self.new_db_evidence.is_put_in_applied_wal(&new_kv);
                 let wal_has_only_one_version = is_old_in_wal != is_new_in_wal;
                 if wal_has_only_one_version {
                     return Ok(is_new_in_wal);
@@ -141,7 +145,7 @@ impl DbPair<'_> {
             }
         }
 
-        self.new_history.members_confirm_record(record_id, old_value)
+        self.new_db_evidence.recovered_value_wins_member_vote_against(record_id, old_value)
     }
 
     /// Reports that the compared records first differ at `revision` because one of the two dbs is
@@ -154,13 +158,14 @@ impl DbPair<'_> {
         revision: i64,
         is_same_raft_log: bool,
     ) -> Result<LedgerLine, Error> {
-        let is_earlier_backup =
-            self.old_input.is_backup() && self.old_position.revision <= self.new_db.revision;
+        let is_earlier_backup = self.old_input.is_backup()
+            && self.old_db_compared_up_to.revision <= self.new_db.revision;
 
         let mut is_old_outnumbered = is_same_raft_log && is_earlier_backup;
         for record_id in &comparison.disputed_records {
             let old_value = self.old_db.comparable_value(record_id)?;
-            is_old_outnumbered &= self.new_history.most_dbs_confirm_record(record_id, old_value)?;
+            is_old_outnumbered &=
+                self.new_db_evidence.recovered_value_is_in_more_dbs_than(record_id, old_value)?;
         }
 
         let reason = if is_old_outnumbered {
@@ -185,7 +190,7 @@ impl DbPair<'_> {
         for item in self.old_db.raw_records() {
             let record = Record::decode(&item?)?;
             let record_revision = record.key.revision.main;
-            if record_revision <= revision || !is_client_key(record.kv.key) {
+            if record_revision <= revision || !is_readable_by_clients(record.kv.key) {
                 continue;
             }
 
@@ -198,12 +203,12 @@ impl DbPair<'_> {
             }
         }
 
-        let mut lost_leases_and_auth =
+        let mut lost_lease_and_auth_changes =
             self.old_db.leases_and_auth.differences_from(&self.new_db.leases_and_auth);
         let new_has_later_writes = revision != self.new_db.revision;
         if new_has_later_writes {
             // These may have added leases or users, which are no loss.
-            lost_leases_and_auth
+            lost_lease_and_auth_changes
                 .retain(|record_id| self.old_db.leases_and_auth.contains(record_id));
         }
 
@@ -211,8 +216,9 @@ impl DbPair<'_> {
         Ok(LedgerLine {
             revisions: Some((revision.saturating_add(1), self.old_db.revision)),
             writes: is_count_complete.then_some(transaction_count),
-            others: describe_leases_and_auth(&lost_leases_and_auth),
-            ..LedgerLine::new(reason).with_affected_keys(&written_keys)
+            ..LedgerLine::new(reason)
+                .with_affected_keys(&written_keys)
+                .with_affected_leases_and_auth(&lost_lease_and_auth_changes)
         })
     }
 }

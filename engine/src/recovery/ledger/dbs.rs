@@ -1,68 +1,68 @@
-//! The line of an intact db.
+//! The report on an intact db.
 
 use super::{
-    db_pair::DbPair,
+    db_pair::OldAndNewDb,
     intact_db::{DbPosition, IntactDb},
     line::LedgerLine,
     parts::{DbAndWal, InputWithDb},
-    proof::{ContainedWal, ContainmentProof},
-    reason::{LedgerReason, LedgerStatus, WalEvidence},
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
+    reason::{LedgerReason, WalEvidence},
 };
 use crate::keyspace::mvcc::Error;
 
-impl ContainmentProof<'_, '_> {
+impl RecoveryEvidence<'_, '_> {
     /// Checks whether the recovered data has the writes of `db`, the intact db of `input`. If it
-    /// has, it also has the WAL entries that this db applied, so `contained_wal`, which says how
-    /// far the recovered data has that WAL, is extended to them.
+    /// has, it also has the WAL entries that this db applied, so `recovered_wal_prefix`, which says
+    /// how far the recovered data has that WAL, is extended to them.
     pub fn check_db(
         &self,
         input: &DbAndWal<'_>,
         db: &IntactDb<'_>,
-        contained_wal: &mut Option<ContainedWal>,
+        recovered_wal_prefix: &mut Option<RecoveredWalPrefix>,
     ) -> Result<LedgerLine, Error> {
         let mut checked_position = db.position();
-        let mut line = self.check_db_up_to(input, db, checked_position, *contained_wal)?;
+        let mut report = self.check_db_up_to(input, db, checked_position, *recovered_wal_prefix)?;
 
         // We have replayed the whole WAL onto `db`, also last entries that may not be committed.
         // Those are reported with the WAL, so try again without them.
-        if line.may_lack_writes()
+        if report.is_possible_loss()
             && let Some(committed_position) = input.position_before_uncommitted
         {
-            let mut committed_line =
-                self.check_db_up_to(input, db, committed_position, *contained_wal)?;
-            if !committed_line.may_lack_writes() {
+            let mut committed_report =
+                self.check_db_up_to(input, db, committed_position, *recovered_wal_prefix)?;
+            if !committed_report.is_possible_loss() {
                 // The check of the WAL needs to know that these last entries made other revisions
                 // than the recovered data has.
-                let uncommitted_entries_have_diverged = line.has_diverged();
+                let uncommitted_entries_have_diverged = report.has_diverged();
                 if uncommitted_entries_have_diverged {
-                    committed_line.mark_as_diverged();
+                    committed_report.mark_as_diverged();
                 }
                 checked_position = committed_position;
-                line = committed_line;
+                report = committed_report;
             }
         }
 
         // Evidence from the WAL itself is stronger than that from its db. So it stays if the db
         // adds only entries that change nothing.
         let checked_index = checked_position.applied_index;
-        let db_covers_more_entries = contained_wal.is_none_or(|contained| {
-            contained.last_index < checked_index
-                && !self.lacks_only_no_op_entries(input, contained, checked_index)
+        let db_covers_more_entries = recovered_wal_prefix.is_none_or(|recovered_prefix| {
+            recovered_prefix.last_index < checked_index
+                && !self.lacks_only_no_op_entries(input, recovered_prefix, checked_index)
         });
         let is_db_evidence_for_wal =
-            input.is_wal_replayed && !line.may_lack_writes() && !db.is_blank();
+            input.is_wal_replayed && !report.is_possible_loss() && !db.is_blank();
         if is_db_evidence_for_wal && db_covers_more_entries {
-            *contained_wal = Some(ContainedWal {
+            *recovered_wal_prefix = Some(RecoveredWalPrefix {
                 last_index: checked_index,
-                is_same_raft_log: line.shares_log_entries(),
-                evidence: WalEvidence::DbContained,
+                is_same_raft_log: report.shares_log_entries(),
+                evidence: WalEvidence::AppliedToFullyRecoveredDb,
             });
         }
-        Ok(line)
+        Ok(report)
     }
 
     /// Checks whether the recovered data has the writes that `db`, the db of `input`, had at
-    /// `position`. `contained_wal` is how far the recovered data has the WAL of that input.
+    /// `position`. `recovered_wal_prefix` is how far the recovered data has the WAL of that input.
     ///
     /// The recovered data may have compacted the revisions that would decide this. Then `db` is
     /// also compared with the next newer db that the recovered data is known to contain.
@@ -71,59 +71,69 @@ impl ContainmentProof<'_, '_> {
         input: &DbAndWal<'_>,
         db: &IntactDb<'_>,
         position: DbPosition,
-        contained_wal: Option<ContainedWal>,
+        recovered_wal_prefix: Option<RecoveredWalPrefix>,
     ) -> Result<LedgerLine, Error> {
         if db.is_blank() {
             return Ok(LedgerLine::new(LedgerReason::HasNoWrites));
         }
-        let pair = DbPair {
-            new_history: self,
+        let pair = OldAndNewDb {
+            new_db_evidence: self,
             old_input: input,
             old_db: db,
-            old_position: position,
+            old_db_compared_up_to: position,
             new_db: self.recovered_db,
-            contained_wal,
+            recovered_wal_prefix,
         };
 
         // A db that was rebuilt from a WAL in which a forced start discarded entries may differ
         // from the db that the member really had. Comparing its records would raise a false alarm,
         // so it is enough that the recovered data has applied the same entries.
-        let has_forced_start =
-            input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_forced_starts.is_empty());
-        let rebuilt_db_may_differ_from_real_one = input.is_rebuilt_from_wal && has_forced_start;
+        let has_forced_new_cluster =
+            input.wal.as_ref().is_some_and(|wal| !wal.discarded_by_force_new_cluster.is_empty());
+        let rebuilt_db_may_differ_from_real_one =
+            input.is_rebuilt_from_wal && has_forced_new_cluster;
         if rebuilt_db_may_differ_from_real_one && pair.new_has_all_entries_of_old() {
             return Ok(LedgerLine::new(LedgerReason::ProducedByRecoveredEntries));
         }
 
-        let line = pair.check_containment()?;
-        let is_inconclusive = if line.may_lack_writes() {
-            line.status == LedgerStatus::Unknown && !line.cause.is_contradicted_by_entries()
+        let report = pair.check_for_unrecovered_writes()?;
+        let is_inconclusive = if report.is_possible_loss() {
+            report.is_inconclusive() && !report.cause.wal_replay_contradicts_recovered_data()
         } else {
             let compaction_may_hide_divergence =
                 self.recovered_db.compact_revision > position.revision;
             compaction_may_hide_divergence && !pair.new_has_all_entries_of_old()
         };
         if !is_inconclusive {
-            return Ok(line);
+            return Ok(report);
         }
-        let Some(later) = self.oldest_contained_db_from(position.revision) else { return Ok(line) };
+        let Some(later) = self.oldest_fully_recovered_db_from(position.revision) else {
+            return Ok(report);
+        };
 
         let is_rebuilt_from_wal = false;
-        let later_history =
-            ContainmentProof::new(later.db, is_rebuilt_from_wal, self.inputs, self.progress);
-        let pair_with_later_db =
-            DbPair { new_history: &later_history, new_db: later.db, contained_wal: None, ..pair };
-        let against_later_db = pair_with_later_db.check_containment()?;
-        Ok(combine_comparisons(line, against_later_db, later.input.path.display().to_string()))
+        let later_db_evidence =
+            RecoveryEvidence::new(later.db, is_rebuilt_from_wal, self.inputs, self.progress);
+        let pair_with_later_db = OldAndNewDb {
+            new_db_evidence: &later_db_evidence,
+            new_db: later.db,
+            recovered_wal_prefix: None,
+            ..pair
+        };
+        let against_later_db = pair_with_later_db.check_for_unrecovered_writes()?;
+        Ok(combine_comparisons(report, against_later_db, later.input.path.display().to_string()))
     }
 
     /// A copy of the recovered db itself does not count.
-    fn oldest_contained_db_from(&self, min_revision: i64) -> Option<InputWithDb<'_, '_>> {
-        self.inputs_with_contained_db
+    fn oldest_fully_recovered_db_from(&self, min_revision: i64) -> Option<InputWithDb<'_, '_>> {
+        let is_copy_of_recovered_db =
+            |db: &IntactDb<'_>| db.position() == self.recovered_db.position();
+
+        self.inputs_with_fully_recovered_db
             .iter()
             .filter_map(|input| input.with_intact_db())
             .filter(|candidate| candidate.db.revision >= min_revision)
-            .filter(|candidate| candidate.db.position() != self.recovered_db.position())
+            .filter(|candidate| !is_copy_of_recovered_db(candidate.db))
             .min_by_key(|candidate| (candidate.db.revision, candidate.db.applied_index))
     }
 }
@@ -133,16 +143,16 @@ impl ContainmentProof<'_, '_> {
 /// data contains.
 ///
 /// If that newer db has the old one's writes, the recovered data has them too. If it shows a fork
-/// that the recovered data's compaction has hidden, that is a possible loss. A result that only
-/// `deserves_note` is plausible but unproven, so a proven one replaces it.
+/// that the recovered data's compaction has hidden, that is a possible loss. A proven result
+/// replaces one that is only assumed.
 fn combine_comparisons(
     against_recovered_db: LedgerLine,
     against_later_db: LedgerLine,
     later_db: String,
 ) -> LedgerLine {
-    let seems_contained = !against_recovered_db.may_lack_writes();
-    if against_later_db.may_lack_writes() {
-        if seems_contained && against_later_db.has_diverged() {
+    let seems_recovered = !against_recovered_db.is_possible_loss();
+    if against_later_db.is_possible_loss() {
+        if seems_recovered && against_later_db.has_diverged() {
             return LedgerLine::new(LedgerReason::DivergesFrom { later_db });
         }
         return against_recovered_db;
@@ -150,13 +160,13 @@ fn combine_comparisons(
 
     let is_only_assumed_in_later_db = against_later_db.cause.deserves_note();
     if is_only_assumed_in_later_db {
-        return if seems_contained { against_recovered_db } else { against_later_db };
+        return if seems_recovered { against_recovered_db } else { against_later_db };
     }
 
-    let is_proven_directly = seems_contained && !against_recovered_db.cause.deserves_note();
+    let is_proven_directly = seems_recovered && !against_recovered_db.cause.deserves_note();
     if is_proven_directly {
         against_recovered_db
     } else {
-        LedgerLine::new(LedgerReason::ContainedThrough { later_db })
+        LedgerLine::new(LedgerReason::RecoveredThrough { later_db })
     }
 }

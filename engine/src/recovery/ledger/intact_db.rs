@@ -11,7 +11,7 @@ use crate::{
     },
     input::member::Opened,
     keyspace::{
-        mvcc::{Error, KeyIndex, KeySpace, Record, is_readable_by_clients as is_client_key},
+        mvcc::{Error, KeyIndex, KeySpace, Record, is_readable_by_clients},
         schema::{MetaRecords, RecordKey, Revision, Store, auth, bucket, members, small},
     },
 };
@@ -49,7 +49,7 @@ pub struct IntactDb<'a> {
     pub members: BTreeSet<MemberId>,
     pub removed_members: BTreeSet<MemberId>,
     /// Whether its server may have refused even a plain put.
-    pub may_refuse_writes: bool,
+    pub has_auth_or_alarm: bool,
 }
 
 impl<'a> IntactDb<'a> {
@@ -59,7 +59,7 @@ impl<'a> IntactDb<'a> {
         let mut db = Self::read(opened.database()?)?;
 
         // If a WAL was replayed on it, the index in the name is outdated.
-        let was_wal_replayed = opened.report().is_some();
+        let was_wal_replayed = opened.wal_replay().is_some();
         if let Some(archive) = opened.archived()
             && !was_wal_replayed
         {
@@ -89,7 +89,7 @@ impl<'a> IntactDb<'a> {
             removed_members: members::removed(&store)?.records.into_iter().collect_set(),
             // With authentication or an alarm, etcd may have refused a write although it is in the
             // WAL.
-            may_refuse_writes: auth::enabled(&store)? || !small::alarms(&store)?.records.is_empty(),
+            has_auth_or_alarm: auth::enabled(&store)? || !small::alarms(&store)?.records.is_empty(),
         })
     }
 
@@ -106,13 +106,23 @@ impl<'a> IntactDb<'a> {
     /// The lowest revision at which the raft log of this db can have begun, given that each entry
     /// makes at most one revision. A new cluster begins at 1, so a higher result shows that the
     /// cluster was restored from a snapshot.
-    pub fn min_revision_at_bootstrap(&self) -> i64 {
+    pub fn min_revision_at_raft_log_start(&self) -> i64 {
         let max_revisions_since_bootstrap = self.applied_index;
         self.revision.saturating_sub_unsigned(max_revisions_since_bootstrap).max(EMPTY_DB_REVISION)
     }
 
+    /// Older releases store no term.
+    pub fn is_from_etcd_3_5_or_later(&self) -> bool {
+        self.term.is_some()
+    }
+
+    /// A start with `--force-new-cluster` removes all other members.
+    pub fn may_have_forced_new_cluster(&self) -> bool {
+        !self.removed_members.is_empty()
+    }
+
     pub fn is_known_to_be_restored(&self) -> bool {
-        self.min_revision_at_bootstrap() > EMPTY_DB_REVISION
+        self.min_revision_at_raft_log_start() > EMPTY_DB_REVISION
     }
 
     /// Whether one raft log can have led from this db, at `position`, to the `later` one. Each
@@ -144,10 +154,14 @@ impl<'a> IntactDb<'a> {
     /// start with `--force-new-cluster`, which can drop entries. Such a start removes all voters
     /// but one, so at least two of this db's voters must not have been removed. A single voter
     /// passes, because its membership would not show such a start.
-    pub fn may_precede_without_forced_start(&self, position: DbPosition, later: &Self) -> bool {
+    pub fn may_precede_without_force_new_cluster(
+        &self,
+        position: DbPosition,
+        later: &Self,
+    ) -> bool {
         let remaining_voters = self.voters.difference(&later.removed_members).count();
-        let removals_suggest_forced_start = self.voters.len() > 1 && remaining_voters <= 1;
-        self.may_precede_in_same_raft_log(position, later) && !removals_suggest_forced_start
+        let removals_suggest_force_new_cluster = self.voters.len() > 1 && remaining_voters <= 1;
+        self.may_precede_in_same_raft_log(position, later) && !removals_suggest_force_new_cluster
     }
 
     /// The records of the key space, in the order of their revisions.
@@ -176,6 +190,18 @@ impl<'a> IntactDb<'a> {
     pub fn value_equals(&self, kv: &KeyValueRef<'_>, expected: &[u8]) -> bool {
         let value_encoding = self.key_space.value_form();
         value_encoding.value(kv.value).is(expected)
+    }
+
+    /// Like `record_equals`, for decoded records.
+    pub fn kv_equals(
+        &self,
+        kv: KeyValueRef<'a>,
+        other_db: &Self,
+        other_kv: KeyValueRef<'a>,
+    ) -> bool {
+        let value_encoding = self.key_space.value_form();
+        let other_encoding = other_db.key_space.value_form();
+        value_encoding.comparable(kv) == other_encoding.comparable(other_kv)
     }
 
     pub fn value_checksum(&self, kv: &KeyValueRef<'_>) -> Option<u32> {
@@ -223,7 +249,7 @@ impl<'a> IntactDb<'a> {
         let mut puts = BTreeMap::new();
         for item in &newest_first {
             let Record { key: record_key, kv } = Record::decode(item)?;
-            if !is_client_key(kv.key) {
+            if !is_readable_by_clients(kv.key) {
                 continue;
             }
 
@@ -249,7 +275,7 @@ impl<'a> IntactDb<'a> {
 }
 
 /// A restore with a revision bump leaves an empty record, and marks its revision as compacted.
-pub fn is_revision_bump(item: &Item<'_>) -> bool {
+pub fn is_revision_bump_marker(item: &Item<'_>) -> bool {
     item.value.is_empty()
 }
 

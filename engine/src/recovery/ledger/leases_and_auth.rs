@@ -161,7 +161,7 @@ pub struct LeasesAndAuth {
     /// The part of each record that is equal on all members.
     pub records: BTreeMap<RecordId, Vec<u8>>,
     /// Each member of 3.4 salts a password itself.
-    passwords: BTreeMap<RecordId, Vec<u8>>,
+    password_hashes: BTreeMap<RecordId, Vec<u8>>,
     /// Counts the changes of users and roles.
     auth_revision: Vec<u8>,
 }
@@ -173,7 +173,7 @@ impl LeasesAndAuth {
     /// raw bytes.
     pub fn read(store: &Store<'_>) -> Result<Self, bolt::Error> {
         let mut records = BTreeMap::new();
-        let mut passwords = BTreeMap::new();
+        let mut password_hashes = BTreeMap::new();
         for bucket_name in [bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::LEASE] {
             for item in store.bucket(bucket_name)?.iter().flat_map(Bucket::items) {
                 let item = item?;
@@ -182,7 +182,7 @@ impl LeasesAndAuth {
                 let comparable_value = if bucket_name == bucket::AUTH_USERS
                     && let Ok(mut user) = User::decode(item.value)
                 {
-                    passwords.insert(record_id.clone(), std::mem::take(&mut user.password));
+                    password_hashes.insert(record_id.clone(), std::mem::take(&mut user.password));
                     user.encode_to_vec()
                 } else if bucket_name == bucket::LEASE
                     && let Ok(lease) = Lease::decode(item.value)
@@ -200,7 +200,7 @@ impl LeasesAndAuth {
             records.insert(RecordId::for_auth_enabled(), Vec::new());
         }
         let auth_revision = store.value(bucket::AUTH, auth::REVISION)?.unwrap_or_default().to_vec();
-        Ok(Self { records, passwords, auth_revision })
+        Ok(Self { records, password_hashes, auth_revision })
     }
 
     pub fn contains(&self, record_id: &RecordId) -> bool {
@@ -238,7 +238,7 @@ impl LeasesAndAuth {
             let request_has_only_hash = change.password.is_empty();
             request_has_only_hash
                 && STANDARD.decode(&change.hashed_password).ok().as_ref()
-                    == self.passwords.get(&record_id)
+                    == self.password_hashes.get(&record_id)
         } else {
             !removes_lease_or_auth_record(request)
         }
@@ -248,11 +248,12 @@ impl LeasesAndAuth {
     /// including those that only one has. Password hashes only count if the auth revisions differ,
     /// because each member of etcd 3.4 salts the same password differently.
     pub fn differences_from(&self, other: &Self) -> BTreeSet<RecordId> {
-        let should_compare_passwords = self.auth_revision != other.auth_revision;
+        let can_hashes_differ_only_by_salt = self.auth_revision == other.auth_revision;
         let differs = |record_id: &&RecordId| {
             self.records.get(*record_id) != other.records.get(*record_id)
-                || (should_compare_passwords
-                    && self.passwords.get(*record_id) != other.passwords.get(*record_id))
+                || (!can_hashes_differ_only_by_salt
+                    && self.password_hashes.get(*record_id)
+                        != other.password_hashes.get(*record_id))
         };
 
         let all_record_ids = self.records.keys().chain(other.records.keys());

@@ -1,10 +1,11 @@
-//! One line of the ledger.
+//! The report on one db, WAL or other file.
 
 use std::collections::BTreeSet;
 
 use serde::Serialize;
 
 use super::{
+    leases_and_auth::{RecordId, describe_leases_and_auth},
     reason::{LedgerReason, LedgerStatus},
     sentences::explanation_of,
 };
@@ -59,7 +60,7 @@ pub(crate) enum PartOrigin {
 
 /// How a part relates to the history of the recovered data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum TimelineRelation {
+pub(crate) enum RelationToRecoveredData {
     /// Nothing shows it. A restore may lie between them.
     #[default]
     Unknown,
@@ -72,7 +73,7 @@ pub(crate) enum TimelineRelation {
     Diverged,
 }
 
-impl TimelineRelation {
+impl RelationToRecoveredData {
     pub(super) fn new(shares_log_entries: bool, has_diverged: bool) -> Self {
         match (shares_log_entries, has_diverged) {
             (false, false) => Self::Unknown,
@@ -121,26 +122,25 @@ pub struct LedgerLine {
     #[serde(skip)]
     pub(crate) input_index: InputIndex,
     #[serde(skip)]
-    pub(crate) timeline: TimelineRelation,
+    pub(crate) timeline: RelationToRecoveredData,
     /// What `status` and `reason` are derived from.
     #[serde(skip)]
     pub(crate) cause: LedgerReason,
 }
 
 impl LedgerLine {
-    /// A line of the ledger whose status and explanation follow from `cause`. If the recovered data
+    /// A report whose status and explanation follow from `cause`. If the recovered data
     /// has all writes of the file, or that file has none, the counts of lacking writes and keys are
     /// zero. Otherwise they are unknown so far.
     pub(super) fn new(cause: LedgerReason) -> Self {
-        let mut line = Self::default();
-        line.set_cause(cause);
-        let lacks_no_writes =
-            matches!(line.status, LedgerStatus::Contained | LedgerStatus::Companion);
-        if lacks_no_writes {
-            line.writes = Some(0);
-            line.keys_written = Some(0);
+        let mut report = Self::default();
+        report.set_cause(cause);
+        if report.are_all_writes_recovered() || report.is_file_without_etcd_data() {
+            let none_lost = Some(0);
+            report.writes = none_lost;
+            report.keys_written = none_lost;
         }
-        line
+        report
     }
 
     pub(super) fn set_cause(&mut self, cause: LedgerReason) {
@@ -157,44 +157,70 @@ impl LedgerLine {
         Self { keys_written: Some(affected_keys.len() as u64), keys: listed_keys, ..self }
     }
 
+    pub(super) fn with_affected_leases_and_auth(self, record_ids: &BTreeSet<RecordId>) -> Self {
+        Self { others: describe_leases_and_auth(record_ids), ..self }
+    }
+
     /// Whether the recovered data lacks, or may lack, an acknowledged write of the db, WAL or file
-    /// that this line reports on. Writes that the caller chose to leave out do not count.
+    /// that this report is about. Writes that the caller chose to leave out do not count.
     pub fn is_open(&self) -> bool {
-        self.may_lack_writes()
+        self.is_possible_loss()
     }
 
-    pub(super) fn may_lack_writes(&self) -> bool {
-        matches!(self.status, LedgerStatus::Unknown | LedgerStatus::LeftOut)
+    /// Whether the file is shown to have writes that the recovered data lacks.
+    pub(crate) fn is_proven_loss(&self) -> bool {
+        self.status == LedgerStatus::LeftOut
     }
 
-    /// Whether the file that this line reports on has writes that the recovered data lacks, or data
+    /// Whether nothing shows if the recovered data has the writes of the file.
+    pub(crate) fn is_inconclusive(&self) -> bool {
+        self.status == LedgerStatus::Unknown
+    }
+
+    pub(crate) fn are_all_writes_recovered(&self) -> bool {
+        self.status == LedgerStatus::Contained
+    }
+
+    pub(crate) fn is_file_without_etcd_data(&self) -> bool {
+        self.status == LedgerStatus::Companion
+    }
+
+    /// The first and the last raft index of the entries that the recovered data may lack.
+    pub(crate) fn unrecovered_entry_range(&self) -> Option<(u64, u64)> {
+        self.entries
+    }
+
+    pub(crate) fn is_possible_loss(&self) -> bool {
+        self.is_proven_loss() || self.is_inconclusive()
+    }
+
+    /// Whether the file that this report is about has writes that the recovered data lacks, or data
     /// that suggests damage in the recovered data. A mere lack of evidence does not count.
     pub(super) fn contradicts_recovered_data(&self) -> bool {
-        let is_proven_loss = self.status == LedgerStatus::LeftOut;
-        self.cause.suggests_damaged_state() || is_proven_loss
+        self.cause.suggests_damaged_state() || self.is_proven_loss()
     }
 
-    /// Whether the db or WAL that this line reports on has entries of the recovered data's raft
+    /// Whether the db or WAL that this report is about has entries of the recovered data's raft
     /// log, so that no restore lies between them.
     pub(crate) fn shares_log_entries(&self) -> bool {
         matches!(
             self.timeline,
-            TimelineRelation::SameRaftLog | TimelineRelation::SameRaftLogThenDiverged
+            RelationToRecoveredData::SameRaftLog | RelationToRecoveredData::SameRaftLogThenDiverged
         )
     }
 
-    /// Whether the db or WAL that this line reports on has other writes than the recovered data at
+    /// Whether the db or WAL that this report is about has other writes than the recovered data at
     /// the same revisions or raft indexes.
     pub(crate) fn has_diverged(&self) -> bool {
         matches!(
             self.timeline,
-            TimelineRelation::Diverged | TimelineRelation::SameRaftLogThenDiverged
+            RelationToRecoveredData::Diverged | RelationToRecoveredData::SameRaftLogThenDiverged
         )
     }
 
     pub(super) fn mark_as_diverged(&mut self) {
         let has_diverged = true;
-        self.timeline = TimelineRelation::new(self.shares_log_entries(), has_diverged);
+        self.timeline = RelationToRecoveredData::new(self.shares_log_entries(), has_diverged);
     }
 
     /// Replaces the explanation in this result, which is about one db or WAL, by saying that the
@@ -204,9 +230,9 @@ impl LedgerLine {
         self.set_cause(LedgerReason::Diverged(Box::new(self.cause.clone())));
     }
 
-    /// This line says whether a recovery kept the writes of some file. If the cluster which that
-    /// recovery created must be recovered in turn, the line is carried over into the new report, so
-    /// that an old loss stays visible.
+    /// This report says whether a recovery kept the writes of some file. If the cluster which that
+    /// recovery created must be recovered in turn, the report is carried over into the new ledger,
+    /// so that an old loss stays visible.
     ///
     /// This assigns it to the input at position `input_index` of the new recovery. That cluster
     /// began a new raft log, so the file no longer shares entries with it; whether the file has
@@ -214,7 +240,7 @@ impl LedgerLine {
     pub(crate) fn move_to_recovered_cluster(&mut self, input_index: InputIndex) {
         let shares_log_entries = false;
         self.input_index = input_index;
-        self.timeline = TimelineRelation::new(shares_log_entries, self.has_diverged());
+        self.timeline = RelationToRecoveredData::new(shares_log_entries, self.has_diverged());
     }
 
     /// Stops counting the reported file as a possible loss, because an earlier recovery has already

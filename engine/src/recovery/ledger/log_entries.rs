@@ -23,7 +23,7 @@ pub struct WalEntries<'a> {
     pub entries: Vec<EntryRef<'a>>,
     /// The entries that each forced start overrode. No election overruled them, so a client may
     /// have seen them succeed.
-    pub discarded_by_forced_starts: Vec<Vec<EntryRef<'a>>>,
+    pub discarded_by_force_new_cluster: Vec<Vec<EntryRef<'a>>>,
     /// The last entry that the files show to have existed.
     pub last_known_index: u64,
     /// The last entry that they show to be committed.
@@ -42,9 +42,9 @@ impl<'a> WalEntries<'a> {
     ///
     /// As in raft, an entry with a repeated index replaces the earlier ones from that index on. If
     /// a start with `--force-new-cluster` did that, the replaced entries are kept in
-    /// `discarded_by_forced_starts`, because clients may have seen them succeed.
+    /// `discarded_by_force_new_cluster`, because clients may have seen them succeed.
     pub fn from_wal(raw_wal: &Log<'a>, is_only_voter: bool) -> Self {
-        let after_damage = raw_wal.behind.as_ref();
+        let after_damage = raw_wal.detached_records_after_gap();
         let entries_after_damage = after_damage.iter().flat_map(|section| &section.entries);
         let in_written_order =
             raw_wal.entries.iter().chain(entries_after_damage).map(|logged| logged.entry).collect();
@@ -82,9 +82,9 @@ impl<'a> WalEntries<'a> {
                 // entries. So any replacement since it became the only voter is a forced start.
                 let is_after_last_conf_change = Some(position) > last_conf_change_position;
                 let was_only_voter = is_only_voter && is_after_last_conf_change;
-                let is_forced_start = is_force_new_cluster_entry(&entry) || was_only_voter;
-                if is_forced_start && replaced_entries.first() != Some(&entry) {
-                    wal.discarded_by_forced_starts.push(replaced_entries);
+                let is_force_new_cluster = is_force_new_cluster_entry(&entry) || was_only_voter;
+                if is_force_new_cluster && replaced_entries.first() != Some(&entry) {
+                    wal.discarded_by_force_new_cluster.push(replaced_entries);
                 }
             }
             wal.entries.push(entry);
@@ -93,41 +93,44 @@ impl<'a> WalEntries<'a> {
     }
 
     /// Moves the entries that were still uncommitted where the damage in `raw_wal` begins from
-    /// `entries` to `discarded_by_forced_starts`. The caller suspects a start with
+    /// `entries` to `discarded_by_force_new_cluster`. The caller suspects a start with
     /// `--force-new-cluster` in the damaged range, and such a start discards uncommitted entries.
-    pub fn discard_uncommitted_before_gap(&mut self, raw_wal: &Log<'_>) {
-        let last_index_before_gap = raw_wal.last_index().unwrap_or_default();
-        let commit_index = raw_wal.hard_state.commit().min(last_index_before_gap);
+    pub fn assume_force_new_cluster_in_damaged_range(&mut self, raw_wal: &Log<'_>) {
+        let last_index_before_damage = raw_wal.last_index().unwrap_or_default();
+        let commit_index = raw_wal.hard_state.commit().min(last_index_before_damage);
 
         let uncommitted_positions =
-            self.up_to(commit_index).len()..self.up_to(last_index_before_gap).len();
+            self.up_to(commit_index).len()..self.up_to(last_index_before_damage).len();
         if !uncommitted_positions.is_empty() {
-            self.discarded_by_forced_starts
+            self.discarded_by_force_new_cluster
                 .push(self.entries.drain(uncommitted_positions).collect());
         }
     }
 
     /// Whether this looks like a WAL that etcd created when it found a db, with the consistent
-    /// index `db_index`, but no WAL, and that no client has written to. It must be complete from
-    /// entry 1 on, show no restore or forced start, and have lost no entry after `db_index`.
+    /// index `db_consistent_index`, but no WAL, and that no client has written to. It must be
+    /// complete from entry 1 on, show no restore or forced start, and have lost no entry after
+    /// `db_consistent_index`.
     ///
-    /// Such a server serves nobody until its new log has passed `db_index`. It proposes revocations
-    /// of expired leases meanwhile, but does not apply them, so they are no writes.
-    pub fn is_new_without_client_writes(&self, db_index: u64) -> bool {
+    /// Such a server serves nobody until its new log has passed `db_consistent_index`. It proposes
+    /// revocations of expired leases meanwhile, but does not apply them, so they are no writes.
+    pub fn is_new_without_client_writes(&self, db_consistent_index: u64) -> bool {
         let last_index = self.entries.last().map_or(0, |entry| entry.index);
         let is_complete = self.has_entry(1)
             && self.entries.len() as u64 == last_index
-            && self.last_known_index <= last_index.max(db_index);
-        let shows_restore_or_forced_start =
-            self.restore_index.is_some() || !self.discarded_by_forced_starts.is_empty();
+            && self.last_known_index <= last_index.max(db_consistent_index);
+        let shows_restore_or_force_new_cluster =
+            self.restore_index.is_some() || !self.discarded_by_force_new_cluster.is_empty();
 
         let is_client_write = |entry: &EntryRef<'_>| {
             let Some(request) = decode_request(entry) else { return false };
-            let is_unapplied_lease_expiry =
-                request.lease_revoke.is_some() && entry.index <= db_index;
-            is_write(&request) && !is_unapplied_lease_expiry
+            let is_lease_expiry_that_etcd_skipped =
+                request.lease_revoke.is_some() && entry.index <= db_consistent_index;
+            is_write(&request) && !is_lease_expiry_that_etcd_skipped
         };
-        is_complete && !shows_restore_or_forced_start && !self.entries.iter().any(is_client_write)
+        is_complete
+            && !shows_restore_or_force_new_cluster
+            && !self.entries.iter().any(is_client_write)
     }
 
     pub fn up_to(&self, index: u64) -> &[EntryRef<'a>] {
@@ -221,11 +224,10 @@ fn may_have_lost_last_entry(raw_wal: &Log<'_>) -> bool {
         return false;
     }
 
-    let Some(after_damage) = &raw_wal.behind else {
+    let Some(after_damage) = raw_wal.detached_records_after_gap() else {
         let damaged_record_may_be_entry =
             raw_wal.last_damaged.is_none_or(|kind| kind == Kind::ENTRY);
-        let was_read_past_damage = raw_wal.is_rejoined;
-        return !was_read_past_damage && damaged_record_may_be_entry;
+        return !raw_wal.has_reattached_records_after_gap() && damaged_record_may_be_entry;
     };
 
     let mut gaps_after_last_entry =

@@ -1,132 +1,141 @@
-//! Writes the lines of a db and its log, so that they do not tell the same loss twice.
+//! Writes the reports on a db and its log, so that they do not tell the same loss twice.
 
 use super::{
     account::Ledger,
     damaged_db::DamagedDbScan,
     intact_db::DbPosition,
-    line::{LedgerLine, PartKind, TimelineRelation},
+    line::{LedgerLine, PartKind, RelationToRecoveredData},
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError, LedgerInput},
-    proof::{ContainedWal, ContainmentProof},
-    reason::LedgerStatus,
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
     requests::highest_revision_seen_by_clients,
 };
 use crate::input::member::{ArchivedWal, Options};
 
-/// What is known about a db and its log before their lines are written.
+/// What is known about a db and its log before their reports are written.
 #[derive(Default)]
 pub(super) struct EarlierResults {
-    /// The line of the db, if that is intact.
-    pub db_line: Option<LedgerLine>,
+    /// The report on the db, if that is intact.
+    pub db_report: Option<LedgerLine>,
     /// The doubt whether the log continues the db that it was applied to.
     pub replay_warning: Option<LedgerLine>,
-    pub contained_wal: Option<ContainedWal>,
+    pub recovered_wal_prefix: Option<RecoveredWalPrefix>,
 }
 
 impl Ledger {
-    /// Adds lines to this report that say whether the recovered data, which `proof` has, contains
+    /// Adds reports that say whether the recovered data, which `evidence` has, contains
     /// the writes in the db and in the WAL of `input`, the db first. Returns whether it is proven
     /// to have the whole WAL, and so all that this member ever applied.
     pub(super) fn report_db_and_wal(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         mut earlier_results: EarlierResults,
     ) -> Result<bool, LedgerError> {
-        let mut wal_lines = Vec::from_iter(earlier_results.replay_warning.take());
-        let has_all_writes = match &input.wal {
-            Some(wal) => {
-                self.collect_wal_lines(proof, input, wal, &mut earlier_results, &mut wal_lines)?
-            }
+        let mut wal_reports = Vec::from_iter(earlier_results.replay_warning.take());
+        let is_whole_wal_recovered = match &input.wal {
+            Some(wal) => self.collect_wal_reports(
+                evidence,
+                input,
+                wal,
+                &mut earlier_results,
+                &mut wal_reports,
+            )?,
             None => false,
         };
 
-        self.report_db(proof, input, earlier_results, has_all_writes)?;
-        for line in wal_lines {
-            self.add_line(&input.path, PartKind::Wal, line);
+        self.report_db(evidence, input, earlier_results, is_whole_wal_recovered)?;
+        for report in wal_reports {
+            self.add_report(&input.path, PartKind::Wal, report);
         }
-        Ok(has_all_writes)
+        Ok(is_whole_wal_recovered)
     }
 
     /// Checks whether the recovered data has the writes in `wal`, the WAL of `input`, and returns
-    /// whether that is proven for all of them. Appends the results to `wal_lines`; each is a line
-    /// of the report on which writes the recovered data has.
+    /// whether that is proven for all of them. Appends the results to `wal_reports`.
     ///
     /// If the db has applied the whole WAL and both report a possible loss, that is one loss. It
-    /// then goes into the db's line in `earlier_results`.
-    fn collect_wal_lines(
+    /// then goes into the db's report in `earlier_results`.
+    fn collect_wal_reports(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
         earlier_results: &mut EarlierResults,
-        wal_lines: &mut Vec<LedgerLine>,
+        wal_reports: &mut Vec<LedgerLine>,
     ) -> Result<bool, LedgerError> {
-        let EarlierResults { db_line, contained_wal, .. } = earlier_results;
-        let wal_line = proof.check_wal(input, wal, db_line.as_ref(), contained_wal)?;
-        let has_common_entries = contained_wal.is_some();
-        let is_whole_wal_contained = has_common_entries && !wal_line.may_lack_writes();
-        self.note_highest_revision_served(proof, input, wal, &wal_line, has_common_entries);
+        let EarlierResults { db_report, recovered_wal_prefix, .. } = earlier_results;
+        let wal_report =
+            evidence.check_wal(input, wal, db_report.as_ref(), recovered_wal_prefix)?;
+        let is_any_entry_recovered = recovered_wal_prefix.is_some();
+        let is_whole_wal_recovered = is_any_entry_recovered && !wal_report.is_possible_loss();
+        self.note_highest_revision_served(
+            evidence,
+            input,
+            wal,
+            &wal_report,
+            is_any_entry_recovered,
+        );
 
         let has_db_applied_whole_wal =
             input.replayed_db().is_some_and(|db| wal.last_known_index <= db.applied_index);
-        // After a warning about this WAL, a second line must not call it contained.
-        let has_earlier_warning = !wal_lines.is_empty();
-        if let Some(db_line) = db_line
+        // After a warning about this WAL, a second report must not call it contained.
+        let has_earlier_warning = !wal_reports.is_empty();
+        if let Some(db_report) = db_report
             && has_db_applied_whole_wal
-            && db_line.may_lack_writes()
-            && wal_line.may_lack_writes()
+            && db_report.is_possible_loss()
+            && wal_report.is_possible_loss()
         {
-            merge_into_db_line(db_line, wal_line, has_common_entries);
-        } else if wal_line.may_lack_writes() || !has_earlier_warning {
-            wal_lines.push(wal_line);
+            merge_into_db_report(db_report, wal_report, is_any_entry_recovered);
+        } else if wal_report.is_possible_loss() || !has_earlier_warning {
+            wal_reports.push(wal_report);
         }
 
-        for discarded_entries in &wal.discarded_by_forced_starts {
-            wal_lines.extend(proof.check_discarded_entries(wal, discarded_entries)?);
+        for discarded_entries in &wal.discarded_by_force_new_cluster {
+            wal_reports.extend(evidence.check_discarded_entries(wal, discarded_entries)?);
         }
-        Ok(is_whole_wal_contained)
+        Ok(is_whole_wal_recovered)
     }
 
-    /// Reports whether the recovered data has the writes in the db of `input`. The line of an
+    /// Reports whether the recovered data has the writes in the db of `input`. The report on an
     /// intact db is in `earlier_results`. A damaged db file is scanned here;
-    /// `is_whole_wal_contained` says whether the recovered data has the whole WAL of the same
+    /// `is_whole_wal_recovered` says whether the recovered data has the whole WAL of the same
     /// member.
     fn report_db(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         earlier_results: EarlierResults,
-        is_whole_wal_contained: bool,
+        is_whole_wal_recovered: bool,
     ) -> Result<(), LedgerError> {
         self.raise_highest_revision(input.db.as_ref().map_or(0, |db| db.revision));
 
-        let mut db_line = earlier_results.db_line;
+        let mut db_report = earlier_results.db_report;
         if let Some(damaged_db) = input.damaged_db {
-            let line = self.check_damaged_db(
-                proof,
+            let report = self.check_damaged_db(
+                evidence,
                 damaged_db,
-                earlier_results.contained_wal,
-                is_whole_wal_contained,
+                earlier_results.recovered_wal_prefix,
+                is_whole_wal_recovered,
             )?;
             // The input may also have data that was rebuilt from its WAL. A possible loss in that
             // must stay in the ledger.
-            let already_reports_loss = db_line.as_ref().is_some_and(LedgerLine::may_lack_writes);
+            let already_reports_loss = db_report.as_ref().is_some_and(LedgerLine::is_possible_loss);
             if !already_reports_loss {
-                db_line = Some(line);
-            } else if line.may_lack_writes() {
-                self.add_line(&input.path, PartKind::Db, line);
+                db_report = Some(report);
+            } else if report.is_possible_loss() {
+                self.add_report(&input.path, PartKind::Db, report);
             }
         } else if input.is_rebuilt_from_wal {
             // This db was rebuilt from the WAL and is no file of the input, so only a possible loss
-            // is worth a line.
-            db_line = db_line.filter(LedgerLine::may_lack_writes);
+            // is worth a report.
+            db_report = db_report.filter(LedgerLine::is_possible_loss);
         }
 
-        if let Some(line) = db_line {
+        if let Some(report) = db_report {
             let kind =
-                if input.is_continuous_archive { PartKind::ArchivedTimeline } else { line.kind };
-            self.add_line(&input.path, kind, line);
+                if input.is_continuous_archive { PartKind::ArchivedTimeline } else { report.kind };
+            self.add_report(&input.path, kind, report);
         }
         Ok(())
     }
@@ -134,63 +143,68 @@ impl Ledger {
     /// Reports whether the recovered data has the writes of `input`, a member or a backup that was
     /// found near the paths that the user gave. Unlike those, it is no evidence for other inputs.
     /// Returns whether the recovered data has all that its member ever applied.
-    pub(super) fn report_nearby_input(
+    pub(super) fn report_discovered_input(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &LedgerInput<'_>,
         archived_wal: Option<&ArchivedWal>,
         options: &Options,
     ) -> Result<bool, LedgerError> {
-        let has_all_writes = self.read_and_report_input(proof, input, archived_wal, options);
+        let is_whole_wal_recovered =
+            self.read_and_report_input(evidence, input, archived_wal, options);
 
         // If the files changed, another error may only be a consequence of that.
         if let Ok(opened) = input.opened {
-            let files_unchanged = opened.check();
-            files_unchanged?;
+            opened.check_files_unchanged()?;
         }
-        has_all_writes
+        is_whole_wal_recovered
     }
 
     fn read_and_report_input(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &LedgerInput<'_>,
         archived_wal: Option<&ArchivedWal>,
         options: &Options,
     ) -> Result<bool, LedgerError> {
         let db_and_wal = DbAndWal::read(input, archived_wal)?;
-        let contained_wal =
-            db_and_wal.wal.as_ref().and_then(|wal| proof.prove_by_shared_entries(wal));
-        let mut results = EarlierResults { contained_wal, ..EarlierResults::default() };
+        let recovered_wal_prefix = db_and_wal
+            .wal
+            .as_ref()
+            .and_then(|wal| evidence.recovered_prefix_by_shared_entries(wal));
+        let mut results = EarlierResults { recovered_wal_prefix, ..EarlierResults::default() };
         if let Some(db) = &db_and_wal.db {
-            results.db_line = Some(proof.check_db(&db_and_wal, db, &mut results.contained_wal)?);
+            results.db_report =
+                Some(evidence.check_db(&db_and_wal, db, &mut results.recovered_wal_prefix)?);
         }
 
         if let Ok(opened) = input.opened {
-            self.check_lost_commit(proof, &db_and_wal, opened, options)?;
+            self.check_for_lost_bolt_commit(evidence, &db_and_wal, opened, options)?;
         }
-        self.report_db_and_wal(proof, &db_and_wal, results)
+        let is_whole_wal_recovered = self.report_db_and_wal(evidence, &db_and_wal, results)?;
+        Ok(is_whole_wal_recovered)
     }
 
     /// Estimates the highest revision that the member of `input` may have served, so that a new
-    /// cluster can begin above it. `wal_line` is the result of comparing its `wal` with the
-    /// recovered data, and `has_common_entries` says whether the recovered data has some of those
-    /// entries.
+    /// cluster can begin above it. `wal_report` is the result of comparing its `wal` with the
+    /// recovered data, and `is_any_entry_recovered` says whether the recovered data has some of
+    /// those entries.
     fn note_highest_revision_served(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         wal: &WalEntries<'_>,
-        wal_line: &LedgerLine,
-        has_common_entries: bool,
+        wal_report: &LedgerLine,
+        is_any_entry_recovered: bool,
     ) {
-        if wal_line.may_lack_writes() {
-            let (first_missing_index, last_missing_index) = wal_line.entries.unwrap_or_default();
+        if wal_report.is_possible_loss() {
+            let (first_missing_index, last_missing_index) =
+                wal_report.unrecovered_entry_range().unwrap_or_default();
             let known_position = match input.replayed_db() {
                 Some(db) => db.position(),
                 None => DbPosition {
                     applied_index: first_missing_index.saturating_sub(1),
-                    revision: proof.recovered_db.revision,
+                    revision: evidence.recovered_db.revision,
                 },
             };
 
@@ -203,67 +217,73 @@ impl Ledger {
             self.raise_highest_revision(highest_revision_seen_by_clients(wal));
         }
 
-        let is_start_revision_unknown = input.replayed_db().is_none() && !has_common_entries;
+        let is_start_revision_unknown = input.replayed_db().is_none() && !is_any_entry_recovered;
         if is_start_revision_unknown {
             let restore_may_have_bumped_revision = wal.restore_index.is_some();
             self.is_highest_revision_unknown |=
-                wal_line.may_lack_writes() || restore_may_have_bumped_revision;
+                wal_report.is_possible_loss() || restore_may_have_bumped_revision;
         }
     }
 
     /// Scans `damaged_db` for writes that the recovered data lacks, and returns the result as a
-    /// line of the ledger. It also notes the highest revision in the file, which a revision bump
+    /// report. It also notes the highest revision in the file, which a revision bump
     /// must exceed.
     ///
     /// The unreadable pages may hide further writes. That is ruled out if the recovered data has
-    /// the whole WAL of the same member (`is_whole_wal_contained`), and the db has not applied more
-    /// than that WAL. `contained_wal` is the index up to which the recovered data has that WAL.
+    /// the whole WAL of the same member (`is_whole_wal_recovered`), and the db has not applied more
+    /// than that WAL. `recovered_wal_prefix` is the index up to which the recovered data has that
+    /// WAL.
     fn check_damaged_db(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         damaged_db: &[u8],
-        contained_wal: Option<ContainedWal>,
-        is_whole_wal_contained: bool,
+        recovered_wal_prefix: Option<RecoveredWalPrefix>,
+        is_whole_wal_recovered: bool,
     ) -> Result<LedgerLine, LedgerError> {
-        let page_scan = DamagedDbScan::read(proof, damaged_db)?;
+        let page_scan = DamagedDbScan::read(evidence, damaged_db)?;
 
         // A db may be ahead of its WAL. If that WAL is the recovered data's own log, the recovered
         // data has every entry up to its own index anyway.
-        let mut is_covered_by_wal = is_whole_wal_contained;
+        let mut are_its_wal_entries_recovered = is_whole_wal_recovered;
         if let Some(db_index) = page_scan.last_applied_index()
-            && let Some(contained) = contained_wal
-            && db_index > contained.last_index
+            && let Some(recovered_prefix) = recovered_wal_prefix
+            && db_index > recovered_prefix.last_index
         {
-            let recovered_log_reaches_db_index =
-                contained.is_same_raft_log && db_index <= proof.recovered_db.applied_index;
-            is_covered_by_wal &= recovered_log_reaches_db_index;
+            let recovered_log_reaches_db_index = recovered_prefix.is_same_raft_log
+                && db_index <= evidence.recovered_db.applied_index;
+            are_its_wal_entries_recovered &= recovered_log_reaches_db_index;
         }
 
-        let line = page_scan.check_containment(proof, is_covered_by_wal)?;
+        let report =
+            page_scan.check_for_unrecovered_writes(evidence, are_its_wal_entries_recovered)?;
         self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-        self.is_highest_revision_unknown |= line.may_lack_writes();
-        Ok(line)
+        self.is_highest_revision_unknown |= report.is_possible_loss();
+        Ok(report)
     }
 }
 
 /// A db and the WAL that it has applied both report that the recovered data may lack their writes.
-/// That is one loss, so this makes one line of them, in `db_line`.
+/// That is one loss, so this makes one report of them, in `db_report`.
 ///
-/// `wal_line` can count the lost writes, so it wins if it proves the loss and its entries are
+/// `wal_report` can count the lost writes, so it wins if it proves the loss and its entries are
 /// comparable with the recovered data's: they are in the same raft log, or the WAL
-/// `has_common_entries` with the recovered data while the db's line proves nothing.
-fn merge_into_db_line(db_line: &mut LedgerLine, wal_line: LedgerLine, has_common_entries: bool) {
-    if wal_line.has_diverged() {
-        db_line.mark_as_diverged();
+/// `is_any_entry_recovered` with the recovered data while the db's report proves nothing.
+fn merge_into_db_report(
+    db_report: &mut LedgerLine,
+    wal_report: LedgerLine,
+    is_any_entry_recovered: bool,
+) {
+    if wal_report.has_diverged() {
+        db_report.mark_as_diverged();
     }
 
-    let are_entries_comparable = wal_line.shares_log_entries()
-        || (db_line.status == LedgerStatus::Unknown && has_common_entries);
-    let wal_proves_loss = wal_line.status == LedgerStatus::LeftOut;
-    let is_wal_line_more_precise = wal_proves_loss && are_entries_comparable;
-    if is_wal_line_more_precise {
-        let timeline = TimelineRelation::new(wal_line.shares_log_entries(), db_line.has_diverged());
-        *db_line = LedgerLine { revisions: db_line.revisions, timeline, ..wal_line };
+    let are_entries_comparable =
+        wal_report.shares_log_entries() || (db_report.is_inconclusive() && is_any_entry_recovered);
+    let is_wal_report_more_precise = wal_report.is_proven_loss() && are_entries_comparable;
+    if is_wal_report_more_precise {
+        let timeline =
+            RelationToRecoveredData::new(wal_report.shares_log_entries(), db_report.has_diverged());
+        *db_report = LedgerLine { revisions: db_report.revisions, timeline, ..wal_report };
     }
-    db_line.kind = PartKind::DbAndWal;
+    db_report.kind = PartKind::DbAndWal;
 }

@@ -8,7 +8,7 @@ use std::{
 
 use super::{
     log_entries::{WalEntries, decode_request},
-    proof::ContainmentProof,
+    proof::RecoveryEvidence,
     records::for_each_live_key,
     requests::{RevisionCondition, deletes_key, may_put_key, revision_conditions},
     simulation::simulate_and_compare,
@@ -22,14 +22,18 @@ use crate::{
     keyspace::mvcc::{Error, Record},
 };
 
-impl ContainmentProof<'_, '_> {
+impl RecoveryEvidence<'_, '_> {
     /// Whether the recovered data can have applied the WAL `entries` right after `revision`,
     /// although a search has found none of their puts in it.
     ///
     /// If it has not compacted the later revisions, each revision that a simulation of the entries
     /// gives must be a tombstone. Otherwise the compaction must cover all their puts, and the live
     /// keys must not contradict them.
-    pub fn may_have_applied(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
+    pub fn may_have_applied_without_visible_puts(
+        &self,
+        entries: &[EntryRef<'_>],
+        revision: i64,
+    ) -> Result<bool, Error> {
         let are_later_revisions_uncompacted = revision >= self.recovered_db.compact_revision;
         if are_later_revisions_uncompacted {
             return self.are_simulated_revisions_all_tombstones(entries, revision);
@@ -44,7 +48,7 @@ impl ContainmentProof<'_, '_> {
         let is_contradicted = self.do_live_keys_contradict(&requests, put_revisions)?;
         Ok(are_all_puts_compacted
             && !is_contradicted
-            && !self.has_missed_write(entries, revision)?)
+            && !self.recovered_db_misses_write_of(entries, revision)?)
     }
 
     fn are_simulated_revisions_all_tombstones(
@@ -54,17 +58,16 @@ impl ContainmentProof<'_, '_> {
     ) -> Result<bool, Error> {
         let db = self.recovered_db;
         let revision_of_initial_keys = start_revision;
-        let end_revision = simulate_and_compare(
+        let simulation = simulate_and_compare(
             db,
             revision_of_initial_keys,
             start_revision,
             entries,
             db,
             self.progress,
-        )?
-        .revision;
+        )?;
 
-        for previous_revision in start_revision..end_revision {
+        for previous_revision in start_revision..simulation.revision {
             let record = db.first_record_at(previous_revision + 1)?;
             let is_tombstone = record.is_some_and(|record| record.key.tombstone);
             if !is_tombstone {
@@ -108,23 +111,27 @@ impl ContainmentProof<'_, '_> {
         let Some(last_applied) = find_last_applied_write(self.recovered_db, entries)? else {
             return Ok(false);
         };
-        self.has_missed_write(wal.up_to(last_applied.raft_index), last_applied.revision)
+        self.recovered_db_misses_write_of(wal.up_to(last_applied.raft_index), last_applied.revision)
     }
 
     /// Whether a key in the recovered data is outdated: one of the WAL `entries` must have
     /// overwritten or deleted it, but it still has its old value. Keys that changed after
-    /// `revision` are not checked.
+    /// `revision_after_entries` are not checked.
     ///
     /// The entries are read from the newest to the oldest. A key is up to date once the put of its
     /// present value is found. If another write to it is found first, and cannot have failed, the
     /// recovered data has missed that write. The search ends where authentication or an alarm may
     /// have made etcd refuse requests.
-    fn has_missed_write(&self, entries: &[EntryRef<'_>], revision: i64) -> Result<bool, Error> {
+    fn recovered_db_misses_write_of(
+        &self,
+        entries: &[EntryRef<'_>],
+        revision_after_entries: i64,
+    ) -> Result<bool, Error> {
         let live_keys = self.recovered_db.latest_key_index(self.progress)?;
         let mut up_to_date_keys = BTreeSet::new();
 
         for request in entries.iter().rev().filter_map(decode_request) {
-            let earlier_writes_may_be_refused = self.recovered_db.may_refuse_writes
+            let earlier_writes_may_be_refused = self.recovered_db.has_auth_or_alarm
                 || request.alarm.is_some()
                 || request.auth_disable.is_some();
             if earlier_writes_may_be_refused {
@@ -138,7 +145,7 @@ impl ContainmentProof<'_, '_> {
                     KeyWrite::Delete(delete) => &delete.key,
                 };
                 let Some(Record { kv, .. }) = live_keys.get(key)? else { continue };
-                let was_changed_later = kv.mod_revision > revision;
+                let was_changed_later = kv.mod_revision > revision_after_entries;
                 if was_changed_later || up_to_date_keys.contains(kv.key) {
                     continue;
                 }
@@ -154,7 +161,7 @@ impl ContainmentProof<'_, '_> {
                     }
                 }
 
-                if must_succeed_on(&request, &kv) {
+                if is_sure_to_succeed_on(&request, &kv) {
                     return Ok(true);
                 }
             }
@@ -165,7 +172,7 @@ impl ContainmentProof<'_, '_> {
 
 /// A transaction must have succeeded if it only compares the revision that the key still has, as
 /// Kubernetes does.
-fn must_succeed_on(request: &InternalRaftRequest, kv: &KeyValueRef<'_>) -> bool {
+fn is_sure_to_succeed_on(request: &InternalRaftRequest, kv: &KeyValueRef<'_>) -> bool {
     let Some(txn) = &request.txn else { return true };
     let key_is_unchanged = RevisionCondition { revision: kv.mod_revision, key: kv.key };
     txn.outermost().compare.len() == 1 && revision_conditions(request).eq([key_is_unchanged])

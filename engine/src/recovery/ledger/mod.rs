@@ -1,7 +1,7 @@
 //! Accounts for every part of every input in the recovered data: contained, left out, or unknown.
 //!
 //! A *forced start* is one with `--force-new-cluster`. A *part* is a db, a WAL or another file of
-//! an input, and a *line* is the result for one part.
+//! an input, and a *report* (`LedgerLine`) is the result for one part.
 //!
 //! A part is unknown until evidence shows more. This module does not know why the recovered data
 //! was chosen, and shares no comparison with `diagnose` or `replay`, so a wrong choice cannot

@@ -1,4 +1,4 @@
-//! The lines of what the inventory finds beside an input's own files.
+//! The reports on what the inventory finds beside an input's own files.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use super::{
     folder::{RevisionDropCause, SiblingFile},
     line::{PartKind, PartOrigin},
     parts::{LedgerError, LedgerInput},
-    proof::ContainmentProof,
+    proof::RecoveryEvidence,
     reason::LedgerReason,
 };
 use crate::{
@@ -25,85 +25,88 @@ const MAX_NESTING_DEPTH: usize = 2;
 
 /// Judges the files that lie in or beside one input, its main input.
 #[derive(Clone, Copy)]
-pub(super) struct NearbyFiles<'s> {
-    pub proof: &'s ContainmentProof<'s, 's>,
+pub(super) struct UnusedFileChecker<'s> {
+    pub evidence: &'s RecoveryEvidence<'s, 's>,
     pub main_input: &'s Opened,
     /// If the main input was taken from a folder: the other files there.
     pub siblings: &'s [SiblingFile],
     /// Whether the recovered data has all that the member of `main_input` ever applied.
-    pub has_all_writes_of_main_input: bool,
+    pub is_whole_wal_of_main_input_recovered: bool,
     /// The inputs that the caller gave.
     pub given_inputs: &'s [LedgerInput<'s>],
     pub options: &'s Options,
     /// In how many archives the main input lies.
     nesting_depth: usize,
     /// Set while it judges a backup beside a fall of the revision.
-    pub revision_drop_cause: Option<RevisionDropCause>,
+    pub cause_of_revision_drop_between_backups: Option<RevisionDropCause>,
 }
 
-impl<'s> NearbyFiles<'s> {
+impl<'s> UnusedFileChecker<'s> {
     pub fn new(
-        proof: &'s ContainmentProof<'s, 's>,
+        evidence: &'s RecoveryEvidence<'s, 's>,
         input: &LedgerInput<'s>,
         main_input: &'s Opened,
-        has_all_writes_of_main_input: bool,
+        is_whole_wal_of_main_input_recovered: bool,
         given_inputs: &'s [LedgerInput<'s>],
         options: &'s Options,
     ) -> Self {
         Self {
-            proof,
+            evidence,
             main_input,
             siblings: input.siblings,
-            has_all_writes_of_main_input,
+            is_whole_wal_of_main_input_recovered,
             given_inputs,
             options,
             nesting_depth: 0,
-            revision_drop_cause: None,
+            cause_of_revision_drop_between_backups: None,
         }
     }
 
     /// A copy of this context for checking one of two consecutive backups between which the
     /// revision goes backwards. `cause` is the likely reason, which decides whether the backup's
     /// writes count as given up by a deliberate restore.
-    pub fn with_revision_drop(&self, cause: RevisionDropCause) -> Self {
-        Self { revision_drop_cause: Some(cause), ..*self }
+    pub fn assuming_revision_drop_between_backups(&self, cause: RevisionDropCause) -> Self {
+        Self { cause_of_revision_drop_between_backups: Some(cause), ..*self }
     }
 
     /// Checks the files in a data dir that etcd does not read and, for a backup that was chosen
     /// from a directory, the other files there. Files that are checked with another input are left
     /// out.
-    pub fn report_all(&self, ledger: &mut Ledger) -> Result<(), LedgerError> {
+    pub fn report_files_in_data_dir_and_backup_folder(
+        &self,
+        ledger: &mut Ledger,
+    ) -> Result<(), LedgerError> {
         let unused_files =
-            self.main_input.inventory(self.proof.progress).map_err(mvcc::Error::from)?;
+            self.main_input.inventory(self.evidence.progress).map_err(mvcc::Error::from)?;
         for file in &unused_files {
-            let is_checked_elsewhere =
-                self.is_in_other_input(&file.path) || self.is_sibling_of_inner_input(&file.path);
+            let is_checked_elsewhere = self.is_in_other_input(&file.path)
+                || self.is_in_backup_folder_of_nested_input(&file.path);
             if !is_checked_elsewhere {
                 self.report_unused_file(ledger, file)?;
             }
         }
 
-        for sibling in self.siblings {
-            let path = &sibling.entry.path;
+        for unchosen_file in self.siblings {
+            let path = &unchosen_file.entry.path;
             let is_already_handled = unused_files.iter().any(|file| file.path == *path);
             if !is_already_handled && !self.is_in_other_input(path) {
-                self.report_sibling(ledger, sibling)?;
+                self.report_unchosen_file(ledger, unchosen_file)?;
             }
         }
         Ok(())
     }
 
     fn report_unused_file(&self, ledger: &mut Ledger, file: &Entry) -> Result<(), LedgerError> {
-        let first_line = ledger.lines.len();
-        match self.siblings.iter().find(|sibling| sibling.entry == *file) {
-            Some(sibling) => self.report_sibling(ledger, sibling)?,
+        let first_report_index = ledger.lines.len();
+        match self.siblings.iter().find(|unchosen_file| unchosen_file.entry == *file) {
+            Some(unchosen_file) => self.report_unchosen_file(ledger, unchosen_file)?,
             None => self.report_file_or_dir(ledger, file)?,
         }
 
         let needs_decryption_key = file.needs_to_open() == Some(Needs::Key);
         let is_unreadable = file.read_error().is_some() || needs_decryption_key;
-        for line in &mut ledger.lines[first_line..] {
-            line.origin =
+        for report in &mut ledger.lines[first_report_index..] {
+            report.origin =
                 if is_unreadable { PartOrigin::UnreadableFile } else { PartOrigin::UnusedFile };
         }
         Ok(())
@@ -127,7 +130,7 @@ impl<'s> NearbyFiles<'s> {
     /// be reported twice. That is so if the data dir contains a folder of backups, one of them is
     /// an input of the recovery too, and `path` is among its `siblings`, the other files in that
     /// folder.
-    fn is_sibling_of_inner_input(&self, path: &Path) -> bool {
+    fn is_in_backup_folder_of_nested_input(&self, path: &Path) -> bool {
         let main_path = real_path(&self.main_input.located().path);
         let nested_inputs =
             self.other_inputs().filter(|input| real_path(input.path).starts_with(&main_path));
@@ -150,18 +153,20 @@ impl<'s> NearbyFiles<'s> {
     ) -> Result<(), LedgerError> {
         let path = &entry.path;
         match (&entry.kind, entry.read_error()) {
-            (EntryKind::SetAside, _) => {
-                ledger.add_line_with_reason(path, PartKind::File, LedgerReason::SetAside)
-            }
+            (EntryKind::SetAside, _) => ledger.add_report_with_reason(
+                path,
+                PartKind::File,
+                LedgerReason::MovedAsideAtUserRequest,
+            ),
             (EntryKind::Special, _) => {
-                ledger.add_line_with_reason(path, PartKind::File, LedgerReason::SpecialFile)
+                ledger.add_report_with_reason(path, PartKind::File, LedgerReason::SpecialFile)
             }
             (_, Some(read_error)) if entry.may_hold_data() => {
                 ledger.report_unreadable(path, read_error)
             }
             (_, Some(error)) => {
                 let reason = LedgerReason::UnreadableSidecarFile { error: error.to_owned() };
-                ledger.add_line_with_reason(path, PartKind::File, reason);
+                ledger.add_report_with_reason(path, PartKind::File, reason);
             }
             (EntryKind::Member | EntryKind::Run, None) => match self.open_path(path)? {
                 Ok(opened) => self.report_opened_input(ledger, &opened, self.is_intact(&opened))?,
@@ -183,8 +188,9 @@ impl<'s> NearbyFiles<'s> {
         let is_from_other_program = file.kind == EntryKind::Foreign;
         // A file without records is suspicious if it looks like etcd data, unless it is one of
         // etcd's temporary copies of a db.
+        let is_etcd_temp_db = is_server_copy(path);
         let mut should_have_data =
-            file.may_hold_data() && !is_server_copy(path) && !is_from_other_program;
+            file.may_hold_data() && !is_etcd_temp_db && !is_from_other_program;
 
         if file.may_be_backup() && !is_unfinished_defrag && !is_from_other_program {
             match self.open_path(path)? {
@@ -215,10 +221,10 @@ impl<'s> NearbyFiles<'s> {
     fn open_path(&self, path: &Path) -> Result<Result<Opened, member::Error>, LedgerError> {
         let mut options = self.options.clone();
         // The user's choice of one backup within a tar or zip file was meant for another path.
-        let no_chosen_entry = None;
-        options.unpacking.choose_entry(no_chosen_entry);
-        let opened = member::open(path, &options, self.proof.progress);
-        self.proof.progress.go_on().map_err(mvcc::Error::from)?;
+        let no_chosen_file_in_tar_or_zip = None;
+        options.unpacking.choose_entry(no_chosen_file_in_tar_or_zip);
+        let opened = member::open(path, &options, self.evidence.progress);
+        self.evidence.progress.go_on().map_err(mvcc::Error::from)?;
         Ok(opened)
     }
 
@@ -240,18 +246,25 @@ impl<'s> NearbyFiles<'s> {
         let archived_wal = opened.read_archived_wal(include_applied_entries, self.options)?;
         let input = LedgerInput { path, opened: Ok(opened), is_intact, siblings: &[] };
 
-        let first_line = ledger.lines.len();
+        let first_report_index = ledger.lines.len();
         let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
-        let has_all_writes =
-            ledger.report_nearby_input(self.proof, &input, archived_wal.as_ref(), self.options)?;
-        if ledger.may_restore_explain_losses_from(first_line)
-            && self.is_abandoned_by_restore(&input, ledger.has_proven_loss_from(first_line))?
+        let is_whole_wal_recovered = ledger.report_discovered_input(
+            self.evidence,
+            &input,
+            archived_wal.as_ref(),
+            self.options,
+        )?;
+        if ledger.may_restore_explain_losses_from(first_report_index)
+            && self.is_superseded_by_deliberate_restore(
+                &input,
+                ledger.has_proven_loss_from(first_report_index),
+            )?
         {
-            ledger.replace_lines_from(
-                first_line,
+            ledger.replace_reports_from(
+                first_report_index,
                 path,
                 PartKind::File,
-                LedgerReason::AbandonedByRestore,
+                LedgerReason::SupersededByDeliberateRestore,
             );
             ledger.is_highest_revision_unknown = was_highest_revision_unknown;
         }
@@ -264,21 +277,21 @@ impl<'s> NearbyFiles<'s> {
         }
         if self.nesting_depth >= MAX_NESTING_DEPTH {
             ledger.is_highest_revision_unknown = true;
-            ledger.add_line_with_reason(path, PartKind::File, LedgerReason::NestedTooDeeply);
+            ledger.add_report_with_reason(path, PartKind::File, LedgerReason::NestedTooDeeply);
             return Ok(());
         }
 
-        let nested_files = NearbyFiles::new(
-            self.proof,
+        let nested_file_checker = UnusedFileChecker::new(
+            self.evidence,
             &input,
             opened,
-            has_all_writes,
+            is_whole_wal_recovered,
             self.given_inputs,
             self.options,
         );
-        ledger.report_unused_parts(&NearbyFiles {
+        ledger.report_data_unused_by_recovery(&UnusedFileChecker {
             nesting_depth: self.nesting_depth + 1,
-            ..nested_files
+            ..nested_file_checker
         })
     }
 
@@ -286,7 +299,7 @@ impl<'s> NearbyFiles<'s> {
     /// and digest.
     fn is_intact(&self, opened: &Opened) -> bool {
         opened.unpacked().is_none_or(|unpacked| !unpacked.checked.has_loss)
-            && verify(&opened.image(), Limits::default(), self.proof.progress)
+            && verify(&opened.image(), Limits::default(), self.evidence.progress)
                 .is_ok_and(|verification| verification.is_usable())
     }
 }

@@ -7,12 +7,12 @@ use std::{
 };
 
 use super::{
-    intact_db::{EMPTY_DB_REVISION, RevisionRange, is_revision_bump, revision_of},
+    intact_db::{EMPTY_DB_REVISION, RevisionRange, is_revision_bump_marker, revision_of},
     leases_and_auth::changes_auth,
     log_entries::{WalEntries, are_consecutive, decode_request},
-    proof::{ContainedWal, ContainmentProof},
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
     reason::WalEvidence,
-    records::{ROUND_BUMP_UNIT, estimate_revision_before_bump},
+    records::{HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE, restored_revision_assuming_round_bump},
     requests::{
         MAX_PLAUSIBLE_REVISION, RevisionCondition, deletes_key, highest_revision_seen_by_clients,
         may_write_keys, revision_conditions,
@@ -28,46 +28,53 @@ use crate::{
     keyspace::mvcc::{Error, Record},
 };
 
-impl ContainmentProof<'_, '_> {
+impl RecoveryEvidence<'_, '_> {
     /// `wal` has no db. If the recovered data's cluster has removed that member in an orderly way
     /// and gone on, raft has kept each of its acknowledged entries. The result then says that the
     /// recovered data has this whole WAL.
-    pub fn prove_by_member_removal(&self, wal: &WalEntries<'_>) -> Option<ContainedWal> {
+    pub fn recovered_prefix_by_member_removal(
+        &self,
+        wal: &WalEntries<'_>,
+    ) -> Option<RecoveredWalPrefix> {
         let recovered_db = self.recovered_db;
         let last_entry = wal.entries.last()?;
         let is_member_removed = recovered_db.removed_members.contains(&wal.owner?);
 
         // A restore forgets the removed members, but one with the old token gives their ids again.
         let highest_seen_revision = highest_revision_seen_by_clients(wal);
-        let is_same_raft_log = recovered_db.min_revision_at_bootstrap()
-            <= highest_seen_revision.max(EMPTY_DB_REVISION)
+        let may_predate_restore = highest_seen_revision.max(EMPTY_DB_REVISION)
+            < recovered_db.min_revision_at_raft_log_start();
+        let is_same_raft_log = !may_predate_restore
             && highest_seen_revision <= recovered_db.revision
             && recovered_db.term.is_none_or(|term| last_entry.term <= term);
-        let has_cluster_continued =
-            wal.last_known_index < recovered_db.applied_index && self.first_conflict(wal).is_none();
+        let has_cluster_continued = wal.last_known_index < recovered_db.applied_index
+            && self.first_conflicting_recovered_entry(wal).is_none();
 
         // A forced start of a new cluster keeps only one voter, and can drop entries. Two common
         // voters rule that out, and so do ordinary removals.
         let common_voters = wal.voters.intersection(&recovered_db.voters).count();
-        let has_no_forced_start = common_voters > 1
-            || (!wal.voters.is_empty() && self.has_removed_voters_normally(&wal.voters));
+        let rules_out_force_new_cluster = common_voters > 1
+            || (!wal.voters.is_empty()
+                && self.were_voters_removed_without_force_new_cluster(&wal.voters));
 
-        let is_contained =
-            is_member_removed && is_same_raft_log && has_cluster_continued && has_no_forced_start;
-        is_contained.then(|| {
-            ContainedWal::in_same_raft_log(wal.last_known_index, WalEvidence::MemberRemoved)
+        let has_raft_kept_all_acknowledged_entries = is_member_removed
+            && is_same_raft_log
+            && has_cluster_continued
+            && rules_out_force_new_cluster;
+        has_raft_kept_all_acknowledged_entries.then(|| {
+            RecoveredWalPrefix::in_same_raft_log(wal.last_known_index, WalEvidence::MemberRemoved)
         })
     }
 
     /// `wal` has no db. If a restore in the recovered data's past began at the very revision at
     /// which this WAL ends, it kept all of its writes. The result then says that the recovered data
     /// has this whole WAL.
-    pub fn prove_by_later_restore(
+    pub fn recovered_prefix_by_later_restore(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Result<Option<ContainedWal>, Error> {
+    ) -> Result<Option<RecoveredWalPrefix>, Error> {
         let Some(last_entry) = wal.entries.last() else { return Ok(None) };
-        let fully_contained = |evidence| ContainedWal {
+        let whole_wal_recovered = |evidence| RecoveredWalPrefix {
             last_index: last_entry.index,
             is_same_raft_log: false,
             evidence,
@@ -78,8 +85,9 @@ impl ContainmentProof<'_, '_> {
         let requests_newest_first = wal.entries.iter().rev().filter_map(decode_request);
         let mut after_last_key_write =
             requests_newest_first.take_while(|request| !may_write_keys(request));
-        let ends_with_auth_change = after_last_key_write.any(|request| changes_auth(&request));
-        if ends_with_auth_change {
+        let has_auth_change_after_last_revision =
+            after_last_key_write.any(|request| changes_auth(&request));
+        if has_auth_change_after_last_revision {
             return Ok(None);
         }
 
@@ -87,34 +95,38 @@ impl ContainmentProof<'_, '_> {
         for item in self.recovered_db.raw_records() {
             let item = item?;
             let revision = revision_of(&item)?;
-            if is_revision_bump(&item)
+            if is_revision_bump_marker(&item)
                 && self.was_restored_from_end_of(wal, previous_revision..revision)?
             {
-                return Ok(Some(fully_contained(WalEvidence::RestoredFromItsEnd)));
+                return Ok(Some(whole_wal_recovered(WalEvidence::RestoredFromItsEnd)));
             }
 
             // The next restore compacts the record of a bump away, so only the jump remains.
-            let is_compacted_bump = revision - previous_revision > ROUND_BUMP_UNIT
+            let is_compacted_bump = revision - previous_revision > HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE
                 && revision <= self.recovered_db.compact_revision;
             if is_compacted_bump
                 && self.has_overwritten_last_writes_of(wal, previous_revision..revision)?
             {
-                return Ok(Some(fully_contained(WalEvidence::RestoredAndOverwritten)));
+                return Ok(Some(whole_wal_recovered(WalEvidence::RestoredAndOverwritten)));
             }
             previous_revision = revision;
         }
         Ok(None)
     }
 
-    /// Whether `wal` made the recovered data's revisions before the `bump_gap` of a revision bump,
-    /// and the recovered data would be the same with and without its remaining writes.
+    /// Whether `wal` made the recovered data's revisions before the `revisions_skipped_by_bump` of
+    /// a revision bump, and the recovered data would be the same with and without its remaining
+    /// writes.
     fn has_overwritten_last_writes_of(
         &self,
         wal: &WalEntries<'_>,
-        bump_gap: Range<i64>,
+        revisions_skipped_by_bump: Range<i64>,
     ) -> Result<bool, Error> {
-        let Some(last_matched_index) =
-            find_raft_index_of_revision(self.recovered_db, bump_gap.start, &wal.entries)?
+        let Some(last_matched_index) = find_raft_index_of_revision(
+            self.recovered_db,
+            revisions_skipped_by_bump.start,
+            &wal.entries,
+        )?
         else {
             return Ok(false);
         };
@@ -125,17 +137,21 @@ impl ContainmentProof<'_, '_> {
         }
 
         // With a round bump, the gap shows how many more revisions the restored db can have had.
-        let gap_without_round_bump = (bump_gap.end - bump_gap.start) % ROUND_BUMP_UNIT;
+        let revisions_not_explained_by_bump = (revisions_skipped_by_bump.end
+            - revisions_skipped_by_bump.start)
+            % HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE;
         let plain_puts = remaining_requests.iter().filter(|request| request.put.is_some()).count();
-        let has_more_puts_than_backup_can_hold = plain_puts as i64 >= gap_without_round_bump;
-        if has_more_puts_than_backup_can_hold {
+        let has_more_puts_than_restored_db_had =
+            plain_puts as i64 >= revisions_not_explained_by_bump;
+        if has_more_puts_than_restored_db_had {
             return Ok(false);
         }
 
         let mut unexplained_changes = KeyChanges::from_requests(&remaining_requests);
         for item in self.recovered_db.raw_records() {
             let record = Record::decode(&item?)?;
-            let is_written_after_restore = record.key.revision.main >= bump_gap.end;
+            let is_written_after_restore =
+                record.key.revision.main >= revisions_skipped_by_bump.end;
             if is_written_after_restore {
                 unexplained_changes.put_keys.remove(record.kv.key);
             } else if unexplained_changes.would_replace(&record.kv) {
@@ -145,7 +161,9 @@ impl ContainmentProof<'_, '_> {
         }
 
         // The compaction has also removed the tombstones of keys that the restored cluster deleted.
-        if let Some(restored_wal) = self.find_restored_wal_with_revision(bump_gap.end)? {
+        if let Some(restored_wal) =
+            self.find_restored_wal_with_revision(revisions_skipped_by_bump.end)?
+        {
             for request in restored_wal.entries.iter().filter_map(decode_request) {
                 if let Some(delete) = &request.delete_range {
                     unexplained_changes.put_keys.retain(|key| !deletes_key(delete, key));
@@ -179,9 +197,9 @@ impl ContainmentProof<'_, '_> {
         }))
     }
 
-    /// A restore with a revision bump has left a `bump_gap` in the recovered data's revisions, from
-    /// the last older record to the bumped revision. Returns whether the restored backup had
-    /// exactly the writes of `wal`.
+    /// A restore with a revision bump has left a `revisions_skipped_by_bump` in the recovered
+    /// data's revisions, from the last older record to the bumped revision. Returns whether the
+    /// restored backup had exactly the writes of `wal`.
     ///
     /// People choose round bumps, so the last digits of the bumped revision give the restored one.
     /// The WAL's last writes must not contradict the recovered data's records up to that revision.
@@ -191,23 +209,27 @@ impl ContainmentProof<'_, '_> {
     fn was_restored_from_end_of(
         &self,
         wal: &WalEntries<'_>,
-        bump_gap: Range<i64>,
+        revisions_skipped_by_bump: Range<i64>,
     ) -> Result<bool, Error> {
         let possible_final_revisions = estimate_final_revision(wal);
         let lowest_final_revision =
-            possible_final_revisions.map_or(bump_gap.start, |range| range.first);
-        let restored_revision = estimate_revision_before_bump(lowest_final_revision, bump_gap.end);
+            possible_final_revisions.map_or(revisions_skipped_by_bump.start, |range| range.first);
+        let restored_revision = restored_revision_assuming_round_bump(
+            lowest_final_revision,
+            revisions_skipped_by_bump.end,
+        );
 
         // Without a write after the bump, nothing shows that the restored cluster was ever used.
-        let has_writes_after_bump = bump_gap.end < self.recovered_db.revision;
-        if !bump_gap.contains(&restored_revision) || !has_writes_after_bump {
+        let was_restored_cluster_used = revisions_skipped_by_bump.end < self.recovered_db.revision;
+        if !revisions_skipped_by_bump.contains(&restored_revision) || !was_restored_cluster_used {
             return Ok(false);
         }
 
         let wal_match = match_wal_with_db(self.recovered_db, restored_revision, &wal.entries)?;
         // The revision of a later WAL of the same cluster may end in the same digits by chance.
-        let may_be_later_wal = wal_match == WalMatch::Unknown && !self.has_wal_of_recovered_db();
-        if wal_match == WalMatch::Contradicted || may_be_later_wal {
+        let may_match_by_coincidence =
+            wal_match == WalMatch::Unknown && !self.has_wal_of_recovered_db();
+        if wal_match == WalMatch::Contradicted || may_match_by_coincidence {
             return Ok(false);
         }
 

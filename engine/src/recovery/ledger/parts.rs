@@ -52,7 +52,7 @@ pub struct DbAndWal<'a> {
     pub db: Option<IntactDb<'a>>,
     pub is_wal_replayed: bool,
     /// The file of `db`, if it has no checksum and its records have pages of their own.
-    pub raw_db_file: Option<&'a [u8]>,
+    pub db_bytes_for_corruption_check: Option<&'a [u8]>,
     /// If `db` has entries that may not be committed, the point before them.
     pub position_before_uncommitted: Option<DbPosition>,
     /// A db file that may have more than `db`, or takes its place.
@@ -103,7 +103,7 @@ impl<'a> DbAndWal<'a> {
 
     fn read_replay_report(&mut self, opened: &Opened) {
         self.is_wal_replayed = opened.applied_entry_count().is_some();
-        let Some(replay) = opened.report() else { return };
+        let Some(replay) = opened.wal_replay() else { return };
 
         self.is_rebuilt_from_wal = replay.base == Base::Empty;
         if replay.entries_uncommitted() > 0 {
@@ -118,7 +118,7 @@ impl<'a> DbAndWal<'a> {
     /// An intact db goes into `self.db`, to be compared record by record. Bytes that may hold
     /// further writes go into `self.damaged_db`, to be scanned page by page.
     fn read_db(&mut self, opened: &'a Opened, is_intact: bool) -> Result<(), LedgerError> {
-        let mut may_hide_writes = true;
+        let mut may_have_writes_on_unreachable_pages = true;
         if is_intact && let Ok(bolt_db) = opened.database() {
             let db = IntactDb::from_opened(opened)?;
 
@@ -132,14 +132,15 @@ impl<'a> DbAndWal<'a> {
             let is_fully_unpacked = opened.still_compressed_db().is_none();
             let has_file_checksum = || opened.is_snapshot();
             if are_keys_on_separate_pages && is_fully_unpacked && !has_file_checksum() {
-                self.raw_db_file = Some(opened.bytes());
+                self.db_bytes_for_corruption_check = Some(opened.bytes());
             }
             self.db = Some(db);
 
             // A lost meta page may have been that of the last transaction. A WAL would have that
             // too.
             let lacks_meta_page = bolt_db.metas().slots.iter().any(Result::is_err);
-            may_hide_writes = lacks_meta_page && !self.is_wal_replayed && !opened.is_snapshot();
+            may_have_writes_on_unreachable_pages =
+                lacks_meta_page && !self.is_wal_replayed && !opened.is_snapshot();
         }
 
         let has_db_file = !matches!(opened.db_state(), Some(DbState::Missing | DbState::Blank));
@@ -147,7 +148,7 @@ impl<'a> DbAndWal<'a> {
             // If the data was rebuilt, or read from a db that the leader sent, the member's
             // original db file may still hold writes that its replacement lacks.
             self.damaged_db = opened.replaced_db();
-            if self.damaged_db.is_none() && may_hide_writes {
+            if self.damaged_db.is_none() && may_have_writes_on_unreachable_pages {
                 self.damaged_db = Some(opened.bytes());
             }
         }
@@ -165,11 +166,12 @@ impl<'a> DbAndWal<'a> {
             return None;
         }
 
-        let replay = opened.report();
-        let is_only_voter = replay.is_some_and(|replay| replay.target.alone);
+        let replay = opened.wal_replay();
+        let is_only_voter = replay.is_some_and(|replay| replay.is_member_only_voter());
         let mut wal = WalEntries::from_wal(raw_wal, is_only_voter);
-        if self.may_have_forced_start_after_end_of(raw_wal) && !is_only_voter {
-            wal.discard_uncommitted_before_gap(raw_wal);
+        let may_have_uncommitted_entries = !is_only_voter;
+        if may_have_uncommitted_entries && self.may_have_forced_new_cluster_after_end_of(raw_wal) {
+            wal.assume_force_new_cluster_in_damaged_range(raw_wal);
         }
 
         let conf_state = raft_snapshots.iter().find_map(|snapshot| {
@@ -188,7 +190,7 @@ impl<'a> DbAndWal<'a> {
         wal.commit_index = wal.commit_index.max(proven_commit_index);
 
         if let Some(db) = &self.db
-            && self.was_wal_recreated(opened, db, &wal)
+            && self.has_etcd_created_new_wal_for_old_db(opened, db, &wal)
         {
             // The raft snapshots belong to the lost WAL, and only the entries after the db count.
             let entries = wal.after(db.applied_index).to_vec();
@@ -205,7 +207,7 @@ impl<'a> DbAndWal<'a> {
 
     /// If the db has removed all other voters by entries that the WAL no longer has, a forced start
     /// of a new cluster may lie in the lost part. It would have discarded the uncommitted entries.
-    fn may_have_forced_start_after_end_of(&self, raw_wal: &Log<'_>) -> bool {
+    fn may_have_forced_new_cluster_after_end_of(&self, raw_wal: &Log<'_>) -> bool {
         let Some(db) = &self.db else { return false };
         let has_removed_other_voters = db.voters.len() == 1 && !db.removed_members.is_empty();
         has_removed_other_voters && Some(db.applied_index) > raw_wal.last_index()
@@ -214,7 +216,12 @@ impl<'a> DbAndWal<'a> {
     /// etcd may have lost its WAL, and begun a new one beside the old db. The times of the files
     /// show that. So does a WAL that could not be replayed onto the db and has no write of a
     /// client.
-    fn was_wal_recreated(&self, opened: &Opened, db: &IntactDb<'_>, wal: &WalEntries<'_>) -> bool {
+    fn has_etcd_created_new_wal_for_old_db(
+        &self,
+        opened: &Opened,
+        db: &IntactDb<'_>,
+        wal: &WalEntries<'_>,
+    ) -> bool {
         if opened.has_damaged_wal() {
             return false;
         }

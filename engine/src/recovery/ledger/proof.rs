@@ -31,8 +31,8 @@ use crate::{
 
 /// How far the recovered data has the entries of a log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct ContainedWal {
-    /// The raft index of the last contained entry.
+pub struct RecoveredWalPrefix {
+    /// The raft index of the last recovered entry.
     pub last_index: u64,
     /// Whether the recovered data numbers its entries as that log does: no restore or forced start
     /// lies between.
@@ -40,21 +40,21 @@ pub struct ContainedWal {
     pub evidence: WalEvidence,
 }
 
-impl ContainedWal {
+impl RecoveredWalPrefix {
     pub fn in_same_raft_log(last_index: u64, evidence: WalEvidence) -> Self {
         Self { last_index, is_same_raft_log: true, evidence }
     }
 }
 
 /// The WAL of an input, of which the recovered data is known to have entries.
-struct ProvenWal<'p, 'a> {
+struct RecoveredWal<'p, 'a> {
     wal: &'p WalEntries<'a>,
-    contained: ContainedWal,
+    recovered_prefix: RecoveredWalPrefix,
 }
 
-impl<'p, 'a> ProvenWal<'p, 'a> {
-    fn contained_entries(&self) -> &'p [EntryRef<'a>] {
-        self.wal.up_to(self.contained.last_index)
+impl<'p, 'a> RecoveredWal<'p, 'a> {
+    fn recovered_entries(&self) -> &'p [EntryRef<'a>] {
+        self.wal.up_to(self.recovered_prefix.last_index)
     }
 }
 
@@ -66,19 +66,19 @@ pub struct LaterEntries<'a> {
 }
 
 /// The recovered data, and all that the inputs have shown about it so far.
-pub struct ContainmentProof<'p, 'a> {
+pub struct RecoveryEvidence<'p, 'a> {
     pub recovered_db: &'p IntactDb<'a>,
     /// Whether the recovered data comes from logs alone.
     pub is_rebuilt_from_wal: bool,
     pub inputs: &'p [DbAndWal<'a>],
     /// For each input, how far the recovered data has its log.
-    contained_wals: Vec<Option<ContainedWal>>,
+    recovered_wal_prefixes: Vec<Option<RecoveredWalPrefix>>,
     /// The inputs whose dbs the recovered data contains, the newest first.
-    pub inputs_with_contained_db: Vec<&'p DbAndWal<'a>>,
+    pub inputs_with_fully_recovered_db: Vec<&'p DbAndWal<'a>>,
     pub progress: &'p dyn Progress,
 }
 
-impl<'p, 'a> ContainmentProof<'p, 'a> {
+impl<'p, 'a> RecoveryEvidence<'p, 'a> {
     /// Starts to collect evidence of which dbs and WALs of the `inputs` are in `recovered_db`. At
     /// first, none is known.
     pub fn new(
@@ -87,60 +87,72 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
         inputs: &'p [DbAndWal<'a>],
         progress: &'p dyn Progress,
     ) -> Self {
-        let contained_wals = vec![None; inputs.len()];
+        let recovered_wal_prefixes = vec![None; inputs.len()];
         Self {
             recovered_db,
             is_rebuilt_from_wal,
             inputs,
-            contained_wals,
-            inputs_with_contained_db: Vec::new(),
+            recovered_wal_prefixes,
+            inputs_with_fully_recovered_db: Vec::new(),
             progress,
         }
     }
 
-    pub fn contained_wal_of(&self, input_index: InputIndex) -> Option<ContainedWal> {
-        self.contained_wals.for_input(input_index).copied().flatten()
+    pub fn recovered_wal_prefix_of(&self, input_index: InputIndex) -> Option<RecoveredWalPrefix> {
+        self.recovered_wal_prefixes.for_input(input_index).copied().flatten()
     }
 
     /// Records that the recovered data has the WAL of the input at `input_index`, as far as
-    /// `contained` says. Other WALs that have the same entries are then contained too, so this goes
-    /// on until nothing new follows.
-    pub fn record_contained_wal(&mut self, input_index: InputIndex, contained: ContainedWal) {
-        let mut pending = vec![(input_index, contained)];
-        while let Some((input_index, contained)) = pending.pop() {
-            let Some(recorded) = self.contained_wals.for_input_mut(input_index) else { continue };
-            if recorded.is_some_and(|recorded| recorded.last_index >= contained.last_index) {
+    /// `recovered_prefix` says. Other WALs that have the same entries are then contained too, so
+    /// this goes on until nothing new follows.
+    pub fn record_recovered_wal_prefix(
+        &mut self,
+        input_index: InputIndex,
+        recovered_prefix: RecoveredWalPrefix,
+    ) {
+        let mut pending = vec![(input_index, recovered_prefix)];
+        while let Some((input_index, recovered_prefix)) = pending.pop() {
+            let Some(recorded) = self.recovered_wal_prefixes.for_input_mut(input_index) else {
+                continue;
+            };
+            if recorded.is_some_and(|recorded| recorded.last_index >= recovered_prefix.last_index) {
                 continue;
             }
-            *recorded = Some(contained);
+            *recorded = Some(recovered_prefix);
 
             for input in self.inputs {
                 if let Some(wal) = &input.wal
-                    && let Some(also_contained) = self.prove_by_shared_entries(wal)
+                    && let Some(shared_prefix) = self.recovered_prefix_by_shared_entries(wal)
                 {
-                    pending.push((input.input_index, also_contained));
+                    pending.push((input.input_index, shared_prefix));
                 }
             }
         }
     }
 
-    fn proven_wals(&self) -> impl Iterator<Item = ProvenWal<'p, 'a>> {
-        self.inputs.iter().zip(&self.contained_wals).filter_map(|(input, contained)| {
-            Some(ProvenWal { wal: input.wal.as_ref()?, contained: (*contained)? })
-        })
+    fn recovered_wals(&self) -> impl Iterator<Item = RecoveredWal<'p, 'a>> {
+        self.inputs.iter().zip(&self.recovered_wal_prefixes).filter_map(
+            |(input, recovered_prefix)| {
+                Some(RecoveredWal {
+                    wal: input.wal.as_ref()?,
+                    recovered_prefix: (*recovered_prefix)?,
+                })
+            },
+        )
     }
 
     /// The WALs that are copies of the recovered data's own raft log, with no restore or forced
     /// start in between, and up to which entry the recovered data has each.
-    fn copies_of_recovered_log(&self) -> impl Iterator<Item = ProvenWal<'p, 'a>> {
-        self.proven_wals().filter(|proven| proven.contained.is_same_raft_log)
+    fn copies_of_recovered_log(&self) -> impl Iterator<Item = RecoveredWal<'p, 'a>> {
+        self.recovered_wals()
+            .filter(|recovered_wal| recovered_wal.recovered_prefix.is_same_raft_log)
     }
 
     /// The entries of the recovered data's raft log, as one slice for each input whose WAL is a
     /// copy of that log. Each slice ends with the last entry that the recovered data is known to
     /// have applied. The slices may overlap or leave gaps.
     pub fn recovered_log_slices(&self) -> impl Iterator<Item = &'p [EntryRef<'a>]> {
-        self.copies_of_recovered_log().map(|copy| copy.contained_entries())
+        self.copies_of_recovered_log().map(|copy| copy.recovered_entries())
     }
 
     /// Whether any input has a part of the recovered data's own raft log.
@@ -183,39 +195,46 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
         }
 
         // The db may have applied entries that a forced start then discarded.
-        let mut discarded_entries = self
-            .proven_wals()
-            .flat_map(|proven| proven.wal.discarded_by_forced_starts.iter().flatten());
-        let has_forced_start = discarded_entries.any(|entry| entry.index > raft_index)
+        let mut discarded_entries = self.recovered_wals().flat_map(|recovered_wal| {
+            recovered_wal.wal.discarded_by_force_new_cluster.iter().flatten()
+        });
+        let has_forced_new_cluster = discarded_entries.any(|entry| entry.index > raft_index)
             || entries.iter().any(is_force_new_cluster_entry);
         let has_no_gap =
             self.recovered_db.applied_index.checked_sub(raft_index) == Some(entries.len() as u64);
-        LaterEntries { entries, is_complete: has_no_gap && !has_forced_start }
+        LaterEntries { entries, is_complete: has_no_gap && !has_forced_new_cluster }
     }
 
     /// If `wal` has entries in common with a WAL that the recovered data is known to have, returns
     /// up to which raft index the recovered data therefore has `wal` too.
-    pub fn prove_by_shared_entries(&self, wal: &WalEntries<'_>) -> Option<ContainedWal> {
-        let contained_through = |proven: ProvenWal<'_, '_>| {
-            let last_index = wal.last_shared_index(proven.contained_entries())?;
-            Some(ContainedWal {
+    pub fn recovered_prefix_by_shared_entries(
+        &self,
+        wal: &WalEntries<'_>,
+    ) -> Option<RecoveredWalPrefix> {
+        let prefix_shared_with = |recovered_wal: RecoveredWal<'_, '_>| {
+            let last_index = wal.last_shared_index(recovered_wal.recovered_entries())?;
+            Some(RecoveredWalPrefix {
                 last_index,
                 evidence: WalEvidence::SameEntries,
-                ..proven.contained
+                ..recovered_wal.recovered_prefix
             })
         };
-        self.proven_wals().filter_map(contained_through).max()
+        self.recovered_wals().filter_map(prefix_shared_with).max()
     }
 
-    pub fn first_conflict(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
+    pub fn first_conflicting_recovered_entry(&self, wal: &WalEntries<'_>) -> Option<EntryRef<'a>> {
         let index_before_first_entry = 0;
-        self.first_conflict_after(wal, index_before_first_entry)
+        self.first_conflicting_recovered_entry_after(wal, index_before_first_entry)
     }
 
     /// Finds where `wal` diverges from the recovered data's raft log after the raft `index`.
     /// Returns the recovered data's first entry for whose index `wal` has another term or other
     /// data, or `None` if they agree wherever both have entries.
-    pub fn first_conflict_after(&self, wal: &WalEntries<'_>, index: u64) -> Option<EntryRef<'a>> {
+    pub fn first_conflicting_recovered_entry_after(
+        &self,
+        wal: &WalEntries<'_>,
+        index: u64,
+    ) -> Option<EntryRef<'a>> {
         self.recovered_log_slices()
             .filter_map(|slice| wal.first_conflict_with(slice, index))
             .min_by_key(|entry| entry.index)
@@ -223,7 +242,7 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
 
     /// The index of the last entry that a start with `--force-new-cluster` wrote into the recovered
     /// data's raft log, if an input shows one.
-    pub fn forced_start_index(&self) -> Option<u64> {
+    pub fn force_new_cluster_index(&self) -> Option<u64> {
         self.recovered_log_slices()
             .filter_map(|slice| slice.iter().rfind(|entry| is_force_new_cluster_entry(entry)))
             .map(|entry| entry.index)
@@ -243,22 +262,22 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
     /// Whether no election can replace the recovered data's entry at the raft `index`. That is so
     /// if a WAL or a db shows that it is committed, or if the inputs have whole WALs of at least
     /// half of the voters, because every majority then includes one of them.
-    pub fn is_entry_final(&self, index: u64) -> bool {
+    pub fn is_recovered_entry_safe_from_elections(&self, index: u64) -> bool {
         let is_committed_in_wal = self
             .copies_of_recovered_log()
-            .any(|copy| copy.wal.commit_index.min(copy.contained.last_index) >= index);
-        let is_committed_in_db = self.commit_index_of_newest_contained_db() >= Some(index);
-        if is_committed_in_wal || is_committed_in_db {
-            return true;
-        }
+            .any(|copy| copy.wal.commit_index.min(copy.recovered_prefix.last_index) >= index);
+        let is_committed_in_db = self.commit_index_of_newest_recovered_input() >= Some(index);
 
         let voters_to_overlap_every_quorum = self.recovered_db.voters.len().div_ceil(2);
-        self.count_voters_with_complete_wal() >= voters_to_overlap_every_quorum
+        let is_every_quorum_represented =
+            self.count_voters_with_complete_wal() >= voters_to_overlap_every_quorum;
+
+        is_committed_in_wal || is_committed_in_db || is_every_quorum_represented
     }
 
     /// All that a db has applied is committed, unless a WAL replay went beyond the commit index.
-    fn commit_index_of_newest_contained_db(&self) -> Option<u64> {
-        let newest_input = self.inputs_with_contained_db.first()?;
+    fn commit_index_of_newest_recovered_input(&self) -> Option<u64> {
+        let newest_input = self.inputs_with_fully_recovered_db.first()?;
         match newest_input.position_before_uncommitted {
             Some(position) => Some(position.applied_index),
             None => newest_input.db.as_ref().map(|db| db.applied_index),
@@ -278,12 +297,16 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
     /// A forced start of a new cluster removes all voters but one at once, and that one may have
     /// lagged. It is ruled out if the recovered data's log shows none, and either every old voter
     /// was removed, or one of them was removed by an ordinary request.
-    pub fn has_removed_voters_normally(&self, voters: &BTreeSet<MemberId>) -> bool {
-        if self.forced_start_index().is_some() {
+    pub fn were_voters_removed_without_force_new_cluster(
+        &self,
+        voters: &BTreeSet<MemberId>,
+    ) -> bool {
+        if self.force_new_cluster_index().is_some() {
             return false;
         }
-        let has_no_surviving_voter = voters.is_subset(&self.recovered_db.removed_members);
-        if has_no_surviving_voter {
+        let is_no_voter_left_to_have_forced_new_cluster =
+            voters.is_subset(&self.recovered_db.removed_members);
+        if is_no_voter_left_to_have_forced_new_cluster {
             return true;
         }
 
@@ -353,7 +376,8 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
 
         // Searching the bytes is much faster than decoding each entry.
         let key_finder = memchr::memmem::Finder::new(kv.key);
-        let entries = self.proven_wals().flat_map(|proven| proven.contained_entries());
+        let entries =
+            self.recovered_wals().flat_map(|recovered_wal| recovered_wal.recovered_entries());
         let entries_with_key = entries.filter(|entry| key_finder.find(entry.data).is_some());
         entries_with_key
             .filter_map(decode_request)
@@ -362,7 +386,7 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
 
     /// Whether at least two members have the recovered copy of a record, and fewer have the
     /// conflicting one. The readable pages of a damaged db count too. A backup has no vote.
-    pub fn members_confirm_record(
+    pub fn recovered_value_wins_member_vote_against(
         &self,
         record_id: &RecordId,
         other_db_value: Option<&[u8]>,
@@ -414,7 +438,7 @@ impl<'p, 'a> ContainmentProof<'p, 'a> {
 
     /// Whether more intact dbs have the recovered copy of a record than the conflicting one. That
     /// proves little, because they may all have inherited it from one member.
-    pub fn most_dbs_confirm_record(
+    pub fn recovered_value_is_in_more_dbs_than(
         &self,
         record_id: &RecordId,
         other_db_value: Option<&[u8]>,

@@ -8,9 +8,9 @@ use super::{
     line::PartKind,
     log_entries::WalEntries,
     member_lines::EarlierResults,
-    nearby_files::NearbyFiles,
+    nearby_files::UnusedFileChecker,
     parts::{DbAndWal, LedgerError},
-    proof::ContainedWal,
+    proof::RecoveredWalPrefix,
     reason::{LedgerReason, WalEvidence},
 };
 use crate::{
@@ -22,7 +22,7 @@ use crate::{
     },
 };
 
-impl NearbyFiles<'_> {
+impl UnusedFileChecker<'_> {
     /// Searches a `file` that is no intact backup for writes that the recovered data lacks. It is
     /// read as a WAL segment, or else scanned for bbolt pages with records.
     ///
@@ -54,32 +54,33 @@ impl NearbyFiles<'_> {
         if is_wal_segment {
             self.report_wal_segment(ledger, path, content.bytes())?;
         } else {
-            let page_scan = DamagedDbScan::read(self.proof, content.bytes())?;
-            let is_copy_of_contained_db =
-                self.has_all_writes_of_main_input && self.is_copy_of_main_db(file);
+            let page_scan = DamagedDbScan::read(self.evidence, content.bytes())?;
+            let is_copy_of_fully_recovered_db =
+                self.is_whole_wal_of_main_input_recovered && self.is_copy_of_main_db(file);
 
             // A truncated backup may have lost all its later records, and still have the root page
             // that names its last compaction.
             if let Some(compact_revision) = page_scan.compact_revision
                 && file.kind == EntryKind::Backup
-                && compact_revision > self.proof.recovered_db.revision
+                && compact_revision > self.evidence.recovered_db.revision
                 && !page_scan.has_later_records()
             {
                 ledger.raise_highest_revision(compact_revision);
                 ledger.is_highest_revision_unknown = true;
-                ledger.add_line_with_reason(
+                ledger.add_report_with_reason(
                     path,
                     PartKind::File,
                     LedgerReason::DamagedAndCompactedLater,
                 );
             } else if let Some(highest_revision) = page_scan.highest_revision {
-                let line = page_scan.check_containment(self.proof, is_copy_of_contained_db)?;
+                let report = page_scan
+                    .check_for_unrecovered_writes(self.evidence, is_copy_of_fully_recovered_db)?;
                 ledger.raise_highest_revision(highest_revision);
-                ledger.is_highest_revision_unknown |= line.may_lack_writes();
-                ledger.add_line(path, PartKind::File, line);
-            } else if should_have_data && !is_copy_of_contained_db {
+                ledger.is_highest_revision_unknown |= report.is_possible_loss();
+                ledger.add_report(path, PartKind::File, report);
+            } else if should_have_data && !is_copy_of_fully_recovered_db {
                 ledger.is_highest_revision_unknown = true;
-                ledger.add_line_with_reason(
+                ledger.add_report_with_reason(
                     path,
                     PartKind::File,
                     reason_for_file_without_records(file),
@@ -87,7 +88,7 @@ impl NearbyFiles<'_> {
             } else {
                 // This may be a server's text log, which grows meanwhile. So a change of it is no
                 // error.
-                ledger.add_line_with_reason(
+                ledger.add_report_with_reason(
                     path,
                     PartKind::File,
                     LedgerReason::HasNoRecordsOrEntries,
@@ -97,7 +98,7 @@ impl NearbyFiles<'_> {
         }
 
         content
-            .check()
+            .require_readable_and_unchanged()
             .map_err(|change| member::Error::Moved { path: path.clone(), source: change })?;
         Ok(())
     }
@@ -109,7 +110,7 @@ impl NearbyFiles<'_> {
     /// leave `db.aside` there, and an interrupted `etcdctl snapshot save` leaves an `Unfinished`
     /// file.
     fn is_copy_of_main_db(&self, entry: &Entry) -> bool {
-        let Some(files) = self.main_input.files() else { return false };
+        let Some(files) = self.main_input.member_files() else { return false };
         let path = &entry.path;
         let has_name_of_copy = is_server_copy(path) || path.ends_with("snap/db.aside");
         let is_interrupted_snapshot_save = entry.kind == EntryKind::Unfinished;
@@ -127,35 +128,38 @@ impl NearbyFiles<'_> {
     ) -> Result<(), LedgerError> {
         let placeholder_name = SegmentName { sequence: 0, index: 0 };
         let segment = Log::read(&[Segment { name: placeholder_name, bytes }]);
-        let kept_by_repair = self.entries_kept_by_repair(path, &segment);
+        let prefix_kept_by_etcd_wal_repair =
+            self.recovered_prefix_of_broken_segment_copy(path, &segment);
 
         let segment_read_past_damage = segment.rejoined();
         // One segment does not show the members, so assume that there were several.
-        let is_only_voter = false;
-        let wal = WalEntries::from_wal(&segment_read_past_damage, is_only_voter);
-        let mut contained_wal = self.proof.prove_by_shared_entries(&wal);
-        if contained_wal.is_none() && self.proof.first_conflict(&wal).is_none() {
-            contained_wal = kept_by_repair;
+        let are_all_entries_committed = false;
+        let wal = WalEntries::from_wal(&segment_read_past_damage, are_all_entries_committed);
+        let mut recovered_wal_prefix = self.evidence.recovered_prefix_by_shared_entries(&wal);
+        if recovered_wal_prefix.is_none()
+            && self.evidence.first_conflicting_recovered_entry(&wal).is_none()
+        {
+            recovered_wal_prefix = prefix_kept_by_etcd_wal_repair;
         }
 
         let input = DbAndWal { path: path.to_owned(), wal: Some(wal), ..DbAndWal::default() };
-        let first_line = ledger.lines.len();
-        let earlier_results = EarlierResults { contained_wal, ..EarlierResults::default() };
-        let seems_contained = ledger.report_db_and_wal(self.proof, &input, earlier_results)?;
+        let first_report_index = ledger.lines.len();
+        let earlier_results = EarlierResults { recovered_wal_prefix, ..EarlierResults::default() };
+        let seems_recovered = ledger.report_db_and_wal(self.evidence, &input, earlier_results)?;
 
-        let has_matched_only_last_writes = seems_contained && contained_wal.is_none();
+        let has_matched_only_last_writes = seems_recovered && recovered_wal_prefix.is_none();
         if has_matched_only_last_writes && let Some(wal) = &input.wal {
             // Check the earlier writes too: first as `verify` compares a db with its WAL, and then
             // for a db that has gone on since the segment ended.
-            let recovered_db = self.proof.recovered_db;
+            let recovered_db = self.evidence.recovered_db;
             let lacks_earlier_write = member::db_lacks_writes_of_wal(
                 recovered_db.bolt_db,
                 recovered_db.applied_index,
                 &segment_read_past_damage,
-            )? || self.proof.lacks_earlier_write_of(wal)?;
+            )? || self.evidence.lacks_earlier_write_of(wal)?;
             if lacks_earlier_write {
-                ledger.replace_lines_from(
-                    first_line,
+                ledger.replace_reports_from(
+                    first_report_index,
                     path,
                     PartKind::Wal,
                     LedgerReason::SegmentContradictsDb,
@@ -173,8 +177,12 @@ impl NearbyFiles<'_> {
     /// there, and goes on. It purges the original later, but never the copy. So if this member made
     /// the copy, and the recovered data has all writes of this member, then it has the readable
     /// entries of the copy too.
-    fn entries_kept_by_repair(&self, path: &Path, segment: &Log<'_>) -> Option<ContainedWal> {
-        let member_files = self.main_input.files()?;
+    fn recovered_prefix_of_broken_segment_copy(
+        &self,
+        path: &Path,
+        segment: &Log<'_>,
+    ) -> Option<RecoveredWalPrefix> {
+        let member_files = self.main_input.member_files()?;
         let member_wal = self.main_input.wal()?;
         let original_name =
             SegmentName::parse(path.file_name()?.to_str()?.strip_suffix(".broken")?)?;
@@ -185,16 +193,17 @@ impl NearbyFiles<'_> {
         let needed_repair = !matches!(segment.end, LogEnd::Clean(_));
 
         let (oldest_segment, _path) = member_files.segments.first()?;
-        let is_original_purged = original_name.sequence < oldest_segment.sequence
+        let has_member_run_past_segment = original_name.sequence < oldest_segment.sequence
             && last_entry.index < oldest_segment.index
             && Some(last_entry.term) <= member_wal.term;
 
-        let is_contained = self.has_all_writes_of_main_input
+        let are_entries_recovered = self.is_whole_wal_of_main_input_recovered
             && is_from_this_member
             && needed_repair
-            && is_original_purged;
-        is_contained
-            .then(|| ContainedWal::in_same_raft_log(last_entry.index, WalEvidence::SegmentRepaired))
+            && has_member_run_past_segment;
+        are_entries_recovered.then(|| {
+            RecoveredWalPrefix::in_same_raft_log(last_entry.index, WalEvidence::SegmentRepaired)
+        })
     }
 }
 

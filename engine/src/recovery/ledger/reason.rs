@@ -36,11 +36,11 @@ pub enum WalEvidence {
     /// The cluster has removed the member of the log, and has gone on since.
     MemberRemoved,
     /// The last writes of the log are revisions of the recovered data, in their order.
-    WritesAreRevisions,
+    LastWritesMatchRecoveredRevisions,
     /// The member has repaired this segment, and kept its entries.
     SegmentRepaired,
     /// The recovered data contains the db that applied the entries.
-    DbContained,
+    AppliedToFullyRecoveredDb,
     /// The recovered data itself has applied them.
     Applied,
     /// The recovered data was restored from the revision at which the log ends.
@@ -62,7 +62,7 @@ pub enum LedgerReason {
     },
     DivergedTimeline,
     /// A restore has left its history, and the cluster has been backed up since.
-    AbandonedByRestore,
+    SupersededByDeliberateRestore,
     /// The members have diverged, which explains the inner reason.
     Diverged(Box<LedgerReason>),
     /// It is open for the inner reason, but an earlier recovery has gone on without it.
@@ -71,7 +71,7 @@ pub enum LedgerReason {
     // An intact db.
     BaseOfRecoveredData,
     ProducedByRecoveredEntries,
-    ContainedThrough {
+    RecoveredThrough {
         later_db: String,
     },
     SharesRecords {
@@ -89,8 +89,8 @@ pub enum LedgerReason {
     DivergesFrom {
         later_db: String,
     },
-    CompactedWithoutTrace,
-    CompactedAcrossRestore,
+    EvidenceCompactedAway,
+    EvidenceCompactedAcrossRestore,
     EntriesGiveOtherKeys,
     EntriesGiveOtherRevision {
         expected: i64,
@@ -111,33 +111,33 @@ pub enum LedgerReason {
     DamagedButEndsAtSameEntry,
     DamagedButEarlier,
     DamagedAndNewer,
-    DamagedWithOtherKeys,
-    DamagedWithOtherValues,
+    DamagedWithConflictingKeys,
+    DamagedWithConflictingValues,
     DamagedWithUnknownEnd,
     DamagedAndCompactedLater,
 
     // A log.
-    EntriesContained(WalEvidence),
+    EntriesRecovered(WalEvidence),
     EntriesNotFound,
-    EntriesNotApplicable,
+    EntriesBeyondRecoveredData,
     EntriesDamaged,
     NoEntryReadable,
     BeginsAfterRecoveredData,
     ClientsSawHigherRevisions,
     OverruledByLaterLeader,
-    MissedByLaterLeader,
+    MaybeAcknowledgedButMissedByLaterLeader,
     FollowedByRestore,
     AppliedToDivergedTimeline,
     AppliedToUnprovenBackup,
     AppliedToUnprovenDb,
     MayBeAppliedTwice,
-    DiscardedButContained,
-    DiscardedByForcedStart,
+    DiscardedButRecovered,
+    DiscardedByForceNewCluster,
     DiscardedAndCompacted,
     SegmentContradictsDb,
 
     // A part of an archive or of a chain of deltas.
-    DeltaOfContainedDb,
+    DeltaOfFullyRecoveredDb,
     /// It has later revisions, and was not applied for the cause that the reader of the input gave.
     LaterButNotApplied {
         cause: String,
@@ -146,8 +146,8 @@ pub enum LedgerReason {
     NotApplied {
         cause: String,
     },
-    OtherBackupChosen,
-    OtherRunChosen,
+    UserChoseOtherBackup,
+    UserChoseOtherArchiverRun,
     NoBaseSnapshotReadable,
     RevisionDropsInArchive {
         from: i64,
@@ -156,7 +156,7 @@ pub enum LedgerReason {
 
     // Another file in a data dir.
     EmptyDirectory,
-    SetAside,
+    MovedAsideAtUserRequest,
     SpecialFile,
     UnreadableSidecarFile {
         error: String,
@@ -177,10 +177,10 @@ pub enum LedgerReason {
     },
     /// It is open for the inner reason, which is only a lack of evidence, and has a lower revision
     /// than the recovered data.
-    OlderByRevision(Box<LedgerReason>),
+    AssumedOlderByRevision(Box<LedgerReason>),
     LaterBackupsHaveDiverged,
-    UnorderedAndDiverged,
-    UnorderedAfterRestore,
+    DivergedBackupOfUnknownAge,
+    BackupMayFollowLaterRestore,
     RevisionDropsInDirectory {
         from: i64,
         to: i64,
@@ -205,35 +205,35 @@ impl LedgerReason {
             HasNoWrites
             | BaseOfRecoveredData
             | ProducedByRecoveredEntries
-            | ContainedThrough { .. }
+            | RecoveredThrough { .. }
             | SharesRecords { .. }
             | SourceOfRestore
             | DiffersOnlyByDamage
             | DamagedButCoveredByWal
             | DamagedButEndsAtSameEntry
             | DamagedButEarlier
-            | EntriesContained(_)
-            | DiscardedButContained
-            | DeltaOfContainedDb
+            | EntriesRecovered(_)
+            | DiscardedButRecovered
+            | DeltaOfFullyRecoveredDb
             | EmptyDirectory => LedgerStatus::Contained,
 
             HasNoRecordsOrEntries => LedgerStatus::Companion,
 
-            OtherBackupChosen | OtherRunChosen => LedgerStatus::AsAsked,
+            UserChoseOtherBackup | UserChoseOtherArchiverRun => LedgerStatus::AsAsked,
 
             OverruledByLaterLeader => LedgerStatus::Overruled,
 
-            AbandonedByRestore
+            SupersededByDeliberateRestore
             | DroppedByEarlierRecovery(_)
             | BeforeRestoredBackup
-            | SetAside
+            | MovedAsideAtUserRequest
             | SpecialFile
             | UnreadableSidecarFile { .. }
             | Skipped(_)
             | UnusableButSuperseded
             | UnusableButWalsComplete
             | EarlierBackup { .. }
-            | OlderByRevision(_) => LedgerStatus::Skipped,
+            | AssumedOlderByRevision(_) => LedgerStatus::Skipped,
 
             DivergedTimeline
             | NewerThanRecoveredData
@@ -241,25 +241,25 @@ impl LedgerReason {
             | LeasesOrUsersAreNewer
             | RecordDiffers { .. }
             | DamagedAndNewer
-            | EntriesNotApplicable
+            | EntriesBeyondRecoveredData
             | EntriesDamaged
             | ClientsSawHigherRevisions
-            | MissedByLaterLeader
-            | DiscardedByForcedStart
+            | MaybeAcknowledgedButMissedByLaterLeader
+            | DiscardedByForceNewCluster
             | LaterButNotApplied { .. } => LedgerStatus::LeftOut,
 
             NoEvidence
             | Unreadable { .. }
             | DivergesFrom { .. }
-            | CompactedWithoutTrace
-            | CompactedAcrossRestore
+            | EvidenceCompactedAway
+            | EvidenceCompactedAcrossRestore
             | EntriesGiveOtherKeys
             | EntriesGiveOtherRevision { .. }
             | KeysVanished
             | LeasesOrUsersDiffer
             | RecordDiffersFromMostFiles { .. }
-            | DamagedWithOtherKeys
-            | DamagedWithOtherValues
+            | DamagedWithConflictingKeys
+            | DamagedWithConflictingValues
             | DamagedWithUnknownEnd
             | DamagedAndCompactedLater
             | EntriesNotFound
@@ -281,8 +281,8 @@ impl LedgerReason {
             | NestedTooDeeply
             | UnusableAndLater
             | LaterBackupsHaveDiverged
-            | UnorderedAndDiverged
-            | UnorderedAfterRestore
+            | DivergedBackupOfUnknownAge
+            | BackupMayFollowLaterRestore
             | RevisionDropsInDirectory { .. } => LedgerStatus::Unknown,
 
             Diverged(inner) => inner.status(),
@@ -292,7 +292,7 @@ impl LedgerReason {
     /// Whether this reason says that an input and the recovered data disagree about data that
     /// should be equal, so that the recovered data itself may be damaged.
     pub fn suggests_damaged_state(&self) -> bool {
-        self.is_contradicted_by_entries()
+        self.wal_replay_contradicts_recovered_data()
             || matches!(
                 self,
                 Self::RecordDiffers { .. }
@@ -305,7 +305,7 @@ impl LedgerReason {
     /// the keys or the revision of the recovered data. The recovered data itself may then have lost
     /// writes. Agreement with a newer db does not clear that doubt, because that db may have lost
     /// the same writes.
-    pub fn is_contradicted_by_entries(&self) -> bool {
+    pub fn wal_replay_contradicts_recovered_data(&self) -> bool {
         matches!(
             self,
             Self::EntriesGiveOtherKeys | Self::EntriesGiveOtherRevision { .. } | Self::KeysVanished
@@ -329,13 +329,14 @@ impl LedgerReason {
     /// was not used.
     pub fn deserves_note(&self) -> bool {
         match self {
-            Self::AbandonedByRestore
+            Self::SupersededByDeliberateRestore
             | Self::BeforeRestoredBackup
             | Self::UnusableButWalsComplete
             | Self::Skipped(SkipCause::OtherProgram | SkipCause::LinkToListedFile) => true,
-            // `inner` is why its comparison was inconclusive. That is normal for an old backup,
-            // unless the backup is damaged.
-            Self::OlderByRevision(inner) => inner.is_lack_of_readable_data(),
+            // An inconclusive comparison is normal for an old backup, unless it is damaged.
+            Self::AssumedOlderByRevision(why_inconclusive) => {
+                why_inconclusive.is_lack_of_readable_data()
+            }
             _ => false,
         }
     }

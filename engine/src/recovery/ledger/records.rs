@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{
-    intact_db::{EMPTY_DB_REVISION, IntactDb, is_revision_bump, revision_of},
+    intact_db::{EMPTY_DB_REVISION, IntactDb, is_revision_bump_marker, revision_of},
     leases_and_auth::RecordId,
     line::MAX_LISTED,
 };
@@ -13,27 +13,27 @@ use crate::{
         bolt::{self, Item},
         pb::wire::KeyValueRef,
     },
-    keyspace::mvcc::{Error, KeyIndex, Record, is_readable_by_clients as is_client_key},
+    keyspace::mvcc::{Error, KeyIndex, Record, is_readable_by_clients},
 };
 
 /// People choose a multiple of this as a large bump, and no accident gives one.
-pub const ROUND_BUMP_UNIT: i64 = 1_000_000;
+pub const HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE: i64 = 1_000_000;
 
 /// What two key spaces share, and where they contradict each other.
 #[derive(Default)]
 pub struct RecordComparison<'a> {
     pub equal_records: u64,
     /// Number of other keys with the same `create_revision`.
-    pub keys_with_equal_creation: u64,
+    pub keys_with_equal_create_revision: u64,
     /// The newest revision among both.
-    pub newest_shared_revision: i64,
+    pub newest_matching_revision: i64,
     /// The last revision that a bump gave the earlier db.
-    pub old_bumped_revision: Option<i64>,
+    pub old_db_bumped_to_revision: Option<i64>,
     /// If a bump lies between them, the revision of the restored backup, as far as a round bump
     /// shows it.
-    pub restored_revision: Option<i64>,
+    pub new_db_restored_from_revision: Option<i64>,
     /// The revision that this bump gave.
-    pub bumped_revision: Option<i64>,
+    pub new_db_bumped_to_revision: Option<i64>,
     /// The keys that contradict.
     pub differing_keys: BTreeSet<&'a [u8]>,
     /// The first records that contradict.
@@ -47,9 +47,13 @@ pub struct RecordComparison<'a> {
 /// Estimates the revision of the backup that a restore has bumped to the revision `bumped`. People
 /// choose round bumps, so it is the first revision from `lowest_possible` on whose distance to
 /// `bumped` is a multiple of a million.
-pub fn estimate_revision_before_bump(lowest_possible: i64, bumped: i64) -> i64 {
-    let revisions_not_from_bump = (bumped - lowest_possible) % ROUND_BUMP_UNIT;
+pub fn restored_revision_assuming_round_bump(lowest_possible: i64, bumped: i64) -> i64 {
+    let revisions_not_from_bump = (bumped - lowest_possible) % HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE;
     lowest_possible + revisions_not_from_bump
+}
+
+fn is_round_bump(added_revisions: i64) -> bool {
+    added_revisions % HUMAN_CHOSEN_LARGE_BUMP_MULTIPLE == 0
 }
 
 impl<'a> RecordComparison<'a> {
@@ -69,7 +73,7 @@ impl<'a> RecordComparison<'a> {
             comparison.compare_revisions(old_db, old_revision, new_db, progress)?;
 
         let is_old_revision_readable =
-            old_db.compact_revision <= old_revision.max(old_db.key_space.last_record());
+            old_db.compact_revision <= old_revision.max(old_db.key_space.revision_of_last_record());
         if !has_compared_everything && is_old_revision_readable {
             let is_old_db_ahead = old_revision > new_db.revision;
             if is_old_db_ahead {
@@ -79,7 +83,7 @@ impl<'a> RecordComparison<'a> {
             }
         }
 
-        comparison.differing_keys.retain(|key| is_client_key(key));
+        comparison.differing_keys.retain(|key| is_readable_by_clients(key));
         Ok(comparison)
     }
 
@@ -97,9 +101,9 @@ impl<'a> RecordComparison<'a> {
             self.first_differing_revision = Some(revision);
         }
 
-        let differs_only_in_value = counterpart
+        let may_be_corrupted_value = counterpart
             .is_some_and(|other| KeyValueRef { value: other.value, ..record.kv } == other);
-        self.has_diverged |= !differs_only_in_value;
+        self.has_diverged |= !may_be_corrupted_value;
 
         // Keep the first few differing records, to look up later which version the other dbs have.
         if self.disputed_records.len() < MAX_LISTED {
@@ -139,7 +143,7 @@ impl<'a> RecordComparison<'a> {
                 match (in_old, in_new) {
                     (Some(_), Some(_)) if are_equal => {
                         self.equal_records += 1;
-                        self.newest_shared_revision = revision;
+                        self.newest_matching_revision = revision;
                     }
                     (Some(old_item), Some(new_item)) => {
                         let old_record = Record::decode(&old_item)?;
@@ -154,13 +158,13 @@ impl<'a> RecordComparison<'a> {
                     }
                     _ => self.add_record_of_only_one_db(&Record::decode(&item)?),
                 }
-                if in_old.is_some() && is_revision_bump(&item) {
-                    self.old_bumped_revision = Some(revision);
+                if in_old.is_some() && is_revision_bump_marker(&item) {
+                    self.old_db_bumped_to_revision = Some(revision);
                 }
-            } else if in_old.is_none() && is_revision_bump(&item) {
-                self.restored_revision =
-                    Some(estimate_revision_before_bump(previous_revision_in_new, revision));
-                self.bumped_revision = Some(revision);
+            } else if in_old.is_none() && is_revision_bump_marker(&item) {
+                self.new_db_restored_from_revision =
+                    Some(restored_revision_assuming_round_bump(previous_revision_in_new, revision));
+                self.new_db_bumped_to_revision = Some(revision);
                 break;
             }
 
@@ -203,12 +207,10 @@ impl<'a> RecordComparison<'a> {
                 && old_kv.version < new_kv.version;
             if was_updated_later {
                 // Agreement on when a key was created is evidence of a common timeline.
-                self.keys_with_equal_creation += 1;
-                self.newest_shared_revision =
-                    self.newest_shared_revision.max(new_kv.create_revision);
-            } else if old_db.key_space.value_form().comparable(old_kv)
-                != new_db.key_space.value_form().comparable(new_kv)
-            {
+                self.keys_with_equal_create_revision += 1;
+                self.newest_matching_revision =
+                    self.newest_matching_revision.max(new_kv.create_revision);
+            } else if !old_db.kv_equals(old_kv, new_db, new_kv) {
                 self.add_difference(new_record, Some(old_kv));
             }
             Ok(())
@@ -237,8 +239,8 @@ impl<'a> RecordComparison<'a> {
             return Ok(false);
         }
 
-        let is_restored_from_old = self.restored_revision == Some(old_revision)
-            && estimate_revision_before_bump(old_revision, new_db.compact_revision) == old_revision;
+        let is_restored_from_old = self.new_db_restored_from_revision == Some(old_revision)
+            && is_round_bump(new_db.compact_revision - old_revision);
         if !is_restored_from_old {
             return Ok(true);
         }
@@ -309,7 +311,7 @@ pub fn for_each_live_key<'a>(
 ) -> Result<(), Error> {
     let mut result = Ok(());
     key_index.for_each_live(|record| {
-        if result.is_ok() && is_client_key(record.kv.key) {
+        if result.is_ok() && is_readable_by_clients(record.kv.key) {
             result = visit(record);
         }
     })?;

@@ -8,7 +8,7 @@ use super::{
     line::PartKind,
     log_entries::WalEntries,
     parts::{DbAndWal, LedgerError},
-    proof::ContainmentProof,
+    proof::RecoveryEvidence,
     reason::LedgerReason,
     wal_match::{WalMatch, match_wal_with_db},
 };
@@ -22,18 +22,18 @@ impl Ledger {
     /// Reports a possible loss if the db of `opened` has lost the bbolt meta page of its last
     /// commit, and that commit has writes which neither the WAL of `input` nor the recovered data
     /// has. etcd goes on from the older meta page, so only a scan of all pages finds these writes.
-    pub(super) fn check_lost_commit(
+    pub(super) fn check_for_lost_bolt_commit(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         opened: &Opened,
         options: &Options,
     ) -> Result<(), LedgerError> {
         // A damaged db, or one without a WAL replay, is scanned elsewhere if it needs it. A db
         // rebuilt from the WAL has lost no commit.
-        let was_wal_replayed = opened.report().is_some();
-        let is_scanned_elsewhere = input.damaged_db.is_some() || !was_wal_replayed;
-        if is_scanned_elsewhere || input.is_rebuilt_from_wal {
+        let was_wal_replayed = opened.wal_replay().is_some();
+        let is_left_to_damaged_db_check = input.damaged_db.is_some() || !was_wal_replayed;
+        if is_left_to_damaged_db_check || input.is_rebuilt_from_wal {
             return Ok(());
         }
 
@@ -45,19 +45,24 @@ impl Ledger {
         }
 
         let db_file = opened.reopen_db_file(options.access)?;
-        let page_scan = DamagedDbScan::read(proof, db_file.bytes())?;
+        let page_scan = DamagedDbScan::read(evidence, db_file.bytes())?;
         let is_file_ahead_of = |db: &IntactDb<'_>| {
             page_scan.highest_revision > Some(db.revision)
                 || page_scan.last_applied_index() > Some(db.applied_index)
         };
-        if is_file_ahead_of(proof.recovered_db) && input.db.as_ref().is_some_and(is_file_ahead_of) {
-            let is_covered_by_wal = false;
-            let line = page_scan.check_containment(proof, is_covered_by_wal)?;
+        if is_file_ahead_of(evidence.recovered_db)
+            && input.db.as_ref().is_some_and(is_file_ahead_of)
+        {
+            let does_wal_reach_lost_commit = false;
+            let report =
+                page_scan.check_for_unrecovered_writes(evidence, does_wal_reach_lost_commit)?;
             self.raise_highest_revision(page_scan.highest_revision.unwrap_or_default());
-            self.add_line(&input.path, PartKind::Db, line);
+            self.add_report(&input.path, PartKind::Db, report);
         }
 
-        db_file.check().map_err(|change| opened.file_changed_error(change))?;
+        db_file
+            .require_readable_and_unchanged()
+            .map_err(|change| opened.file_changed_error(change))?;
         Ok(())
     }
 
@@ -67,26 +72,26 @@ impl Ledger {
     /// After a lost write, the db's root page can point to the newest keys, but hold an old
     /// consistent index. Usually the writes before that index reveal the mismatch, but the WAL of a
     /// restored member may have none.
-    pub(super) fn check_double_replay(
+    pub(super) fn check_for_entries_applied_twice(
         &mut self,
-        proof: &ContainmentProof<'_, '_>,
+        evidence: &RecoveryEvidence<'_, '_>,
         input: &DbAndWal<'_>,
         opened: &Opened,
         options: &Options,
     ) -> Result<(), LedgerError> {
-        let Some(replay) = opened.report() else { return Ok(()) };
+        let Some(replay) = opened.wal_replay() else { return Ok(()) };
         let Some(wal) = &input.wal else { return Ok(()) };
-        let is_data_dir = opened.files().is_some();
+        let is_data_dir = opened.member_files().is_some();
         let has_replayed_nothing = replay.applied == 0;
         if !is_data_dir || has_replayed_nothing {
             return Ok(());
         }
 
         let consistent_index = replay.consistent_index;
-        let db_seems_ahead_of_its_index = proof
+        let db_seems_ahead_of_its_index = evidence
             .is_before_first_write_since_restore(consistent_index)
-            && revisions_match_entries_after(
-                proof.recovered_db,
+            && db_has_writes_of_entries_after(
+                evidence.recovered_db,
                 replay.revision_before,
                 wal,
                 consistent_index,
@@ -100,18 +105,25 @@ impl Ledger {
         // shows that the index has gone backwards.
         let db_file = opened.reopen_db_file(options.access)?;
         let bolt_db = Db::from_bytes(db_file.bytes(), Limits::default()).ok();
-        let previous_commit = bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
-        let index_may_have_gone_backwards = previous_commit.is_none_or(|previous| {
-            previous.applied_index > consistent_index
-                && previous.applied_index <= wal.last_known_index
-                && previous.members == proof.recovered_db.members
+        let db_before_last_bolt_commit =
+            bolt_db.and_then(|db| IntactDb::read(db.before_last_commit()?).ok());
+        let index_may_have_gone_backwards = db_before_last_bolt_commit.is_none_or(|previous| {
+            let is_from_same_raft_log = previous.applied_index <= wal.last_known_index
+                && previous.members == evidence.recovered_db.members;
+            is_from_same_raft_log && previous.applied_index > consistent_index
         });
-        db_file.check().map_err(|change| opened.file_changed_error(change))?;
+        db_file
+            .require_readable_and_unchanged()
+            .map_err(|change| opened.file_changed_error(change))?;
 
         // etcd would refuse to start on such a raft snapshot.
-        let is_raft_snapshot_ahead_of_db = replay.refused_at.is_some();
+        let is_raft_snapshot_ahead_of_db = replay.raft_snapshot_index_ahead_of_db().is_some();
         if index_may_have_gone_backwards || is_raft_snapshot_ahead_of_db {
-            self.add_line_with_reason(&input.path, PartKind::Wal, LedgerReason::MayBeAppliedTwice);
+            self.add_report_with_reason(
+                &input.path,
+                PartKind::Wal,
+                LedgerReason::MayBeAppliedTwice,
+            );
         }
         Ok(())
     }
@@ -119,7 +131,7 @@ impl Ledger {
 
 /// Whether the revisions of `db` up to `revision` match the writes of `wal` up to some entry after
 /// the raft `index`. The db then had applied more than that index says.
-fn revisions_match_entries_after(
+fn db_has_writes_of_entries_after(
     db: &IntactDb<'_>,
     revision: i64,
     wal: &WalEntries<'_>,

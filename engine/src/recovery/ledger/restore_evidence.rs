@@ -3,26 +3,29 @@
 
 use super::{
     db_pair::MIN_SHARED_RECORDS_OF_SAME_CLUSTER,
-    intact_db::{IntactDb, is_revision_bump, revision_of},
+    intact_db::{IntactDb, is_revision_bump_marker, revision_of},
     parts::{DbAndWal, LedgerError},
-    proof::ContainmentProof,
+    proof::RecoveryEvidence,
     records::RecordComparison,
 };
 use crate::keyspace::mvcc::{self, Record};
 
-impl ContainmentProof<'_, '_> {
+impl RecoveryEvidence<'_, '_> {
     /// Whether the recovered data's raft log began with a restore, and `old_member` has
     /// nothing of that log, so that it is from before the restore. This finds a restore that has
     /// kept the member ids and the revision.
     pub fn is_before_restored_log(&self, old_member: &DbAndWal<'_>) -> Result<bool, LedgerError> {
         let Some(old_wal) = &old_member.wal else { return Ok(false) };
-        if self.restore_index().is_none() || self.prove_by_shared_entries(old_wal).is_some() {
+        if self.restore_index().is_none()
+            || self.recovered_prefix_by_shared_entries(old_wal).is_some()
+        {
             return Ok(false);
         }
 
         // Such a WAL would share entries with the recovered raft log if it were a copy of it.
-        let has_its_first_entries = old_wal.has_entry(1) || old_wal.restore_index.is_some();
-        if has_its_first_entries {
+        let would_share_entries_if_same_log =
+            old_wal.has_entry(1) || old_wal.restore_index.is_some();
+        if would_share_entries_if_same_log {
             return Ok(true);
         }
 
@@ -30,10 +33,10 @@ impl ContainmentProof<'_, '_> {
         // both dbs share: if the recovered raft log never put it, it came through the restore, and
         // the old member has nothing from after that.
         let Some(old_db) = &old_member.db else { return Ok(false) };
-        let newest_shared_revision =
+        let newest_matching_revision =
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?
-                .newest_shared_revision;
-        let newest_shared_record = old_db.first_record_at(newest_shared_revision)?;
+                .newest_matching_revision;
+        let newest_shared_record = old_db.first_record_at(newest_matching_revision)?;
         let shares_write_after_restore =
             newest_shared_record.is_some_and(|record| self.is_put_in_applied_wal(&record.kv));
         Ok(!shares_write_after_restore)
@@ -42,7 +45,7 @@ impl ContainmentProof<'_, '_> {
     /// Whether the records allow that `old_db` is from before a restore, and the recovered data
     /// from after it. Both must have a common past, and `old_db` must have nothing that the
     /// recovered data's cluster wrote since its last restore.
-    pub fn records_allow_restore_after(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
+    pub fn may_db_predate_last_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
         let shares_write_after_restore = self.shares_record_written_after_restore(old_db)?;
         let comparison =
             RecordComparison::between(old_db, old_db.revision, self.recovered_db, self.progress)?;
@@ -50,7 +53,7 @@ impl ContainmentProof<'_, '_> {
         // A cluster that has started empty creates its first keys at the same revisions again.
         let differs_only_after_shared_records = comparison
             .first_differing_revision
-            .is_none_or(|revision| revision > comparison.newest_shared_revision);
+            .is_none_or(|revision| revision > comparison.newest_matching_revision);
         let has_common_past = comparison.equal_records >= MIN_SHARED_RECORDS_OF_SAME_CLUSTER
             || (comparison.equal_records > 0 && differs_only_after_shared_records);
 
@@ -65,37 +68,38 @@ impl ContainmentProof<'_, '_> {
     ) -> Result<bool, LedgerError> {
         let mut is_after_last_restore = false;
         let mut shares_record_after_bump = false;
-        let mut shares_last_record = false;
+        let mut shares_newest_recovered_record = false;
 
         for item in self.recovered_db.raw_records() {
             let item = item?;
-            if is_revision_bump(&item) {
+            if is_revision_bump_marker(&item) {
                 // It is not that of the last restore if the raft log began at a later revision.
                 is_after_last_restore =
-                    revision_of(&item)? >= self.recovered_db.min_revision_at_bootstrap();
+                    revision_of(&item)? >= self.recovered_db.min_revision_at_raft_log_start();
                 shares_record_after_bump = false;
-                shares_last_record = false;
+                shares_newest_recovered_record = false;
                 continue;
             }
 
             let old_item = old_db.raw_record(item.key)?;
-            shares_last_record = old_item
+            shares_newest_recovered_record = old_item
                 .is_some_and(|old_item| self.recovered_db.record_equals(&item, old_db, &old_item));
-            shares_record_after_bump |= is_after_last_restore && shares_last_record;
+            shares_record_after_bump |= is_after_last_restore && shares_newest_recovered_record;
         }
-        Ok(shares_record_after_bump || shares_last_record)
+        Ok(shares_record_after_bump || shares_newest_recovered_record)
     }
 
     /// Whether `old_db` and the recovered data had already diverged before the recovered data's
     /// last restore, for example because a machine was set back to a disk image. That restore then
     /// does not explain why the recovered data lacks the writes of `old_db`.
     ///
-    /// The recovered data's records up to its `min_revision_at_bootstrap` came from the restored
-    /// backup. If `old_db` continues that backup, it had each of them too. Records from before the
-    /// raft log of `old_db` are not compared, because `old_db` may itself come from a restore.
+    /// The recovered data's records up to its `min_revision_at_raft_log_start` came from the
+    /// restored backup. If `old_db` continues that backup, it had each of them too. Records from
+    /// before the raft log of `old_db` are not compared, because `old_db` may itself come from a
+    /// restore.
     pub fn has_diverged_before_restore(&self, old_db: &IntactDb<'_>) -> Result<bool, LedgerError> {
         let last_inherited_revision =
-            self.recovered_db.min_revision_at_bootstrap().min(old_db.revision);
+            self.recovered_db.min_revision_at_raft_log_start().min(old_db.revision);
         // Building this index reads the whole db, so it waits until a compacted record needs it.
         let mut cached_old_keys = None;
 
@@ -106,8 +110,8 @@ impl ContainmentProof<'_, '_> {
             if revision > last_inherited_revision {
                 break;
             }
-            let is_inherited_by_old_db = revision <= old_db.min_revision_at_bootstrap();
-            if is_revision_bump(&item) || is_inherited_by_old_db {
+            let is_inherited_by_old_db = revision <= old_db.min_revision_at_raft_log_start();
+            if is_revision_bump_marker(&item) || is_inherited_by_old_db {
                 continue;
             }
 

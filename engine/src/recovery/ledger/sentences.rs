@@ -22,7 +22,7 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
         HasNoWrites => "it contains no writes",
         Unreadable { error } => &format!("it cannot be read: {error}"),
         DivergedTimeline => "the recovered data is on a diverged timeline",
-        AbandonedByRestore => {
+        SupersededByDeliberateRestore => {
             "this data predates a restore, and the cluster has been backed up since then"
         }
         Diverged(_) => "the members have diverged",
@@ -34,7 +34,7 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
         ProducedByRecoveredEntries => {
             "the recovered data contains the WAL entries that produced this db"
         }
-        ContainedThrough { later_db } => &format!(
+        RecoveredThrough { later_db } => &format!(
             "this db's writes are included in {later_db}, and all writes in {later_db} are included in the recovered data"
         ),
         SharesRecords { records, creations } => &describe_shared_records(*records, *creations),
@@ -54,10 +54,10 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
         DivergesFrom { later_db } => &format!(
             "this db has diverged from {later_db}, and the timeline of the recovered data cannot be determined because the relevant revisions were compacted"
         ),
-        CompactedWithoutTrace => {
+        EvidenceCompactedAway => {
             "cannot confirm that this db is on the same timeline as the recovered data, because the relevant revisions were compacted"
         }
-        CompactedAcrossRestore => {
+        EvidenceCompactedAcrossRestore => {
             "cannot confirm that the recovered data contains this db's last writes, because those revisions were compacted. The cluster may have been restored or started with force-new-cluster since those writes"
         }
         EntriesGiveOtherKeys => {
@@ -94,10 +94,10 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
         DamagedAndNewer => {
             "this damaged db is newer than the recovered data and may have contained more writes"
         }
-        DamagedWithOtherKeys => {
+        DamagedWithConflictingKeys => {
             "this db is damaged, and its keys differ from the recovered data at the same revisions"
         }
-        DamagedWithOtherValues => {
+        DamagedWithConflictingValues => {
             "the values in this damaged db differ from the recovered data, and there is no evidence that the recovered values are correct"
         }
         DamagedWithUnknownEnd => "this db is damaged, so its last write cannot be determined",
@@ -105,11 +105,11 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
             "this db is damaged, but its last compaction revision exceeds the revision of the recovered data"
         }
 
-        EntriesContained(evidence) => describe_wal_evidence(*evidence),
+        EntriesRecovered(evidence) => describe_wal_evidence(*evidence),
         EntriesNotFound => {
             "cannot confirm from the WALs or the revision history that the recovered data contains these entries"
         }
-        EntriesNotApplicable => "these entries cannot be applied to the recovered data",
+        EntriesBeyondRecoveredData => "these entries cannot be applied to the recovered data",
         EntriesDamaged => {
             "some of these entries are damaged or missing, and there may have been more"
         }
@@ -121,7 +121,7 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
             "this member's clients saw revisions higher than any in the recovered data"
         }
         OverruledByLaterLeader => "these entries were superseded by the leader of a later term",
-        MissedByLaterLeader => {
+        MaybeAcknowledgedButMissedByLaterLeader => {
             "the leader of a later term did not have these entries, and the inputs include too few voters to determine whether the entries were acknowledged"
         }
         FollowedByRestore => {
@@ -137,10 +137,10 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
         MayBeAppliedTwice => {
             "the db contains writes beyond its consistent index, so the replay may have applied those entries twice"
         }
-        DiscardedButContained => {
+        DiscardedButRecovered => {
             "starting etcd with force-new-cluster discarded some entries, but the recovered data contains their writes"
         }
-        DiscardedByForcedStart => {
+        DiscardedByForceNewCluster => {
             "starting etcd with force-new-cluster discarded these entries, which may have been acknowledged"
         }
         DiscardedAndCompacted => {
@@ -151,17 +151,25 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
              restore the segment's original name and location in the copy"
         }
 
-        DeltaOfContainedDb => "the recovered data contains the db that this delta was applied to",
+        DeltaOfFullyRecoveredDb => {
+            "the recovered data contains the db that this delta was applied to"
+        }
         LaterButNotApplied { cause } | NotApplied { cause } => cause,
-        OtherBackupChosen => "this file contains several backups, and a different one was selected",
-        OtherRunChosen => "the requested point in time was recorded by another archiver run",
+        UserChoseOtherBackup => {
+            "this file contains several backups, and a different one was selected"
+        }
+        UserChoseOtherArchiverRun => {
+            "the requested point in time was recorded by another archiver run"
+        }
         NoBaseSnapshotReadable => "none of the base snapshots in this archiver run can be read",
         RevisionDropsInArchive { from, to } => &format!(
             "the revision in this continuous archive went backwards from {from} to {to}, {SET_BACK}"
         ),
 
         EmptyDirectory => "it is an empty directory",
-        SetAside => "etcdsnap moved this item at a user's request. To use it, specify its path",
+        MovedAsideAtUserRequest => {
+            "etcdsnap moved this item at a user's request. To use it, specify its path"
+        }
         SpecialFile => {
             "this path is a device, another special file, or a link to a path that is already listed"
         }
@@ -190,17 +198,17 @@ pub(super) fn explanation_of(reason: &LedgerReason) -> String {
         EarlierBackup { is_sampled: false } => {
             "this backup was not compared because a later backup has the same or a higher revision"
         }
-        OlderByRevision(inner) => &format!(
+        AssumedOlderByRevision(inner) => &format!(
             "this backup is assumed to be older based only on its revision ({})",
             explanation_of(inner)
         ),
         LaterBackupsHaveDiverged => {
             &format!("the later backups are on a diverged timeline, {SET_BACK}. {WHICH_IS_WANTED}")
         }
-        UnorderedAndDiverged => {
+        DivergedBackupOfUnknownAge => {
             &format!("this backup has diverged from the recovered data, and {WHICH_IS_LATER}")
         }
-        UnorderedAfterRestore => &format!(
+        BackupMayFollowLaterRestore => &format!(
             "this backup may postdate a restore that is not reflected in the recovered data, and {WHICH_IS_LATER}"
         ),
         RevisionDropsInDirectory { from, to } => &format!(
@@ -228,13 +236,13 @@ fn describe_wal_evidence(evidence: WalEvidence) -> &'static str {
         WalEvidence::MemberRemoved => {
             "this member was removed, and the cluster continued without it"
         }
-        WalEvidence::WritesAreRevisions => {
+        WalEvidence::LastWritesMatchRecoveredRevisions => {
             "this WAL's last writes appear in the recovered data in the same order"
         }
         WalEvidence::SegmentRepaired => {
             "the member repaired this segment, kept the entries before the torn write, and continued running"
         }
-        WalEvidence::DbContained => {
+        WalEvidence::AppliedToFullyRecoveredDb => {
             "the recovered data contains the db that these entries were applied to"
         }
         WalEvidence::Applied => "the entries in this WAL were applied to the recovered data",
@@ -291,12 +299,13 @@ impl LedgerLine {
             return format!("{revisions} of {path}");
         }
 
+        let name_in_json_report = self.part;
         let part_name = match self.kind {
             PartKind::File => return path.clone(),
             PartKind::Wal => "WAL",
             PartKind::DbAndWal => "db and WAL",
             PartKind::ArchivedTimeline => "timeline",
-            PartKind::Db | PartKind::Delta => self.part,
+            PartKind::Db | PartKind::Delta => name_in_json_report,
         };
         format!("the {part_name} of {path}")
     }

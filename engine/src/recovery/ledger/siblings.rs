@@ -1,44 +1,53 @@
-//! The lines of the other files in a folder of backups.
+//! The reports on the other files in a folder of backups.
 
 use super::{
     abandoned::last_write_time,
     account::Ledger,
     folder::{RevisionDropCause, SiblingFile, SiblingRole},
     line::{LedgerLine, PartKind, PartOrigin},
-    nearby_files::NearbyFiles,
+    nearby_files::UnusedFileChecker,
     parts::LedgerError,
-    reason::{LedgerReason, LedgerStatus},
+    reason::LedgerReason,
 };
 use crate::input::{
     inventory::{Entry, EntryKind},
     member::{BackupFacts, is_clearly_later},
 };
 
-impl NearbyFiles<'_> {
-    /// Checks whether the recovered data has the writes of `sibling`, a file in a folder of backups
-    /// from which another was chosen, and reports the result in `ledger`.
+/// Whether a backup has a sample of the recovered data's puts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SampleComparison {
+    Equal,
+    Different,
+    /// The recovered data has compacted all those puts, or the backup would have to be unpacked.
+    NotCompared,
+}
+
+impl UnusedFileChecker<'_> {
+    /// Checks whether the recovered data has the writes of `unchosen_file`, a file in a folder of
+    /// backups from which another was chosen, and reports the result in `ledger`.
     ///
     /// Two things then change that result. An unreadable file is no loss if the members' WALs have
     /// every write anyway. And if the revision goes backwards between this backup and its neighbour
     /// (`RevisionDrop`), that is given as the reason for a possible loss. If one member sent both
     /// backups (`MemberRollback`), it was rolled back, which is reported even without a loss.
-    pub fn report_sibling(
+    pub fn report_unchosen_file(
         &self,
         ledger: &mut Ledger,
-        sibling: &SiblingFile,
+        unchosen_file: &SiblingFile,
     ) -> Result<(), LedgerError> {
-        let first_line = ledger.lines.len();
+        let first_report_index = ledger.lines.len();
         let was_highest_revision_unknown = ledger.is_highest_revision_unknown;
-        self.report_sibling_by_role(ledger, sibling)?;
+        self.compare_unchosen_file_as_needed(ledger, unchosen_file)?;
 
-        let is_merely_unreadable = ledger.has_possible_loss_from(first_line)
+        let is_merely_unreadable = ledger.has_possible_loss_from(first_report_index)
             && ledger
-                .possible_losses_from(first_line)
-                .all(|line| line.cause.is_lack_of_readable_data());
-        if is_merely_unreadable && self.is_covered_by_member_wals(sibling) {
-            let path = &sibling.entry.path;
-            ledger.replace_lines_from(
-                first_line,
+                .possible_losses_from(first_report_index)
+                .all(|report| report.cause.is_lack_of_readable_data());
+        if is_merely_unreadable && self.do_member_wals_make_file_redundant(unchosen_file) {
+            let path = &unchosen_file.entry.path;
+            ledger.replace_reports_from(
+                first_report_index,
                 path,
                 PartKind::File,
                 LedgerReason::UnusableButWalsComplete,
@@ -46,48 +55,44 @@ impl NearbyFiles<'_> {
             ledger.is_highest_revision_unknown = was_highest_revision_unknown;
         }
 
-        for line in &mut ledger.lines[first_line..] {
-            line.origin = PartOrigin::Sibling;
-            let SiblingRole::RevisionDrop { from, to, cause } = sibling.role else { continue };
+        for report in &mut ledger.lines[first_report_index..] {
+            report.origin = PartOrigin::Sibling;
+            let SiblingRole::RevisionDrop { from, to, cause } = unchosen_file.role else {
+                continue;
+            };
 
             // After a rollback, this lower backup may be what the cluster has today. Only recovered
             // data beyond the revision before the rollback rules that out.
             let revision_before_drop = from;
-            let may_be_current_data = cause == RevisionDropCause::MemberRollback
-                && self.proof.recovered_db.revision <= revision_before_drop;
-            if line.may_lack_writes() || may_be_current_data {
-                line.set_cause(LedgerReason::RevisionDropsInDirectory { from, to });
+            let may_be_state_of_rolled_back_member = cause == RevisionDropCause::MemberRollback
+                && self.evidence.recovered_db.revision <= revision_before_drop;
+            if report.is_possible_loss() || may_be_state_of_rolled_back_member {
+                report.set_cause(LedgerReason::RevisionDropsInDirectory { from, to });
             }
         }
         Ok(())
     }
 
     /// When the user gives a folder of backups, one is chosen for the recovery, and each other file
-    /// is a `sibling`. This reports in `ledger` whether the recovered data has the writes of that
-    /// file.
+    /// is a `unchosen_file`. This reports in `ledger` whether the recovered data has the writes of
+    /// that file.
     ///
     /// Its role says why it was passed over, and so how much of it is compared with the recovered
     /// data: nothing if it is irrelevant (`Skipped`), a sample if it is `Earlier`, and all of it if
     /// the file times give no order (`Unordered`) or it may be `Later`. A damaged one (`Unusable`)
     /// is searched unless the recovered data is past the revision that it claims.
-    fn report_sibling_by_role(
+    fn compare_unchosen_file_as_needed(
         &self,
         ledger: &mut Ledger,
-        sibling: &SiblingFile,
+        unchosen_file: &SiblingFile,
     ) -> Result<(), LedgerError> {
-        let SiblingFile { entry, role } = sibling;
-        let line = match role {
+        let SiblingFile { entry, role } = unchosen_file;
+        let report = match role {
             SiblingRole::Skipped(cause) => Some(LedgerLine::new(LedgerReason::Skipped(*cause))),
-            SiblingRole::Unusable(facts) if self.is_recovered_db_past(facts) => {
+            SiblingRole::Unusable(facts) if self.is_within_replayed_wal_range(facts) => {
                 Some(LedgerLine::new(LedgerReason::UnusableButSuperseded))
             }
-            // An empty file still shows that the cluster ran on. That is a possible loss if its
-            // name gives a revision that the recovered data has not reached, or if no WAL covers
-            // that time.
-            SiblingRole::Unusable(facts)
-                if entry.kind == EntryKind::Empty
-                    && (facts.revision.is_some() || !self.proof.has_wal_of_recovered_db()) =>
-            {
+            SiblingRole::Unusable(facts) if self.is_empty_file_of_later_backup(entry, facts) => {
                 ledger.raise_highest_revision(facts.revision.unwrap_or_default());
                 Some(LedgerLine::new(LedgerReason::UnusableAndLater))
             }
@@ -98,21 +103,31 @@ impl NearbyFiles<'_> {
             // The revision falls between this backup and its neighbour, so it may have another
             // history.
             SiblingRole::RevisionDrop { cause, .. } => {
-                return self.with_revision_drop(*cause).report_file_or_dir(ledger, entry);
+                return self
+                    .assuming_revision_drop_between_backups(*cause)
+                    .report_file_or_dir(ledger, entry);
             }
             SiblingRole::Unusable(_) | SiblingRole::Later => {
                 return self.report_file_or_dir(ledger, entry);
             }
         };
 
-        if let Some(line) = line {
-            ledger.add_line(&entry.path, PartKind::File, line);
+        if let Some(report) = report {
+            ledger.add_report(&entry.path, PartKind::File, report);
         }
         Ok(())
     }
 
+    /// An empty file still shows that the cluster ran on. That is a possible loss if its name gives
+    /// a revision, which the caller has found not to be recovered, or if no WAL covers that time.
+    fn is_empty_file_of_later_backup(&self, file: &Entry, backup: &BackupFacts) -> bool {
+        let has_revision_in_name = backup.revision.is_some();
+        file.kind == EntryKind::Empty
+            && (has_revision_in_name || !self.evidence.has_wal_of_recovered_db())
+    }
+
     /// Checks that an old backup, `file`, belongs to the history of the recovered data, and returns
-    /// the line to report for it, if any. `backup` has its metadata, such as its revision, and
+    /// the report for it, if any. `backup` has its metadata, such as its revision, and
     /// `next_backup` has that of the following backup in its folder.
     ///
     /// Reading every backup would lengthen the outage, so only a sample of its records is compared
@@ -124,34 +139,41 @@ impl NearbyFiles<'_> {
         backup: &BackupFacts,
         next_backup: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
-        let sample_matches = self.has_sample_of_recovered_puts(backup)?;
-        let is_last_on_other_timeline = sample_matches == Some(false)
-            && self.has_sample_of_recovered_puts(next_backup)? != Some(false);
+        let sample = self.compare_sample_of_recovered_puts(backup)?;
+        let is_last_on_other_timeline = sample == SampleComparison::Different
+            && self.compare_sample_of_recovered_puts(next_backup)? != SampleComparison::Different;
         if is_last_on_other_timeline {
             // Treat it as if the cluster's revision had gone backwards between the two backups, and
             // then caught up.
-            let nearby_files = self.with_revision_drop(RevisionDropCause::Unknown);
-            return nearby_files
-                .check_backup_with_lower_revision(file, LedgerReason::LaterBackupsHaveDiverged);
+            let file_checker =
+                self.assuming_revision_drop_between_backups(RevisionDropCause::Unknown);
+            return file_checker.check_backup_below_recovered_revision(
+                file,
+                LedgerReason::LaterBackupsHaveDiverged,
+            );
         }
 
         Ok(Some(LedgerLine::new(LedgerReason::EarlierBackup {
-            is_sampled: sample_matches.is_some(),
+            is_sampled: sample != SampleComparison::NotCompared,
         })))
     }
 
     /// Whether `backup` has the last few puts that the recovered data has up to that backup's
-    /// revision, as a backup of the same history must. Returns `None` if the recovered data has
-    /// compacted them all, or the backup would have to be unpacked.
-    fn has_sample_of_recovered_puts(
+    /// revision, as a backup of the same history must.
+    fn compare_sample_of_recovered_puts(
         &self,
         backup: &BackupFacts,
-    ) -> Result<Option<bool>, LedgerError> {
-        let puts = self.proof.recovered_db.sample_last_puts(backup.revision.unwrap_or_default())?;
+    ) -> Result<SampleComparison, LedgerError> {
+        let puts =
+            self.evidence.recovered_db.sample_last_puts(backup.revision.unwrap_or_default())?;
         if puts.is_empty() {
-            return Ok(None);
+            return Ok(SampleComparison::NotCompared);
         }
-        Ok(backup.has_as_last_writes(&puts, self.options, self.proof.progress))
+        Ok(match backup.has_as_last_writes(&puts, self.options, self.evidence.progress) {
+            Some(true) => SampleComparison::Equal,
+            Some(false) => SampleComparison::Different,
+            None => SampleComparison::NotCompared,
+        })
     }
 
     /// The result for the backup `entry`, whose `facts` give a lower revision than the recovered
@@ -166,26 +188,28 @@ impl NearbyFiles<'_> {
         entry: &Entry,
         facts: &BackupFacts,
     ) -> Result<Option<LedgerLine>, LedgerError> {
-        let line =
-            self.check_backup_with_lower_revision(entry, LedgerReason::UnorderedAndDiverged)?;
+        let report = self.check_backup_below_recovered_revision(
+            entry,
+            LedgerReason::DivergedBackupOfUnknownAge,
+        )?;
 
-        let is_contained = line.as_ref().is_some_and(|line| line.status == LedgerStatus::Contained);
+        let seems_recovered = report.as_ref().is_some_and(LedgerLine::are_all_writes_recovered);
         let last_record =
-            self.proof.recovered_db.first_record_at(facts.revision.unwrap_or_default())?;
-        let has_last_write = is_contained && last_record.is_some();
-        if !has_last_write && self.may_follow_hidden_restore(facts) {
-            return Ok(Some(LedgerLine::new(LedgerReason::UnorderedAfterRestore)));
+            self.evidence.recovered_db.first_record_at(facts.revision.unwrap_or_default())?;
+        let has_last_write = seems_recovered && last_record.is_some();
+        if !has_last_write && self.may_follow_restore_unknown_to_recovered_data(facts) {
+            return Ok(Some(LedgerLine::new(LedgerReason::BackupMayFollowLaterRestore)));
         }
-        Ok(line)
+        Ok(report)
     }
 
     /// Compares `file`, which has a lower revision than the recovered data, in full, and sums the
-    /// results up in one line of the ledger. Returns `None` if it has nothing to compare.
+    /// results up in one report. Returns `None` if it has nothing to compare.
     ///
     /// A contradiction is a possible loss, with `reason_if_diverged` if it shows another
     /// history. A mere lack of evidence is none, because compaction leaves little of any old
     /// backup.
-    fn check_backup_with_lower_revision(
+    fn check_backup_below_recovered_revision(
         &self,
         file: &Entry,
         reason_if_diverged: LedgerReason,
@@ -193,31 +217,31 @@ impl NearbyFiles<'_> {
         let mut scratch_ledger = Ledger::default();
         self.report_file_or_dir(&mut scratch_ledger, file)?;
 
-        let severity = |line: &LedgerLine| {
+        let severity = |report: &LedgerLine| {
             (
-                line.may_lack_writes(),
-                line.has_diverged(),
-                line.contradicts_recovered_data(),
-                line.cause.deserves_note(),
+                report.is_possible_loss(),
+                report.has_diverged(),
+                report.contradicts_recovered_data(),
+                report.cause.deserves_note(),
             )
         };
-        let Some(worst_line) = scratch_ledger.lines.into_iter().rev().max_by_key(severity) else {
+        let Some(worst_report) = scratch_ledger.lines.into_iter().rev().max_by_key(severity) else {
             return Ok(None);
         };
-        if !worst_line.may_lack_writes() {
-            return Ok(Some(worst_line));
+        if !worst_report.is_possible_loss() {
+            return Ok(Some(worst_report));
         }
 
-        let has_diverged =
-            worst_line.has_diverged() || worst_line.cause == LedgerReason::DamagedWithOtherKeys;
-        let line = if has_diverged {
+        let has_diverged = worst_report.has_diverged()
+            || worst_report.cause == LedgerReason::DamagedWithConflictingKeys;
+        let report = if has_diverged {
             LedgerLine::new(reason_if_diverged)
-        } else if worst_line.contradicts_recovered_data() {
-            worst_line
+        } else if worst_report.contradicts_recovered_data() {
+            worst_report
         } else {
-            LedgerLine::new(LedgerReason::OlderByRevision(Box::new(worst_line.cause)))
+            LedgerLine::new(LedgerReason::AssumedOlderByRevision(Box::new(worst_report.cause)))
         };
-        Ok(Some(line))
+        Ok(Some(report))
     }
 
     /// Whether `backup` may be newer than the recovered data in spite of its lower revision,
@@ -226,8 +250,8 @@ impl NearbyFiles<'_> {
     /// Its revision is too high for its raft index, which shows a restore, while the recovered
     /// data's is not. And the recovered data has neither the old records nor a WAL that could show
     /// whether both have one history.
-    fn may_follow_hidden_restore(&self, backup: &BackupFacts) -> bool {
-        let recovered_db = self.proof.recovered_db;
+    fn may_follow_restore_unknown_to_recovered_data(&self, backup: &BackupFacts) -> bool {
+        let recovered_db = self.evidence.recovered_db;
         let no_earlier_backups = &[];
         let only_backup_shows_restore =
             backup.follows_restore(no_earlier_backups) && !recovered_db.is_known_to_be_restored();
@@ -235,14 +259,14 @@ impl NearbyFiles<'_> {
 
         only_backup_shows_restore
             && is_backup_revision_compacted
-            && !self.proof.has_wal_of_recovered_db()
+            && !self.evidence.has_wal_of_recovered_db()
     }
 
     /// Whether a damaged `backup` can have no write that the recovered data lacks. By its name or
     /// its manifest, it lies between the backup that was chosen instead and the end of the
     /// recovered data, so the WALs that were applied cover it.
-    fn is_recovered_db_past(&self, backup: &BackupFacts) -> bool {
-        let recovered_db = self.proof.recovered_db;
+    fn is_within_replayed_wal_range(&self, backup: &BackupFacts) -> bool {
+        let recovered_db = self.evidence.recovered_db;
         let Some(revision) = backup.revision else { return false };
         let chosen_backup_revision = self.main_input.known_current_revision();
 
@@ -257,13 +281,13 @@ impl NearbyFiles<'_> {
             && ends_within_recovered_db
     }
 
-    /// Whether `sibling`, an unreadable file in a folder of backups, cannot hold writes that the
-    /// recovered data lacks, because the recovered data has the complete WALs of the members. That
-    /// does not hold if the file suggests that these WALs are old copies, or if a decryption key or
-    /// a permission would open it.
-    fn is_covered_by_member_wals(&self, sibling: &SiblingFile) -> bool {
-        let SiblingFile { entry, role } = sibling;
-        let may_be_newer_than_wals = match role {
+    /// Whether `unchosen_file`, an unreadable file in a folder of backups, cannot hold writes that
+    /// the recovered data lacks, because the recovered data has the complete WALs of the members.
+    /// That does not hold if the file suggests that these WALs are old copies, or if a decryption
+    /// key or a permission would open it.
+    fn do_member_wals_make_file_redundant(&self, unchosen_file: &SiblingFile) -> bool {
+        let SiblingFile { entry, role } = unchosen_file;
+        let may_matter_despite_wals = match role {
             // A damaged backup with a known revision only gets here if the recovered data has not
             // passed that revision.
             SiblingRole::Unusable(facts) => {
@@ -274,7 +298,8 @@ impl NearbyFiles<'_> {
             // taken for debris, but a folder that cannot be listed may have any backup in it.
             SiblingRole::Later => {
                 let is_file = entry.bytes.is_some();
-                !is_file && entry.missing_link_target().is_none()
+                let is_debris = is_file || entry.missing_link_target().is_some();
+                !is_debris
             }
             // In any other role, its revision has shown that it matters.
             SiblingRole::Skipped(_)
@@ -283,8 +308,8 @@ impl NearbyFiles<'_> {
             | SiblingRole::Earlier { .. } => true,
         };
 
-        self.proof.has_complete_wals_of_half_the_voters()
-            && !may_be_newer_than_wals
+        self.evidence.has_complete_wals_of_half_the_voters()
+            && !may_matter_despite_wals
             && !entry.is_inaccessible_backup()
     }
 
@@ -299,14 +324,14 @@ impl NearbyFiles<'_> {
             .given_inputs
             .iter()
             .flat_map(|input| input.opened)
-            .filter(|opened| opened.files().is_some());
+            .filter(|opened| opened.member_files().is_some());
         let last_wal_write_time =
             data_dirs.filter_map(|data_dir| last_write_time(data_dir, self.options)).max();
 
         let chosen_backup_file =
             self.options.unpacking.file_metadata(&self.main_input.located().path).ok().flatten();
-        let are_times_from_copying =
+        let has_copying_reset_file_times =
             is_clearly_later(chosen_backup_file.map(|file| file.modified), last_wal_write_time);
-        !are_times_from_copying && is_clearly_later(backup.time, last_wal_write_time)
+        !has_copying_reset_file_times && is_clearly_later(backup.time, last_wal_write_time)
     }
 }

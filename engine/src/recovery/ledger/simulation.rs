@@ -71,12 +71,12 @@ impl SimulationResult {
 }
 
 /// Simulates the WAL `entries` on the keys that `old_db` had at `old_revision`, and returns how
-/// `new_db` differs from the result. The new revisions count up from `start_revision`, which is
-/// `old_revision` plus the bump of a restore, if there was one.
+/// `new_db` differs from the result. The new revisions count up from `old_revision_after_bump`,
+/// which is `old_revision` plus the bump of a restore, if there was one.
 pub fn simulate_and_compare<'a>(
     old_db: &IntactDb<'a>,
     old_revision: i64,
-    start_revision: i64,
+    old_revision_after_bump: i64,
     entries: &[EntryRef<'_>],
     new_db: &IntactDb<'a>,
     progress: &dyn Progress,
@@ -88,8 +88,8 @@ pub fn simulate_and_compare<'a>(
         sorted_live_keys: None,
         keys_by_lease: BTreeMap::new(),
         lease_exists: BTreeMap::new(),
-        revision: start_revision,
-        is_certain: !old_db.may_refuse_writes && !new_db.may_refuse_writes,
+        revision: old_revision_after_bump,
+        is_certain: !old_db.has_auth_or_alarm && !new_db.has_auth_or_alarm,
     };
     simulation.old_keys.for_each_leased(|record| {
         simulation.keys_by_lease.entry(record.kv.lease).or_default().push(record.kv.key.to_vec());

@@ -6,7 +6,7 @@ use super::{
     leases_and_auth::{describe_leases_and_auth, is_write},
     log_entries::WalEntries,
     parts::DbAndWal,
-    proof::{ContainedWal, ContainmentProof},
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
     reason::{
         LedgerStatus::{Contained, LeftOut, Unknown},
         WalEvidence,
@@ -76,7 +76,7 @@ fn two_dbs_share_records_or_contradict_each_other() {
     #[derive(Debug, Default, PartialEq)]
     struct ComparisonSummary {
         equal_records: u64,
-        keys_with_equal_creation: u64,
+        keys_with_equal_create_revision: u64,
         differing_keys: String,
         has_diverged: bool,
         restored_revision: Option<i64>,
@@ -95,7 +95,7 @@ fn two_dbs_share_records_or_contradict_each_other() {
         ("a=1 (b=1) c=1", diverged_in("b")),
         (
             "a=1 (b=1) b=2 compact:4",
-            ComparisonSummary { keys_with_equal_creation: 1, ..sharing_records(1) },
+            ComparisonSummary { keys_with_equal_create_revision: 1, ..sharing_records(1) },
         ),
         ("a=1 (b=1) (-b) c=1 compact:5", sharing_records(1)),
         ("a=1 (c=1) c=2 compact:4", diverged_in("c")),
@@ -119,10 +119,10 @@ fn two_dbs_share_records_or_contradict_each_other() {
 
         let summary = ComparisonSummary {
             equal_records: comparison.equal_records,
-            keys_with_equal_creation: comparison.keys_with_equal_creation,
+            keys_with_equal_create_revision: comparison.keys_with_equal_create_revision,
             differing_keys: words(&comparison.differing_keys),
             has_diverged: comparison.has_diverged,
-            restored_revision: comparison.restored_revision,
+            restored_revision: comparison.new_db_restored_from_revision,
         };
         assert_eq!(summary, expected, "{new_records}");
     }
@@ -284,15 +284,16 @@ fn a_backup_is_only_contained_if_evidence_connects_it_to_the_state() {
         let inputs = [DbAndWal { wal: Some(wal), ..DbAndWal::default() }];
 
         let is_rebuilt_from_wal = false;
-        let mut proof = ContainmentProof::new(&recovered_db, is_rebuilt_from_wal, &inputs, &Silent);
-        let contained =
-            ContainedWal::in_same_raft_log(recovered_db.applied_index, WalEvidence::Applied);
-        proof.record_contained_wal(InputIndex::new(0), contained);
+        let mut evidence =
+            RecoveryEvidence::new(&recovered_db, is_rebuilt_from_wal, &inputs, &Silent);
+        let recovered_prefix =
+            RecoveredWalPrefix::in_same_raft_log(recovered_db.applied_index, WalEvidence::Applied);
+        evidence.record_recovered_wal_prefix(InputIndex::new(0), recovered_prefix);
 
-        let line = proof.check_db(&DbAndWal::default(), &backup, &mut None).unwrap();
+        let report = evidence.check_db(&DbAndWal::default(), &backup, &mut None).unwrap();
 
-        let case = format!("{recovered_records} | {wal_requests}: {}", line.reason);
-        assert_eq!(line.status, expected_status, "{case}");
-        assert_eq!(words(line.keys.iter().map(|key| &key.0)), expected_keys, "{case}");
+        let case = format!("{recovered_records} | {wal_requests}: {}", report.reason);
+        assert_eq!(report.status, expected_status, "{case}");
+        assert_eq!(words(report.keys.iter().map(|key| &key.0)), expected_keys, "{case}");
     }
 }

@@ -7,7 +7,7 @@ use super::{
     account::Ledger,
     intact_db::IntactDb,
     line::{LedgerLine, PartKind, PartOrigin},
-    nearby_files::NearbyFiles,
+    nearby_files::UnusedFileChecker,
     parts::{LedgerError, LedgerInput},
     reason::LedgerReason,
 };
@@ -21,38 +21,38 @@ impl Ledger {
     /// Reports on everything that an input holds outside the data that was read from it: unused
     /// files in its data dir, the other backups of its folder, and deltas that were not applied. A
     /// continuous archive has one run for each start of its writer, and the runs that were not read
-    /// are reported too. `nearby_files` names the input. What another given input accounts for is
+    /// are reported too. `file_checker` names the input. What another given input accounts for is
     /// left out.
-    pub(super) fn report_unused_parts(
+    pub(super) fn report_data_unused_by_recovery(
         &mut self,
-        nearby_files: &NearbyFiles<'_>,
+        file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let NearbyFiles { proof, main_input, given_inputs, .. } = *nearby_files;
-        nearby_files.report_all(self)?;
+        let UnusedFileChecker { evidence, main_input, given_inputs, .. } = *file_checker;
+        file_checker.report_files_in_data_dir_and_backup_folder(self)?;
 
-        let first_line = self.lines.len();
-        self.report_other_archive_directories(nearby_files)?;
+        let first_report_index = self.lines.len();
+        self.report_unused_archiver_runs(file_checker)?;
         for unapplied_file in &main_input.unapplied {
             let is_checked_elsewhere = given_inputs
                 .iter()
                 .any(|input| is_read_by_other_input(input, &unapplied_file.path, main_input));
             if !is_checked_elsewhere {
-                self.report_unapplied_file(unapplied_file, proof.recovered_db.revision);
+                self.report_unapplied_file(unapplied_file, evidence.recovered_db.revision);
             }
         }
 
         // Other runs and deltas are parts of the input itself, unlike the files near it.
-        for line in &mut self.lines[first_line..] {
-            line.origin = PartOrigin::Unapplied;
+        for report in &mut self.lines[first_report_index..] {
+            report.origin = PartOrigin::Unapplied;
         }
         Ok(())
     }
 
-    fn report_other_archive_directories(
+    fn report_unused_archiver_runs(
         &mut self,
-        nearby_files: &NearbyFiles<'_>,
+        file_checker: &UnusedFileChecker<'_>,
     ) -> Result<(), LedgerError> {
-        let NearbyFiles { main_input, given_inputs, .. } = *nearby_files;
+        let UnusedFileChecker { main_input, given_inputs, .. } = *file_checker;
         let Some(archive) = main_input.archived() else { return Ok(()) };
         self.raise_highest_revision(archive.highest_revision);
 
@@ -65,13 +65,13 @@ impl Ledger {
             }
 
             if has_user_chosen_point_in_time {
-                self.add_line_with_reason(
+                self.add_report_with_reason(
                     &run.path,
                     PartKind::ArchivedTimeline,
-                    LedgerReason::OtherRunChosen,
+                    LedgerReason::UserChoseOtherArchiverRun,
                 );
             } else {
-                self.report_archive_directory(nearby_files, run)?;
+                self.report_unused_archiver_run(file_checker, run)?;
             }
         }
         Ok(())
@@ -83,15 +83,15 @@ impl Ledger {
     ///
     /// A run from before a deliberate restore is only noted. If the revision goes backwards after
     /// it without a restore, that is a possible loss.
-    fn report_archive_directory(
+    fn report_unused_archiver_run(
         &mut self,
-        nearby_files: &NearbyFiles<'_>,
+        file_checker: &UnusedFileChecker<'_>,
         run: &ArchiveRun,
     ) -> Result<(), LedgerError> {
-        let NearbyFiles { proof, main_input: archive, options, .. } = *nearby_files;
-        let first_line = self.lines.len();
+        let UnusedFileChecker { evidence, main_input: archive, options, .. } = *file_checker;
+        let first_report_index = self.lines.len();
         let (final_data, archived_wal) =
-            ArchivedWal::read_with_final_state(run, options, proof.progress)?;
+            ArchivedWal::read_with_final_state(run, options, evidence.progress)?;
         let no_error_message = "";
         let input = LedgerInput {
             path: &run.path,
@@ -99,8 +99,8 @@ impl Ledger {
             is_intact: true,
             siblings: &[],
         };
-        let has_all_writes =
-            self.report_nearby_input(proof, &input, Some(&archived_wal), options)?;
+        let is_whole_wal_recovered =
+            self.report_discovered_input(evidence, &input, Some(&archived_wal), options)?;
 
         // Without final data, none of the snapshots in the run can be read.
         let Some(final_data) = final_data else {
@@ -111,8 +111,8 @@ impl Ledger {
             let has_entries = archived_wal.expected_last_index > 0;
             let has_base_snapshot = archived_wal.has_base;
             let may_have_writes = has_base_snapshot || (is_later_timeline && has_entries);
-            if !has_all_writes && may_have_writes {
-                self.add_line_with_reason(
+            if !is_whole_wal_recovered && may_have_writes {
+                self.add_report_with_reason(
                     &run.path,
                     PartKind::ArchivedTimeline,
                     LedgerReason::NoBaseSnapshotReadable,
@@ -121,23 +121,25 @@ impl Ledger {
             return Ok(());
         };
 
-        if self.may_restore_explain_losses_from(first_line)
+        if self.may_restore_explain_losses_from(first_report_index)
             && archive.is_restored_after(run, options)
-            && proof.records_allow_restore_after(&IntactDb::from_opened(&final_data)?)?
+            && evidence.may_db_predate_last_restore(&IntactDb::from_opened(&final_data)?)?
         {
-            self.replace_lines_from(
-                first_line,
+            self.replace_reports_from(
+                first_report_index,
                 &run.path,
                 PartKind::ArchivedTimeline,
-                LedgerReason::AbandonedByRestore,
+                LedgerReason::SupersededByDeliberateRestore,
             );
         }
 
         // A compaction can erase each trace of a rollback from the recovered data, but not from the
         // archive.
+        let may_compaction_hide_rollback_from =
+            |revision: i64| revision < evidence.recovered_db.compact_revision;
         if let Some(final_revision) = final_data.known_current_revision()
-            && final_revision < proof.recovered_db.compact_revision
-            && !self.has_possible_loss_from(first_line)
+            && may_compaction_hide_rollback_from(final_revision)
+            && !self.has_possible_loss_from(first_report_index)
             && let Some(next_run_revision) = archive.first_revision_of_next_timeline(run, options)
             && next_run_revision < final_revision
             && !archive.is_restored_after(run, options)
@@ -146,7 +148,12 @@ impl Ledger {
                 from: final_revision,
                 to: next_run_revision,
             };
-            self.replace_lines_from(first_line, &run.path, PartKind::ArchivedTimeline, reason);
+            self.replace_reports_from(
+                first_report_index,
+                &run.path,
+                PartKind::ArchivedTimeline,
+                reason,
+            );
         }
         Ok(())
     }
@@ -159,26 +166,27 @@ impl Ledger {
     /// unknown, because a new cluster must begin above all earlier revisions.
     fn report_unapplied_file(&mut self, file: &UnappliedSource, recovered_revision: i64) {
         let cause = file.reason.clone();
-        let line = if let Some(last_revision) = file.last_revision
-            && last_revision > recovered_revision
+        let has_user_chosen_other_backup = file.kind == UnappliedSourceKind::Declined;
+        let report = if let Some(last_revision_of_delta) = file.last_revision
+            && last_revision_of_delta > recovered_revision
         {
-            let missing_revisions = (recovered_revision + 1, last_revision);
+            let missing_revisions = (recovered_revision + 1, last_revision_of_delta);
             LedgerLine {
                 revisions: Some(missing_revisions),
                 ..LedgerLine::new(LedgerReason::LaterButNotApplied { cause })
             }
-        } else if file.kind == UnappliedSourceKind::Declined {
-            LedgerLine::new(LedgerReason::OtherBackupChosen)
+        } else if has_user_chosen_other_backup {
+            LedgerLine::new(LedgerReason::UserChoseOtherBackup)
         } else {
             LedgerLine::new(LedgerReason::NotApplied { cause })
         };
 
-        if let Some(last_revision) = file.last_revision {
-            self.raise_highest_revision(last_revision);
-            self.add_line(&file.path, PartKind::Delta, line);
+        if let Some(last_revision_of_delta) = file.last_revision {
+            self.raise_highest_revision(last_revision_of_delta);
+            self.add_report(&file.path, PartKind::Delta, report);
         } else {
-            self.is_highest_revision_unknown |= line.may_lack_writes();
-            self.add_line(&file.path, PartKind::File, line);
+            self.is_highest_revision_unknown |= report.is_possible_loss();
+            self.add_report(&file.path, PartKind::File, report);
         }
     }
 }

@@ -30,7 +30,7 @@ const CONCLUSIVE_PUTS: usize = 16;
 const SUFFICIENT_PUTS: usize = 3;
 /// How many applied entries a start with `--force-new-cluster` is assumed to have overridden at
 /// most.
-const MAX_ENTRIES_DISCARDED_BY_FORCED_START: u64 = 16;
+const MAX_ENTRIES_DISCARDED_BY_FORCE_NEW_CLUSTER: u64 = 16;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum WalMatch {
@@ -60,28 +60,28 @@ pub struct AppliedWrite {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum EndRevision {
     /// One equal put is enough, if no record was compacted.
-    FromConsistentIndex,
+    KnownFromConsistentIndex,
     /// A single value may be equal by chance, so more are needed.
-    FoundBySearch,
+    GuessedFromEqualRecord,
 }
 
 /// The evidence for one way of assigning writes to revisions. A greater score is stronger.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct AlignmentScore {
     equal_puts: usize,
-    is_one_put_enough: bool,
+    rules_out_chance_match: bool,
 }
 
 impl AlignmentScore {
     fn is_sufficient(self) -> bool {
-        let required_puts = if self.is_one_put_enough { 1 } else { SUFFICIENT_PUTS };
+        let required_puts = if self.rules_out_chance_match { 1 } else { SUFFICIENT_PUTS };
         self.equal_puts >= required_puts
     }
 }
 
 /// A write, and a revision that it may have made. The newest write sorts first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct MatchCandidate {
+struct WriteRevisionPair {
     write_position: usize,
     revision: i64,
 }
@@ -124,10 +124,10 @@ impl WalWrite {
 ///
 /// A put is marked as certain to make a revision if it needs no lease and no existing key, and
 /// neither authentication nor an alarm can have been active.
-fn last_writes_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<WalWrite> {
+fn writes_at_wal_end_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<WalWrite> {
     let last_index = entries.last().map_or(0, |entry| entry.index);
     let expected_indexes = (0..=last_index).rev();
-    let mut may_refuse_writes = db.may_refuse_writes;
+    let mut has_auth_or_alarm = db.has_auth_or_alarm;
     let mut writes = Vec::new();
 
     for (entry, expected_index) in entries.iter().rev().zip(expected_indexes) {
@@ -141,14 +141,14 @@ fn last_writes_newest_first(db: &IntactDb<'_>, entries: &[EntryRef<'_>]) -> Vec<
 
         // This goes back in time: before such a request, an alarm or authentication may have been
         // on.
-        may_refuse_writes |= changes_alarm(&request) || request.auth_disable.is_some();
+        has_auth_or_alarm |= changes_alarm(&request) || request.auth_disable.is_some();
 
         if may_write_keys(&request) || request.lease_revoke.is_some() {
             let is_unconditional_put = request
                 .put
                 .as_ref()
                 .is_some_and(|put| put.lease == NO_LEASE && !put.ignore_value && !put.ignore_lease);
-            let must_create_revision = is_unconditional_put && !may_refuse_writes;
+            let must_create_revision = is_unconditional_put && !has_auth_or_alarm;
             writes.push(WalWrite { raft_index: entry.index, request, must_create_revision });
         }
     }
@@ -162,8 +162,8 @@ pub fn match_wal_with_db(
     revision: i64,
     entries: &[EntryRef<'_>],
 ) -> Result<WalMatch, Error> {
-    let writes = last_writes_newest_first(db, entries);
-    match_writes_backwards(db, revision, EndRevision::FromConsistentIndex, &writes)
+    let writes = writes_at_wal_end_newest_first(db, entries);
+    match_writes_backwards(db, revision, EndRevision::KnownFromConsistentIndex, &writes)
 }
 
 /// Whether the WAL's writes made the revisions of `db` from `end_revision` downwards.
@@ -178,13 +178,13 @@ fn match_writes_backwards(
     writes_newest_first: &[WalWrite],
 ) -> Result<WalMatch, Error> {
     // An alignment in which more than half of the puts have failed is no evidence.
-    let have_half_of_puts_succeeded =
+    let is_put_success_rate_plausible =
         |revision: i64, put_count: u64| 2 * end_revision.abs_diff(revision) >= put_count;
 
-    let is_one_put_enough = end_source == EndRevision::FromConsistentIndex;
+    let rules_out_chance_match = end_source == EndRevision::KnownFromConsistentIndex;
     // Has each revision that the db may have had before the writes so far.
     let mut scores_by_revision =
-        map_of([(end_revision, AlignmentScore { equal_puts: 0, is_one_put_enough })]);
+        map_of([(end_revision, AlignmentScore { equal_puts: 0, rules_out_chance_match })]);
     let mut records_newest_first = Vec::new();
     let mut put_count = 0;
 
@@ -207,12 +207,12 @@ fn match_writes_backwards(
                 Some(record) if write.may_have_produced(db, &record) => {
                     score.equal_puts += usize::from(!record.key.tombstone);
                 }
-                None if may_be_compacted => score.is_one_put_enough = false,
+                None if may_be_compacted => score.rules_out_chance_match = false,
                 Some(_contradicting_record) => continue,
                 None => continue,
             }
             if score.equal_puts >= CONCLUSIVE_PUTS
-                && have_half_of_puts_succeeded(revision_before_write, put_count)
+                && is_put_success_rate_plausible(revision_before_write, put_count)
             {
                 return Ok(WalMatch::Confirmed);
             }
@@ -228,7 +228,7 @@ fn match_writes_backwards(
     }
 
     for (revision, score) in scores_by_revision {
-        if have_half_of_puts_succeeded(revision, put_count) && score.is_sufficient() {
+        if is_put_success_rate_plausible(revision, put_count) && score.is_sufficient() {
             return Ok(WalMatch::Confirmed);
         }
     }
@@ -243,7 +243,7 @@ pub fn find_raft_index_of_revision(
     entries: &[EntryRef<'_>],
 ) -> Result<Option<u64>, Error> {
     let Some(record) = db.first_record_at(revision)? else { return Ok(None) };
-    let writes = last_writes_newest_first(db, entries);
+    let writes = writes_at_wal_end_newest_first(db, entries);
 
     for (position, write) in writes.iter().enumerate() {
         if !write.may_have_produced(db, &record) {
@@ -254,7 +254,7 @@ pub fn find_raft_index_of_revision(
         let wal_match = match_writes_backwards(
             db,
             revision,
-            EndRevision::FoundBySearch,
+            EndRevision::GuessedFromEqualRecord,
             this_and_earlier_writes,
         )?;
         if wal_match == WalMatch::Confirmed {
@@ -270,14 +270,16 @@ pub fn find_last_applied_write(
     db: &IntactDb<'_>,
     entries: &[EntryRef<'_>],
 ) -> Result<Option<AppliedWrite>, Error> {
-    let writes = last_writes_newest_first(db, entries);
+    let writes = writes_at_wal_end_newest_first(db, entries);
 
-    for MatchCandidate { write_position, revision } in find_match_candidates(db, &writes)? {
+    for WriteRevisionPair { write_position, revision } in
+        pair_writes_with_possible_revisions(db, &writes)?
+    {
         let this_and_earlier_writes = writes.get(write_position..).unwrap_or_default();
         let wal_match = match_writes_backwards(
             db,
             revision,
-            EndRevision::FoundBySearch,
+            EndRevision::GuessedFromEqualRecord,
             this_and_earlier_writes,
         )?;
         if wal_match == WalMatch::Confirmed {
@@ -288,16 +290,18 @@ pub fn find_last_applied_write(
     Ok(None)
 }
 
-fn find_match_candidates(
+fn pair_writes_with_possible_revisions(
     db: &IntactDb<'_>,
     writes_newest_first: &[WalWrite],
-) -> Result<BTreeSet<MatchCandidate>, Error> {
+) -> Result<BTreeSet<WriteRevisionPair>, Error> {
     let put_keys = set_of(writes_newest_first.iter().flat_map(WalWrite::put_keys));
     // Each later revision needs an entry, apart from the few that a forced start has discarded.
-    let shows_no_forced_start = db.removed_members.is_empty();
-    let discarded_entries =
-        if shows_no_forced_start { 0 } else { MAX_ENTRIES_DISCARDED_BY_FORCED_START };
-    let max_applied_index = db.applied_index.saturating_add(discarded_entries);
+    let max_applied_then_discarded_entries = if db.may_have_forced_new_cluster() {
+        MAX_ENTRIES_DISCARDED_BY_FORCE_NEW_CLUSTER
+    } else {
+        0
+    };
+    let max_applied_index = db.applied_index.saturating_add(max_applied_then_discarded_entries);
 
     let mut candidates = BTreeSet::new();
     for item in db.raw_records() {
@@ -312,14 +316,14 @@ fn find_match_candidates(
         let revision = record.key.revision.main;
         let later_revisions = db.revision.abs_diff(revision);
         // Any deletion explains many tombstones, so only the last write may start from one.
-        let matches_too_many_writes = record.key.tombstone;
-        let writes_to_try = if matches_too_many_writes { 1 } else { MAX_COMPARED_WRITES };
+        let could_come_from_any_deletion = record.key.tombstone;
+        let writes_to_try = if could_come_from_any_deletion { 1 } else { MAX_COMPARED_WRITES };
         for (write_position, write) in writes_newest_first.iter().enumerate().take(writes_to_try) {
             let Some(later_entries) = max_applied_index.checked_sub(write.raft_index) else {
                 continue;
             };
             if later_revisions <= later_entries && write.may_have_produced(db, &record) {
-                candidates.insert(MatchCandidate { write_position, revision });
+                candidates.insert(WriteRevisionPair { write_position, revision });
             }
         }
 

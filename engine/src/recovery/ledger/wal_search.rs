@@ -2,27 +2,29 @@
 
 use super::{
     log_entries::{WalEntries, entries_after, entry_at},
-    proof::{ContainedWal, ContainmentProof},
+    proof::{RecoveredWalPrefix, RecoveryEvidence},
     reason::WalEvidence,
     requests::highest_revision_seen_by_clients,
     wal_match::{WalMatch, find_last_applied_write, match_wal_with_db},
 };
 use crate::keyspace::mvcc::Error;
 
-impl ContainmentProof<'_, '_> {
+impl RecoveryEvidence<'_, '_> {
     /// Finds the WALs in which the recovered data ends. They are copies of its raft log.
     pub fn record_wals_with_last_recovered_entry(&mut self) -> Result<(), Error> {
         let applied_index = self.recovered_db.applied_index;
         for input in self.inputs {
             let Some(wal) = &input.wal else { continue };
             let is_already_recorded = self
-                .contained_wal_of(input.input_index)
-                .is_some_and(|contained| contained.last_index >= applied_index);
+                .recovered_wal_prefix_of(input.input_index)
+                .is_some_and(|recovered_prefix| recovered_prefix.last_index >= applied_index);
 
             if !is_already_recorded && self.is_last_recovered_entry_in(wal)? {
-                let contained =
-                    ContainedWal::in_same_raft_log(applied_index, WalEvidence::WritesAreRevisions);
-                self.record_contained_wal(input.input_index, contained);
+                let recovered_prefix = RecoveredWalPrefix::in_same_raft_log(
+                    applied_index,
+                    WalEvidence::LastWritesMatchRecoveredRevisions,
+                );
+                self.record_recovered_wal_prefix(input.input_index, recovered_prefix);
             }
         }
         Ok(())
@@ -47,10 +49,10 @@ impl ContainmentProof<'_, '_> {
     /// Looks for the last writes of `wal`, whose db is lost, among the revisions of the recovered
     /// data. If they are there in the same order, the recovered data has applied that WAL, and the
     /// result says up to which entry.
-    pub fn prove_by_matching_writes(
+    pub fn recovered_prefix_by_matching_writes(
         &self,
         wal: &WalEntries<'_>,
-    ) -> Result<Option<ContainedWal>, Error> {
+    ) -> Result<Option<RecoveredWalPrefix>, Error> {
         let recovered_db = self.recovered_db;
         // A client can repeat the values of the backup, so the WAL of a restored cluster needs data
         // from after a restore.
@@ -68,32 +70,33 @@ impl ContainmentProof<'_, '_> {
 
         // A match among partly compacted revisions is weak. Reject it if clients of this WAL named
         // a higher revision than the recovered data has.
-        let is_weak_match = matched_write.revision <= recovered_db.compact_revision;
-        if is_weak_match
-            && wal.last_known_index <= recovered_db.applied_index
-            && highest_revision_seen_by_clients(wal) > recovered_db.revision
-        {
+        let is_match_weakened_by_compaction =
+            matched_write.revision <= recovered_db.compact_revision;
+        let do_clients_contradict_match = || {
+            let should_whole_wal_be_applied = wal.last_known_index <= recovered_db.applied_index;
+            should_whole_wal_be_applied
+                && highest_revision_seen_by_clients(wal) > recovered_db.revision
+        };
+        if is_match_weakened_by_compaction && do_clients_contradict_match() {
             return Ok(None);
         }
 
         // The later entries may have made no revision, or a compaction may have removed it.
         let later_entries = entries_after(entries, matched_write.raft_index);
-        // Removed members may mean a forced start of a new cluster, which drops uncommitted
-        // entries.
-        let may_be_discarded_by_forced_start =
-            !recovered_db.removed_members.is_empty() && last_entry.index > wal.commit_index;
+        let may_be_discarded_by_force_new_cluster =
+            recovered_db.may_have_forced_new_cluster() && last_entry.index > wal.commit_index;
         let has_applied_later_entries = self
-            .may_have_applied(later_entries, matched_write.revision)?
-            && !may_be_discarded_by_forced_start
+            .may_have_applied_without_visible_puts(later_entries, matched_write.revision)?
+            && !may_be_discarded_by_force_new_cluster
             && self.may_be_copy_of_recovered_log(wal, last_entry.index);
 
         let last_index =
             if has_applied_later_entries { last_entry.index } else { matched_write.raft_index };
         let is_same_raft_log = self.may_be_copy_of_recovered_log(wal, last_index);
-        Ok(Some(ContainedWal {
+        Ok(Some(RecoveredWalPrefix {
             last_index,
             is_same_raft_log,
-            evidence: WalEvidence::WritesAreRevisions,
+            evidence: WalEvidence::LastWritesMatchRecoveredRevisions,
         }))
     }
 
@@ -101,7 +104,9 @@ impl ContainmentProof<'_, '_> {
     /// entry conflicts, the recovered data lists its member, and its term is not later than the
     /// recovered data's.
     fn may_be_copy_of_recovered_log(&self, wal: &WalEntries<'_>, index: u64) -> bool {
-        let has_conflict = self.first_conflict(wal).is_some_and(|conflict| conflict.index <= index);
+        let has_conflict = self
+            .first_conflicting_recovered_entry(wal)
+            .is_some_and(|conflict| conflict.index <= index);
         let is_from_unknown_member =
             wal.owner.is_some_and(|owner| !self.recovered_db.members.contains(&owner));
 
