@@ -12,7 +12,7 @@ use super::{
     chain::JoinedWal,
     prediction::{WritePrediction, WritePredictor},
     requests::{can_have_written, decode_request},
-    slot::{FIRST_WRITE_REVISION, HistorySlot, slots_of_txn},
+    slot::{FIRST_WRITE_REVISION, RecordOrMarker, history_of_txn},
 };
 use crate::{
     base::collections::SharedSort,
@@ -32,7 +32,7 @@ const MAX_COMPETING_SEQUENCES: usize = 16;
 pub(super) struct RevisionAtIndex {
     pub index: u64,
     pub revision: i64,
-    pub is_guess: bool,
+    pub is_revision_guessed: bool,
 }
 
 impl RevisionAtIndex {
@@ -54,15 +54,19 @@ impl RevisionAtIndex {
 /// The revision of the store after the first writes of some [`ContiguousEntries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct RevisionAfterWrites {
-    pub applied_writes: usize,
+    pub applied_write_count: usize,
     pub revision: i64,
-    pub is_guess: bool,
+    pub is_revision_guessed: bool,
 }
 
 impl RevisionAfterWrites {
     /// The last applied write must have created a revision.
     fn before_last_write(self) -> Self {
-        Self { applied_writes: self.applied_writes - 1, revision: self.revision - 1, ..self }
+        Self {
+            applied_write_count: self.applied_write_count - 1,
+            revision: self.revision - 1,
+            ..self
+        }
     }
 }
 
@@ -71,7 +75,7 @@ pub(super) struct WriteEntry<'w, 'a> {
     pub entry: &'w EntryRef<'a>,
     pub prediction: WritePrediction,
     /// Includes this write.
-    certain_revisions_so_far: i64,
+    min_revisions_created_so_far: i64,
 }
 
 /// A part of the joined WAL without a missing index.
@@ -80,15 +84,15 @@ pub(super) struct ContiguousEntries<'w, 'a> {
     last_index: u64,
     pub writes: Vec<WriteEntry<'w, 'a>>,
     /// Ascending.
-    pub known_revisions: Vec<RevisionAfterWrites>,
+    pub located_revisions: Vec<RevisionAfterWrites>,
 }
 
-/// From `first_refusable_index` on, servers may have refused any write.
+/// From `first_index_with_auth_or_alarm` on, servers may have refused any write.
 pub(super) fn split_wal_and_locate_revisions<'w, 'a>(
     wal: &'w JoinedWal<'a>,
-    slots: &[HistorySlot<'a>],
-    db_positions: &[RevisionAtIndex],
-    first_refusable_index: u64,
+    history: &[RecordOrMarker<'a>],
+    db_commit_positions: &[RevisionAtIndex],
+    first_index_with_auth_or_alarm: u64,
 ) -> Vec<ContiguousEntries<'w, 'a>> {
     let mut matcher = PutToRecordMatcher::default();
     let mut wal_parts = Vec::new();
@@ -96,26 +100,27 @@ pub(super) fn split_wal_and_locate_revisions<'w, 'a>(
         wal_parts.push(ContiguousEntries::new(
             part_number,
             entries,
-            first_refusable_index,
+            first_index_with_auth_or_alarm,
             &mut matcher,
         ));
     }
 
-    let trusted_puts = slots.iter().filter(|slot| !slot.tombstone && !slot.is_suspect());
-    for record in trusted_puts.filter_map(HistorySlot::key_value) {
+    let trusted_puts =
+        history.iter().filter(|item| !item.tombstone && !item.is_unverified_or_disputed());
+    for record in trusted_puts.filter_map(RecordOrMarker::key_value) {
         matcher.add_db_record(&record);
     }
     matcher.assign_revisions_to_uniquely_matched_puts(&mut wal_parts);
 
-    let mut known_positions = db_positions.to_vec();
+    let mut accepted_positions = db_commit_positions.to_vec();
     let mut most_matches_first = Vec::from_iter(&mut wal_parts);
-    most_matches_first.shared_sort_by_key(|part| Reverse(part.known_revisions.len()));
+    most_matches_first.shared_sort_by_key(|part| Reverse(part.located_revisions.len()));
     for part in most_matches_first {
-        part.keep_consistent_known_revisions(db_positions, &known_positions);
+        part.keep_revisions_consistent_with(db_commit_positions, &accepted_positions);
         let first_and_last =
-            [part.known_revisions.first(), part.known_revisions.last()].into_iter().flatten();
-        known_positions.extend(first_and_last.map(|known| part.raft_position(*known)));
-        part.infer_revisions_before_first_known(slots);
+            [part.located_revisions.first(), part.located_revisions.last()].into_iter().flatten();
+        accepted_positions.extend(first_and_last.map(|located| part.raft_position(*located)));
+        part.infer_revisions_before_first_located(history);
     }
     wal_parts
 }
@@ -124,7 +129,7 @@ pub(super) fn split_wal_and_locate_revisions<'w, 'a>(
 struct WriteLocation {
     part_number: usize,
     /// Includes this write.
-    applied_writes: usize,
+    applied_write_count: usize,
 }
 
 #[derive(Clone, Copy, PartialEq)]
@@ -171,12 +176,12 @@ impl PutToRecordMatcher {
     ) {
         for put_match in self.matches_by_digest.into_values() {
             let PutMatch::Unique { write, revision } = put_match else { continue };
-            let known = RevisionAfterWrites {
-                applied_writes: write.applied_writes,
+            let located = RevisionAfterWrites {
+                applied_write_count: write.applied_write_count,
                 revision,
-                is_guess: false,
+                is_revision_guessed: false,
             };
-            wal_parts[write.part_number].known_revisions.push(known);
+            wal_parts[write.part_number].located_revisions.push(located);
         }
     }
 }
@@ -185,27 +190,28 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
     fn new(
         part_number: usize,
         entries: &'w [EntryRef<'a>],
-        first_refusable_index: u64,
+        first_index_with_auth_or_alarm: u64,
         matcher: &mut PutToRecordMatcher,
     ) -> Self {
         let mut writes = Vec::new();
         let mut predictor = WritePredictor::default();
-        let mut certain_revisions_so_far = 0;
+        let mut min_revisions_created_so_far = 0;
 
         for entry in entries {
             let Some(request) = decode_request(entry) else { continue };
-            let may_be_refused = entry.index >= first_refusable_index;
-            let Some(prediction) = predictor.predict_and_apply(&request, may_be_refused) else {
+            let may_be_refused_on_apply = entry.index >= first_index_with_auth_or_alarm;
+            let Some(prediction) = predictor.predict_and_apply(&request, may_be_refused_on_apply)
+            else {
                 continue;
             };
 
             if prediction.certainly_creates_revision {
-                certain_revisions_so_far += 1;
+                min_revisions_created_so_far += 1;
             }
-            writes.push(WriteEntry { entry, prediction, certain_revisions_so_far });
+            writes.push(WriteEntry { entry, prediction, min_revisions_created_so_far });
             matcher.add_wal_puts(
                 &request,
-                WriteLocation { part_number, applied_writes: writes.len() },
+                WriteLocation { part_number, applied_write_count: writes.len() },
             );
         }
 
@@ -213,96 +219,103 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
             index_before_first: entries.first().map_or(0, |first| first.index.saturating_sub(1)),
             last_index: entries.last().map_or(0, |last| last.index),
             writes,
-            known_revisions: Vec::new(),
+            located_revisions: Vec::new(),
         }
     }
 
-    /// Uses the last raft index at which `known` holds.
-    pub fn raft_position(&self, known: RevisionAfterWrites) -> RevisionAtIndex {
-        let index = match self.writes.get(known.applied_writes) {
+    /// Uses the last raft index at which `located` holds.
+    pub fn raft_position(&self, located: RevisionAfterWrites) -> RevisionAtIndex {
+        let index = match self.writes.get(located.applied_write_count) {
             Some(next_write) => next_write.entry.index.saturating_sub(1),
             None => self.last_index,
         };
-        RevisionAtIndex { index, revision: known.revision, is_guess: known.is_guess }
+        RevisionAtIndex {
+            index,
+            revision: located.revision,
+            is_revision_guessed: located.is_revision_guessed,
+        }
     }
 
     fn locate_among_writes(&self, position: RevisionAtIndex) -> Option<RevisionAfterWrites> {
-        let RevisionAtIndex { index, revision, is_guess } = position;
+        let RevisionAtIndex { index, revision, is_revision_guessed } = position;
         if !(self.index_before_first..=self.last_index).contains(&index) {
             return None;
         }
 
-        let applied_writes = self.writes.partition_point(|write| write.entry.index <= index);
-        Some(RevisionAfterWrites { applied_writes, revision, is_guess })
+        let applied_write_count = self.writes.partition_point(|write| write.entry.index <= index);
+        Some(RevisionAfterWrites { applied_write_count, revision, is_revision_guessed })
     }
 
-    fn last_applied_write(&self, known: RevisionAfterWrites) -> Option<&WriteEntry<'w, 'a>> {
-        self.writes.get(known.applied_writes.checked_sub(1)?)
+    fn last_applied_write(&self, located: RevisionAfterWrites) -> Option<&WriteEntry<'w, 'a>> {
+        self.writes.get(located.applied_write_count.checked_sub(1)?)
     }
 
-    fn certain_revisions_up_to(&self, known: RevisionAfterWrites) -> i64 {
-        self.last_applied_write(known).map_or(0, |write| write.certain_revisions_so_far)
+    fn min_revisions_created_up_to(&self, located: RevisionAfterWrites) -> i64 {
+        self.last_applied_write(located).map_or(0, |write| write.min_revisions_created_so_far)
     }
 
     /// Whether the writes between the two can have created the revisions between them.
     pub fn can_lead_to(&self, from: RevisionAfterWrites, to: RevisionAfterWrites) -> bool {
-        if from.applied_writes > to.applied_writes {
+        if from.applied_write_count > to.applied_write_count {
             return false;
         }
 
-        let min_revisions = self.certain_revisions_up_to(to) - self.certain_revisions_up_to(from);
-        let max_revisions = (to.applied_writes - from.applied_writes) as i64;
+        let min_revisions =
+            self.min_revisions_created_up_to(to) - self.min_revisions_created_up_to(from);
+        let max_revisions = (to.applied_write_count - from.applied_write_count) as i64;
         (min_revisions..=max_revisions).contains(&(to.revision - from.revision))
     }
 
-    /// Keeps the longest sequence of matched puts that is consistent with `known_positions`, and
-    /// adds anchors for `db_positions`.
-    fn keep_consistent_known_revisions(
+    /// Keeps the longest sequence of matched puts that is consistent with `accepted_positions`, and
+    /// adds anchors for `db_commit_positions`.
+    fn keep_revisions_consistent_with(
         &mut self,
-        db_positions: &[RevisionAtIndex],
-        known_positions: &[RevisionAtIndex],
+        db_commit_positions: &[RevisionAtIndex],
+        accepted_positions: &[RevisionAtIndex],
     ) {
-        let known_from_dbs = Vec::from_iter(
-            db_positions.iter().filter_map(|position| self.locate_among_writes(*position)),
+        let at_db_commits = Vec::from_iter(
+            db_commit_positions.iter().filter_map(|position| self.locate_among_writes(*position)),
         );
 
-        let mut matched_puts = std::mem::take(&mut self.known_revisions);
-        matched_puts.sort_unstable();
-        matched_puts.dedup();
-        matched_puts.retain(|&put| {
+        let mut after_puts_found_in_db = std::mem::take(&mut self.located_revisions);
+        after_puts_found_in_db.sort_unstable();
+        after_puts_found_in_db.dedup();
+        after_puts_found_in_db.retain(|&put| {
             let position = self.raft_position(put);
-            let can_precede_or_follow_put = |&known: &RevisionAfterWrites| {
-                self.can_lead_to(known, put.before_last_write()) || self.can_lead_to(put, known)
+            let can_precede_or_follow_put = |&located: &RevisionAfterWrites| {
+                self.can_lead_to(located, put.before_last_write()) || self.can_lead_to(put, located)
             };
-            known_positions.iter().all(|known| known.is_consistent_with(position))
-                && known_from_dbs.iter().all(can_precede_or_follow_put)
+            accepted_positions.iter().all(|located| located.is_consistent_with(position))
+                && at_db_commits.iter().all(can_precede_or_follow_put)
         });
 
-        let consistent_puts = self.longest_consistent_sequence(matched_puts);
-        let is_guess = known_from_dbs.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
+        let consistent_puts = self.longest_consistent_sequence(after_puts_found_in_db);
+        let is_revision_guessed =
+            at_db_commits.is_empty() && consistent_puts.len() < MIN_CONSISTENT_MATCHES;
 
-        self.known_revisions = known_from_dbs;
+        self.located_revisions = at_db_commits;
         for put in consistent_puts {
-            let after_put = RevisionAfterWrites { is_guess, ..put };
-            self.known_revisions.extend([after_put.before_last_write(), after_put]);
+            let after_put = RevisionAfterWrites { is_revision_guessed, ..put };
+            self.located_revisions.extend([after_put.before_last_write(), after_put]);
         }
-        self.known_revisions.sort_unstable();
-        self.known_revisions.dedup();
+        self.located_revisions.sort_unstable();
+        self.located_revisions.dedup();
     }
 
     fn longest_consistent_sequence(
         &self,
-        matched_puts: Vec<RevisionAfterWrites>,
+        after_puts_found_in_db: Vec<RevisionAfterWrites>,
     ) -> Vec<RevisionAfterWrites> {
         let mut sequences: Vec<Vec<RevisionAfterWrites>> = Vec::new();
 
-        for put in matched_puts {
+        for after_put in after_puts_found_in_db {
+            let before_put = after_put.before_last_write();
             let extensible = sequences.iter_mut().find(|sequence| {
-                sequence.last().is_some_and(|last| self.can_lead_to(*last, put.before_last_write()))
+                sequence.last().is_some_and(|last| self.can_lead_to(*last, before_put))
             });
             match extensible {
-                Some(sequence) => sequence.push(put),
-                None => sequences.insert(0, vec![put]),
+                Some(sequence) => sequence.push(after_put),
+                None => sequences.insert(0, vec![after_put]),
             }
 
             sequences.shared_sort_by_key(|sequence| Reverse(sequence.len()));
@@ -312,40 +325,40 @@ impl<'w, 'a> ContiguousEntries<'w, 'a> {
         sequences.into_iter().next().unwrap_or_default()
     }
 
-    fn infer_revisions_before_first_known(&mut self, slots: &[HistorySlot<'a>]) {
-        self.known_revisions.reverse();
-        while let Some(&earliest) = self.known_revisions.last()
-            && let Some(previous) = self.infer_revision_before_last_write(earliest, slots)
+    fn infer_revisions_before_first_located(&mut self, history: &[RecordOrMarker<'a>]) {
+        self.located_revisions.reverse();
+        while let Some(&earliest) = self.located_revisions.last()
+            && let Some(previous) = self.infer_revision_before_last_write(earliest, history)
         {
-            self.known_revisions.push(previous);
+            self.located_revisions.push(previous);
         }
-        self.known_revisions.reverse();
+        self.located_revisions.reverse();
     }
 
     fn infer_revision_before_last_write(
         &self,
-        known: RevisionAfterWrites,
-        slots: &[HistorySlot<'a>],
+        located: RevisionAfterWrites,
+        history: &[RecordOrMarker<'a>],
     ) -> Option<RevisionAfterWrites> {
-        if known.revision < FIRST_WRITE_REVISION {
+        if located.revision < FIRST_WRITE_REVISION {
             return None;
         }
-        let WriteEntry { entry, prediction, .. } = self.last_applied_write(known)?;
+        let WriteEntry { entry, prediction, .. } = self.last_applied_write(located)?;
         let request = decode_request(entry)?;
 
-        let matches_db_record = slots_of_txn(slots, known.revision)
+        let matches_db_record = history_of_txn(history, located.revision)
             .iter()
-            .filter(|slot| !slot.is_suspect())
-            .find_map(|slot| Some(can_have_written(&request, slot.tombstone, &slot.key_value()?)));
+            .filter(|item| !item.is_unverified_or_disputed())
+            .find_map(|item| Some(can_have_written(&request, item.tombstone, &item.key_value()?)));
         let created_revision = prediction.certainly_creates_revision
             || matches_db_record.unwrap_or(prediction.likely_creates_revision);
         let is_revision_from_other_write = matches_db_record == Some(false);
         let is_proven = prediction.certainly_creates_revision || is_revision_from_other_write;
 
         Some(RevisionAfterWrites {
-            applied_writes: known.applied_writes - 1,
-            revision: if created_revision { known.revision - 1 } else { known.revision },
-            is_guess: known.is_guess || !is_proven,
+            applied_write_count: located.applied_write_count - 1,
+            revision: if created_revision { located.revision - 1 } else { located.revision },
+            is_revision_guessed: located.is_revision_guessed || !is_proven,
         })
     }
 }

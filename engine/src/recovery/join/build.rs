@@ -4,12 +4,12 @@
 use std::{collections::BTreeMap, io::Cursor};
 
 use super::{
-    copy::ReadableCopy,
-    family::BASE_COPY,
+    copy::{OLDEST_SUPPORTED_RELEASE, ReadableCopy},
+    family::COPY_WITH_REUSED_PAGES,
     plan::{JoinPlan, MergedCopies},
     requests::decode_entry,
-    slot::{HistorySlot, SlotContent},
-    tables::BucketGroup,
+    slot::{ItemContent, RecordOrMarker},
+    tables::NonKeyBucketGroup,
 };
 use crate::{
     base::collections::map_of,
@@ -36,7 +36,7 @@ pub(super) fn build_db_at_replay_start(
     merged: &MergedCopies<'_, '_>,
     plan: &JoinPlan<'_>,
 ) -> Result<Source, member::Error> {
-    let base = merged.family.copies[BASE_COPY].copy;
+    let base = merged.inputs.copies[COPY_WITH_REUSED_PAGES].copy;
     let base_page_bytes = base.db.pages.page_size();
     let page_size =
         PageSize::new(u32::try_from(base_page_bytes).unwrap_or_default()).unwrap_or_default();
@@ -55,11 +55,11 @@ pub(super) fn build_db_at_replay_start(
             bucket_writer.put(key, value)?;
         }
         if name == bucket::KEY.as_bytes() {
-            let slots = Vec::from_iter(merged.selected_slots(plan));
+            let key_records = Vec::from_iter(merged.selected_records(plan));
             let leaves = reusable_leaf_pages
                 .iter()
                 .filter_map(|page| intact_leaf(&base.db, *page, first_new_page));
-            write_records_reusing_leaves(&mut bucket_writer, &slots, leaves)?;
+            write_records_reusing_leaves(&mut bucket_writer, &key_records, leaves)?;
         }
         bucket_writer.close()?;
     }
@@ -87,14 +87,14 @@ fn first_page_after_leaves(db: &SalvagedContents<'_>, leaves: &[PageId]) -> u64 
 
 fn buckets_without_key_records(plan: &JoinPlan<'_>) -> BTreeMap<Vec<u8>, Records> {
     let mut buckets = map_of([(bucket::KEY.into(), Records::new())]);
-    buckets.extend(plan.bucket_groups.iter().flat_map(|group| group.buckets.clone()));
+    buckets.extend(plan.non_key_buckets.iter().flat_map(|group| group.buckets.clone()));
 
     let finished_compaction = plan.records.compact_revision;
     // A watcher must get an error, rather than miss a change.
     let oldest_watchable_revision = if plan.records.has_full_history {
         finished_compaction
     } else {
-        plan.replay_start.revision
+        plan.wal_replay_start.revision
     };
 
     let meta_bucket = buckets.entry(bucket::META.into()).or_default();
@@ -141,14 +141,14 @@ impl<'a> ReusableLeaf<'a> {
 
 fn write_records_reusing_leaves<'a>(
     writer: &mut BucketWriter<'_, PageBuffer>,
-    slots: &[&HistorySlot<'a>],
+    records: &[&RecordOrMarker<'a>],
     leaves: impl Iterator<Item = SalvagedLeaf<'a>>,
 ) -> Result<(), WriteError> {
     let mut leaves = leaves.filter_map(ReusableLeaf::new).peekable();
-    let mut unwritten = slots;
+    let mut unwritten = records;
 
-    while let Some(slot) = unwritten.first() {
-        let key = RecordKey { revision: slot.revision, tombstone: slot.tombstone };
+    while let Some(item) = unwritten.first() {
+        let key = RecordKey { revision: item.revision, tombstone: item.tombstone };
         while leaves.next_if(|leaf| leaf.first_key < key).is_some() {}
 
         if let Some(ReusableLeaf { leaf, .. }) = leaves.next_if(|leaf| leaf.first_key == key)
@@ -158,25 +158,26 @@ fn write_records_reusing_leaves<'a>(
             writer.reuse_existing_leaf(leaf.page, first_and_last_key)?;
             unwritten = &unwritten[leaf.count()..];
         } else {
-            writer.put(&key.encode(), &slot.encoded_record())?;
+            writer.put(&key.encode(), &item.encoded_record())?;
             unwritten = &unwritten[1..];
         }
     }
     Ok(())
 }
 
-fn starts_with_records_of_leaf(slots: &[&HistorySlot<'_>], leaf: &SalvagedLeaf<'_>) -> bool {
-    let borrowed_from_leaf = leaf.items().zip(slots).filter(|(item, slot)| match slot.content {
-        SlotContent::FromDb(encoded) => std::ptr::eq(encoded, item.value),
-        SlotContent::FromWal(_) | SlotContent::Boundary => false,
-    });
+fn starts_with_records_of_leaf(records: &[&RecordOrMarker<'_>], leaf: &SalvagedLeaf<'_>) -> bool {
+    let borrowed_from_leaf =
+        leaf.items().zip(records).filter(|(in_leaf, item)| match item.content {
+            ItemContent::FromDb(encoded) => std::ptr::eq(encoded, in_leaf.value),
+            ItemContent::FromWal(_) | ItemContent::TxnStartMarker => false,
+        });
     borrowed_from_leaf.count() == leaf.count()
 }
 
 pub(super) struct ReplayResult {
     pub patch: Patched,
     /// Whether an entry changed keys while the other buckets caught up with the bucket `key`.
-    pub keys_changed_before_start: bool,
+    pub did_lease_catch_up_delete_keys: bool,
     pub committed_revision: i64,
 }
 
@@ -193,15 +194,19 @@ pub(super) fn replay_joined_wal(
     let no_local_member_id = None;
     state.membership_mut().begin(no_local_member_id, &conf_state);
 
-    let start = plan.replay_start;
-    let oldest_applied_index =
-        plan.bucket_groups.iter().map(|buckets| buckets.applied_index).fold(start.index, u64::min);
+    let start = plan.wal_replay_start;
+    let oldest_applied_index = plan
+        .non_key_buckets
+        .iter()
+        .map(|buckets| buckets.applied_index)
+        .fold(start.index, u64::min);
     let commit_index =
-        merged.family.copies_sharing_raft_log().map(ReadableCopy::commit_index).fold(0, u64::max);
-    let db_terms = merged.db_commits.up_to_index(plan.last_index).filter_map(|commit| commit.term);
+        merged.inputs.copies_sharing_raft_log().map(ReadableCopy::commit_index).fold(0, u64::max);
+    let db_terms =
+        merged.bbolt_commits.up_to_index(plan.last_index).filter_map(|commit| commit.term);
 
     let mut last_term = db_terms.fold(0, u64::max);
-    let mut keys_changed_before_start = false;
+    let mut did_lease_catch_up_delete_keys = false;
     let mut committed_revision = state.keys().revision();
     for entry in merged.wal.entries_between(oldest_applied_index, plan.last_index) {
         progress.go_on()?;
@@ -212,7 +217,7 @@ pub(super) fn replay_joined_wal(
         }
 
         let revision = state.keys().revision();
-        keys_changed_before_start |= entry.index <= start.index && revision != start.revision;
+        did_lease_catch_up_delete_keys |= entry.index <= start.index && revision != start.revision;
         if entry.index <= commit_index {
             committed_revision = revision;
         }
@@ -222,13 +227,13 @@ pub(super) fn replay_joined_wal(
     state.apply(plan.last_index, last_term, &no_op_to_advance_consistent_index)?;
 
     let patch = replay::patch(&db, state)?;
-    Ok(ReplayResult { patch, keys_changed_before_start, committed_revision })
+    Ok(ReplayResult { patch, did_lease_catch_up_delete_keys, committed_revision })
 }
 
 fn release_of_newest_copy(merged: &MergedCopies<'_, '_>) -> Line {
-    let copies = merged.family.copies_sharing_raft_log();
+    let copies = merged.inputs.copies_sharing_raft_log();
     let newest = copies.max_by_key(|copy| (copy.last_raft_index(), copy.etcd_release));
-    newest.map_or(Line::V3_4, |copy| copy.etcd_release)
+    newest.map_or(OLDEST_SUPPORTED_RELEASE, |copy| copy.etcd_release)
 }
 
 fn conf_state_from_members(state: &State<'_>) -> ConfState {
@@ -244,7 +249,7 @@ fn conf_state_from_members(state: &State<'_>) -> ConfState {
 }
 
 fn applied_index_of_affected_buckets(plan: &JoinPlan<'_>, entry: &Decoded) -> u64 {
-    let group = BucketGroup::changed_by(entry);
-    let affected = plan.bucket_groups.iter().find(|buckets| Some(buckets.group) == group);
-    affected.map_or(plan.replay_start.index, |buckets| buckets.applied_index)
+    let group = NonKeyBucketGroup::changed_by(entry);
+    let affected = plan.non_key_buckets.iter().find(|buckets| Some(buckets.group) == group);
+    affected.map_or(plan.wal_replay_start.index, |buckets| buckets.applied_index)
 }

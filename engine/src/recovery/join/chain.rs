@@ -18,10 +18,10 @@ pub(super) struct JoinedWal<'a> {
 }
 
 impl<'a> JoinedWal<'a> {
-    pub fn new(family: &SameHistoryCopies<'a>) -> Self {
-        let terms = KnownTerms::collect(family);
+    pub fn new(inputs: &SameHistoryCopies<'a>) -> Self {
+        let terms = KnownTerms::collect(inputs);
         let mut cursors = Vec::new();
-        for (source_copy, copy) in (0..).zip(family.copies_sharing_raft_log()) {
+        for (source_copy, copy) in (0..).zip(inputs.copies_sharing_raft_log()) {
             cursors.push(BackwardCursor {
                 source_copy,
                 unread: &copy.wal_entries,
@@ -31,11 +31,11 @@ impl<'a> JoinedWal<'a> {
 
         let mut joined = Self::default();
         while let Some(index) = cursors.iter().filter_map(BackwardCursor::next_index).max() {
-            let successor = joined.entries.last();
+            let earliest_joined_entry = joined.entries.last();
             let best = cursors
                 .iter_mut()
                 .filter_map(|cursor| cursor.take_entry_at(index))
-                .filter(|candidate| candidate.belongs_to_joined_wal(successor, &terms))
+                .filter(|candidate| candidate.belongs_to_joined_wal(earliest_joined_entry, &terms))
                 .reduce(|best, other| if other.is_better_than(&best) { other } else { best });
 
             if let Some(best) = best {
@@ -94,18 +94,18 @@ struct KnownTerms {
 }
 
 impl KnownTerms {
-    fn collect(family: &SameHistoryCopies<'_>) -> Self {
+    fn collect(inputs: &SameHistoryCopies<'_>) -> Self {
         let mut commit_index_by_term = BTreeMap::new();
         let mut newest_term = None;
 
-        for copy in family.copies_sharing_raft_log() {
+        for copy in inputs.copies_sharing_raft_log() {
             for (&term, &index) in &copy.commit_index_by_term {
                 let highest_index = commit_index_by_term.entry(term).or_insert(index);
                 *highest_index = index.max(*highest_index);
             }
 
             let wal_terms = copy.wal_entries.iter().map(|wal_entry| wal_entry.entry.term);
-            let db_terms = copy.db_commits().filter_map(|commit| commit.term);
+            let db_terms = copy.live_bbolt_commits().filter_map(|commit| commit.term);
             newest_term = newest_term.max(wal_terms.chain(db_terms).max());
         }
         Self { commit_index_by_term, newest_term }
@@ -153,27 +153,31 @@ struct EntryCandidate<'a> {
 }
 
 impl EntryCandidate<'_> {
-    /// `successor` is the earliest entry that the joined WAL has so far.
-    fn belongs_to_joined_wal(&self, successor: Option<&EntryRef<'_>>, terms: &KnownTerms) -> bool {
+    fn belongs_to_joined_wal(
+        &self,
+        earliest_joined_entry: Option<&EntryRef<'_>>,
+        terms: &KnownTerms,
+    ) -> bool {
         let entry = &self.wal_entry.entry;
-        let Some(successor) = successor else {
+        let Some(earliest_joined_entry) = earliest_joined_entry else {
             return terms.is_uncommitted_in_newest_term(entry)
                 || terms.was_committed_in_own_term(entry);
         };
 
-        let is_from_same_leader = successor.term == entry.term;
-        self.directly_precedes(successor)
+        let is_from_same_leader = earliest_joined_entry.term == entry.term;
+        self.directly_precedes_in_own_wal(earliest_joined_entry)
             || is_from_same_leader
-            || (successor.term > entry.term && terms.was_committed_in_own_term(entry))
+            || (earliest_joined_entry.term > entry.term && terms.was_committed_in_own_term(entry))
     }
 
-    fn directly_precedes(&self, successor: &EntryRef<'_>) -> bool {
+    fn directly_precedes_in_own_wal(&self, earliest_joined_entry: &EntryRef<'_>) -> bool {
         let Some(next) = self.next_in_same_wal else { return false };
 
-        let is_successor = next.entry.term == successor.term && next.entry.index == successor.index;
+        let is_same_entry = next.entry.term == earliest_joined_entry.term
+            && next.entry.index == earliest_joined_entry.index;
         let is_consecutive = next.entry.index - 1 == self.wal_entry.entry.index;
         let has_damage_between = next.damaged_ranges_before != self.wal_entry.damaged_ranges_before;
-        is_successor && is_consecutive && !has_damage_between
+        is_same_entry && is_consecutive && !has_damage_between
     }
 
     fn is_better_than(&self, other: &Self) -> bool {

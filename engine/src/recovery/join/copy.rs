@@ -14,6 +14,7 @@ use crate::{
 };
 
 pub(super) const BOOTSTRAP_TERM: u64 = 1;
+pub(super) const OLDEST_SUPPORTED_RELEASE: Line = Line::V3_4;
 
 /// What the checksum of a whole file says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,7 +74,7 @@ impl<'a> ReadableCopy<'a> {
             commit_index_by_term: BTreeMap::new(),
             wal_owner: None,
             cluster_began_empty: false,
-            etcd_release: cluster_release.unwrap_or(Line::V3_4),
+            etcd_release: cluster_release.unwrap_or(OLDEST_SUPPORTED_RELEASE),
         };
 
         for entry in files.archived_wal.iter().flat_map(ArchivedWal::entries) {
@@ -81,19 +82,21 @@ impl<'a> ReadableCopy<'a> {
             copy.raise_commit_index(entry.term, entry.index);
         }
 
-        let applied = copy.db_commits().filter_map(|commit| Some((commit.term?, commit.index)));
+        let applied =
+            copy.live_bbolt_commits().filter_map(|commit| Some((commit.term?, commit.index)));
         for (term, index) in Vec::from_iter(applied) {
             copy.raise_commit_index(term, index);
         }
 
         if let Some(raft_files) = files.wal {
             let wal = raft_files.as_log();
-            if !copy.is_foreign_wal(wal) {
+            if !copy.is_wal_of_other_cluster(wal) {
                 copy.wal_owner = wal_owner(wal);
                 copy.cluster_began_empty = began_with_empty_store(wal);
                 copy.read_wal_entries(wal);
                 copy.read_commit_indexes(raft_files, wal);
-                let wal_across_gaps = wal.clone().bridged(u64::MAX);
+                let skip_gaps_up_to_index = u64::MAX;
+                let wal_across_gaps = wal.clone().bridged(skip_gaps_up_to_index);
                 copy.etcd_release = Line::detect(&meta_records, &wal_across_gaps);
             }
         }
@@ -101,17 +104,21 @@ impl<'a> ReadableCopy<'a> {
     }
 
     /// Whether `wal` is shown to be from another cluster than the db, or from before a restore.
-    fn is_foreign_wal(&self, wal: &Log<'_>) -> bool {
+    fn is_wal_of_other_cluster(&self, wal: &Log<'_>) -> bool {
         if let Some(owner) = wal_owner(wal) {
             let owner = MemberId(owner.node_id());
-            let db_knows_owner =
-                self.db.commits.iter().find_map(|commit| is_or_was_member(commit, owner));
+            let db_knows_owner = self
+                .db
+                .commits
+                .iter()
+                .find_map(|commit| is_or_was_member_if_readable(commit, owner));
             if db_knows_owner == Some(false) {
                 return true;
             }
         }
 
-        began_with_empty_store(wal) && self.db_commits().any(has_more_revisions_than_entries)
+        began_with_empty_store(wal)
+            && self.live_bbolt_commits().any(has_more_revisions_than_entries)
     }
 
     fn read_wal_entries(&mut self, wal: &Log<'a>) {
@@ -119,13 +126,13 @@ impl<'a> ReadableCopy<'a> {
             self.truncate_and_append(WalEntry::before_any_damage(wal_entry.entry));
         }
 
-        let Some(after_damage) = &wal.behind else { return };
+        let Some(after_damage) = wal.detached_records_after_gap() else { return };
         let mut gaps = after_damage.gaps.iter().peekable();
         let mut damaged_ranges_before = 0;
         for (position, wal_entry) in after_damage.entries.iter().enumerate() {
             let mut is_checksum_verified = true;
             while let Some(gap) = gaps.next_if(|gap| gap.entries_before <= position) {
-                let may_hide_entries = gap.lost != Some(0);
+                let may_hide_entries = gap.lost.is_none_or(|lost_entry_count| lost_entry_count > 0);
                 if may_hide_entries {
                     damaged_ranges_before += 1;
                 }
@@ -171,9 +178,8 @@ impl<'a> ReadableCopy<'a> {
     }
 
     /// Omits the commits on free pages, which may belong to another history.
-    pub(super) fn db_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
-        let is_on_free_pages = |commit: &SalvagedCommit| commit.has_freed_root;
-        self.db.commits.iter().filter(move |commit| !is_on_free_pages(commit))
+    pub(super) fn live_bbolt_commits(&self) -> impl Iterator<Item = &SalvagedCommit> {
+        self.db.commits.iter().filter(|commit| !commit.has_freed_root)
     }
 
     pub(super) fn entries_up_to(&self, index: u64) -> &[WalEntry<'a>] {
@@ -192,7 +198,7 @@ impl<'a> ReadableCopy<'a> {
 
     /// The last entry that the files show to be committed.
     pub(crate) fn commit_index(&self) -> u64 {
-        let applied_indexes = self.db_commits().map(|commit| commit.index);
+        let applied_indexes = self.live_bbolt_commits().map(|commit| commit.index);
         self.commit_index_by_term.values().copied().chain(applied_indexes).fold(0, u64::max)
     }
 
@@ -203,7 +209,7 @@ impl<'a> ReadableCopy<'a> {
     /// The last entry that the db or the WAL has.
     pub(crate) fn last_raft_index(&self) -> u64 {
         let last_wal_index = self.wal_entries.last().map_or(0, |last| last.entry.index);
-        self.db_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
+        self.live_bbolt_commits().map(|commit| commit.index).fold(last_wal_index, u64::max)
     }
 }
 
@@ -213,7 +219,7 @@ pub(super) fn intact_bucket<'c>(commit: &'c SalvagedCommit, name: &str) -> Optio
 }
 
 /// Returns `None` if `commit` does not show it.
-fn is_or_was_member(commit: &SalvagedCommit, member: MemberId) -> Option<bool> {
+fn is_or_was_member_if_readable(commit: &SalvagedCommit, member: MemberId) -> Option<bool> {
     let members = intact_bucket(commit, bucket::MEMBERS)?;
     if members.is_empty() {
         return None;
@@ -228,13 +234,13 @@ fn is_or_was_member(commit: &SalvagedCommit, member: MemberId) -> Option<bool> {
 
 /// Such a db was restored: from an empty store, each revision takes an entry.
 fn has_more_revisions_than_entries(commit: &SalvagedCommit) -> bool {
-    let revision = commit.revision.unwrap_or(started_compaction(commit));
+    let revision = commit.revision.unwrap_or(scheduled_compact_revision(commit));
     let revisions_since_empty_store = revision.unsigned_abs().saturating_sub(1);
     revisions_since_empty_store > commit.index
 }
 
 /// The revision of the last compaction that had begun, or 0.
-pub(super) fn started_compaction(commit: &SalvagedCommit) -> i64 {
+pub(super) fn scheduled_compact_revision(commit: &SalvagedCommit) -> i64 {
     commit.compaction.min_scheduled_revision
 }
 

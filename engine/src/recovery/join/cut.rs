@@ -12,34 +12,36 @@ use std::{
 use hashbrown::HashMap;
 
 use super::{
-    family::BASE_COPY,
-    slot::{HistorySlot, RecordDoubt, last_txn_before, start_of_txn},
+    family::COPY_WITH_REUSED_PAGES,
+    slot::{
+        MissingRecords, RecordOrMarker, UnverifiedReason, last_main_revision_before,
+        txn_marker_revision,
+    },
 };
 
 /// Consecutive transactions that may lack records.
 pub(super) struct HistoryGap {
-    first_revision: i64,
-    last_revision: i64,
-    /// See [`HistorySlot::gap_compacted_by`].
-    pub compacted_by: i64,
+    first_incomplete_revision: i64,
+    last_incomplete_revision: i64,
+    pub missing_records: MissingRecords,
 }
 
 pub(super) fn gaps_up_to(
-    slots: &[HistorySlot<'_>],
+    history: &[RecordOrMarker<'_>],
     revision: i64,
 ) -> impl Iterator<Item = HistoryGap> {
-    let limit = start_of_txn(revision.saturating_add(1));
-    let next_revisions = slots.iter().skip(1).map(|next| next.revision).chain([limit]);
+    let limit = txn_marker_revision(revision.saturating_add(1));
+    let next_revisions = history.iter().skip(1).map(|next| next.revision).chain([limit]);
 
-    slots
+    history
         .iter()
-        .take_while(move |slot| slot.revision < limit)
+        .take_while(move |item| item.revision < limit)
         .zip(next_revisions)
-        .filter(|(slot, _)| slot.is_followed_by_gap())
-        .map(move |(slot, next_revision)| HistoryGap {
-            first_revision: slot.revision.main,
-            last_revision: last_txn_before(next_revision.min(limit)),
-            compacted_by: slot.following_gap_compacted_by,
+        .filter(|(item, _)| item.may_precede_missing_records())
+        .map(move |(item, next_revision)| HistoryGap {
+            first_incomplete_revision: item.revision.main,
+            last_incomplete_revision: last_main_revision_before(next_revision.min(limit)),
+            missing_records: item.missing_before_next,
         })
 }
 
@@ -52,36 +54,36 @@ struct NextRecordOfKey {
 
 #[derive(Default)]
 pub(super) struct RecordSelection<'a> {
-    revision: i64,
-    last_gap_revision: i64,
+    target_revision: i64,
+    last_incomplete_revision: i64,
     /// Ascending.
-    pub slot_positions: Vec<usize>,
+    pub history_positions: Vec<usize>,
     /// No record is selected that a compaction to this revision removes.
     pub compact_revision: i64,
     /// Whether nothing is missing above `compact_revision`.
     pub has_full_history: bool,
     pub incomplete_revisions: Vec<RangeInclusive<i64>>,
-    pub keys_by_doubt: BTreeMap<RecordDoubt, BTreeSet<&'a [u8]>>,
+    pub unverified_keys_by_reason: BTreeMap<UnverifiedReason, BTreeSet<&'a [u8]>>,
 }
 
 impl<'a> RecordSelection<'a> {
     pub fn at_revision(
-        slots: &[HistorySlot<'a>],
+        history: &[RecordOrMarker<'a>],
         revision: i64,
         min_compact_revision: i64,
         is_lease_revoked: &dyn Fn(i64) -> bool,
     ) -> Self {
         let mut selection = Self {
-            revision,
+            target_revision: revision,
             compact_revision: min_compact_revision,
             has_full_history: true,
             ..Self::default()
         };
 
-        for gap in gaps_up_to(slots, revision) {
+        for gap in gaps_up_to(history, revision) {
             selection.add_gap(&gap);
         }
-        selection.select_records(slots, is_lease_revoked);
+        selection.select_records(history, is_lease_revoked);
 
         selection.has_full_history &= selection.has_all_live_keys();
         selection
@@ -90,54 +92,60 @@ impl<'a> RecordSelection<'a> {
     /// Each key must have a value that an intact copy has.
     pub fn has_all_live_keys(&self) -> bool {
         self.incomplete_revisions.is_empty()
-            && self.keys_by_doubt.keys().all(|doubt| doubt.has_value_from_intact_source())
+            && self
+                .unverified_keys_by_reason
+                .keys()
+                .all(|unverified_reason| unverified_reason.has_value_from_intact_source())
     }
 
     fn add_gap(&mut self, gap: &HistoryGap) {
-        self.last_gap_revision = gap.last_revision;
+        self.last_incomplete_revision = gap.last_incomplete_revision;
 
-        let can_compaction_hide_gap = gap.compacted_by <= self.revision;
-        if can_compaction_hide_gap {
-            self.compact_revision = self.compact_revision.max(gap.compacted_by);
+        if gap.missing_records.are_all_compacted_at(self.target_revision) {
+            self.compact_revision =
+                self.compact_revision.max(gap.missing_records.dropped_by_compaction_at);
         } else if let Some(previous) = self.incomplete_revisions.last_mut()
-            && *previous.end() >= gap.first_revision - 1
+            && *previous.end() >= gap.first_incomplete_revision - 1
         {
-            *previous = *previous.start()..=gap.last_revision;
+            *previous = *previous.start()..=gap.last_incomplete_revision;
         } else {
-            self.incomplete_revisions.push(gap.first_revision..=gap.last_revision);
+            self.incomplete_revisions
+                .push(gap.first_incomplete_revision..=gap.last_incomplete_revision);
         }
     }
 
     fn select_records(
         &mut self,
-        slots: &[HistorySlot<'a>],
+        history: &[RecordOrMarker<'a>],
         is_lease_revoked: &dyn Fn(i64) -> bool,
     ) {
         let mut next_record_by_key = HashMap::new();
 
-        for (position, slot) in slots.iter().enumerate().rev() {
-            let mod_revision = slot.revision.main;
-            if mod_revision > self.revision {
+        for (position, item) in history.iter().enumerate().rev() {
+            let mod_revision = item.revision.main;
+            if mod_revision > self.target_revision {
                 continue;
             }
-            let Some(kv) = slot.key_value() else { continue };
+            let Some(kv) = item.key_value() else { continue };
             let next = next_record_by_key.insert(
                 kv.key,
                 NextRecordOfKey { mod_revision, create_revision: kv.create_revision },
             );
 
-            let is_needed = self.is_record_needed(slot, next);
-            let is_unverified_old_put = next.is_some() && !slot.tombstone && slot.doubt.is_some();
-            let is_selected = is_needed && !is_unverified_old_put;
+            let belongs_in_db = self.belongs_in_compacted_db(item, next);
+            let is_unverified_old_put =
+                next.is_some() && !item.tombstone && item.unverified_reason.is_some();
+            let is_selected = belongs_in_db && !is_unverified_old_put;
             let is_after_compaction = mod_revision > self.compact_revision;
-            if !is_selected && (is_needed || is_after_compaction) {
+            if !is_selected && (belongs_in_db || is_after_compaction) {
                 self.has_full_history = false;
             }
 
+            let is_revision_bump_record = kv.key.is_empty();
             let may_be_outdated = is_selected
-                && is_latest_put(slot, next)
-                && self.may_gap_hide_update(slot)
-                && !kv.key.is_empty();
+                && is_latest_put(item, next)
+                && self.may_later_write_be_missing(item)
+                && !is_revision_bump_record;
             // The key went with its lease, or a missing record has given it another one.
             let was_likely_deleted_with_lease =
                 may_be_outdated && kv.lease != 0 && is_lease_revoked(kv.lease);
@@ -147,96 +155,112 @@ impl<'a> RecordSelection<'a> {
             }
 
             if is_selected {
-                self.slot_positions.push(position);
+                self.history_positions.push(position);
             }
-            if let Some(doubt) = self.doubt_affecting_key(slot, next) {
-                self.keys_by_doubt.entry(doubt).or_default().insert(kv.key);
+            if let Some(unverified_reason) = self.why_current_key_is_unverified(item, next) {
+                self.unverified_keys_by_reason.entry(unverified_reason).or_default().insert(kv.key);
             }
             if may_be_outdated {
-                self.keys_by_doubt.entry(RecordDoubt::MaybeOutdated).or_default().insert(kv.key);
+                self.unverified_keys_by_reason
+                    .entry(UnverifiedReason::LaterWriteMayBeLost)
+                    .or_default()
+                    .insert(kv.key);
             }
         }
 
-        self.slot_positions.reverse();
+        self.history_positions.reverse();
     }
 
-    fn may_gap_hide_update(&self, slot: &HistorySlot<'_>) -> bool {
-        slot.key_history_complete_until < self.last_gap_revision
+    fn may_later_write_be_missing(&self, item: &RecordOrMarker<'_>) -> bool {
+        item.no_update_missing_until < self.last_incomplete_revision
     }
 
     /// Whether a copy lacks the record, although nothing can have replaced it.
     fn is_live_but_missing_from_a_copy(
         &self,
-        slot: &HistorySlot<'_>,
+        item: &RecordOrMarker<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        let live_until = if self.may_gap_hide_update(slot) {
-            slot.key_history_complete_until
+        let live_until = if self.may_later_write_be_missing(item) {
+            item.no_update_missing_until
         } else {
-            self.revision
+            self.target_revision
         };
-        let is_guess =
-            matches!(slot.doubt, Some(RecordDoubt::Guessed | RecordDoubt::MaybeOutdated));
+        let is_guess = matches!(
+            item.unverified_reason,
+            Some(UnverifiedReason::WriteIsGuessed | UnverifiedReason::LaterWriteMayBeLost)
+        );
 
-        is_latest_put(slot, next) && slot.compacted_by <= live_until && !is_guess
+        is_latest_put(item, next)
+            && item.is_absent_from_a_db_compacted_up_to(live_until)
+            && !is_guess
     }
 
     fn is_compacted_in_a_copy(
         &self,
-        slot: &HistorySlot<'_>,
+        item: &RecordOrMarker<'_>,
         next: Option<NextRecordOfKey>,
     ) -> bool {
-        slot.compacted_by <= self.revision && !self.is_live_but_missing_from_a_copy(slot, next)
+        item.is_absent_from_a_db_compacted_up_to(self.target_revision)
+            && !self.is_live_but_missing_from_a_copy(item, next)
     }
 
-    fn is_record_needed(&self, slot: &HistorySlot<'_>, next: Option<NextRecordOfKey>) -> bool {
-        let mod_revision = slot.revision.main;
-        let is_compacted = self.is_compacted_in_a_copy(slot, next);
+    fn belongs_in_compacted_db(
+        &self,
+        item: &RecordOrMarker<'_>,
+        next: Option<NextRecordOfKey>,
+    ) -> bool {
+        let mod_revision = item.revision.main;
+        let is_compacted = self.is_compacted_in_a_copy(item, next);
 
         if mod_revision > self.compact_revision {
-            let would_revive_deleted_key = is_compacted && is_latest_put(slot, next);
+            let would_revive_deleted_key = is_compacted && is_latest_put(item, next);
             return !would_revive_deleted_key;
         }
 
-        if slot.tombstone {
+        if item.tombstone {
             // Newer servers keep a deletion at the compact revision.
-            let did_server_keep_tombstone_at_compaction =
-                mod_revision == self.compact_revision && slot.found_in_dbs.contains(BASE_COPY);
+            let did_server_keep_tombstone_at_compaction = mod_revision == self.compact_revision
+                && item.found_in_dbs.contains(COPY_WITH_REUSED_PAGES);
             return did_server_keep_tombstone_at_compaction && !is_compacted;
         }
 
         let Some(next) = next else { return !is_compacted };
         let is_superseded = next.mod_revision <= self.compact_revision;
-        let was_key_recreated = next.create_revision > mod_revision;
-        let survives_compaction = !is_compacted || slot.compacted_by > self.compact_revision;
-        !is_superseded && !was_key_recreated && survives_compaction
+        let is_deletion_missing_before_next = next.create_revision > mod_revision;
+        let survives_compaction =
+            !is_compacted || item.dropped_by_compaction_at > self.compact_revision;
+        !is_superseded && !is_deletion_missing_before_next && survives_compaction
     }
 
-    fn doubt_affecting_key(
+    fn why_current_key_is_unverified(
         &self,
-        slot: &HistorySlot<'_>,
+        item: &RecordOrMarker<'_>,
         next: Option<NextRecordOfKey>,
-    ) -> Option<RecordDoubt> {
+    ) -> Option<UnverifiedReason> {
         let is_latest = next.is_none();
-        let doubt_affects_key = slot.doubt.is_some_and(|doubt| match doubt {
-            RecordDoubt::UnprovenVersion | RecordDoubt::AllCopiesDamaged => {
-                is_latest && self.is_record_needed(slot, next)
-            }
-            RecordDoubt::Guessed => is_latest,
-            // The record may belong to another key.
-            RecordDoubt::IntactCopiesDiffer
-            | RecordDoubt::ChecksumFailed
-            | RecordDoubt::ContradictsWal => !self.is_compacted_in_a_copy(slot, next),
-            RecordDoubt::MaybeOutdated => false,
-        });
+        let affects_current_key =
+            item.unverified_reason.is_some_and(|unverified_reason| match unverified_reason {
+                UnverifiedReason::KeyVersionUnproven
+                | UnverifiedReason::ValueDamagedInAllCopies => {
+                    is_latest && self.belongs_in_compacted_db(item, next)
+                }
+                UnverifiedReason::WriteIsGuessed => is_latest,
+                // The record may belong to another key.
+                UnverifiedReason::IntactCopiesDiffer
+                | UnverifiedReason::OnlyInFileWithBadChecksum
+                | UnverifiedReason::ContradictsWal => !self.is_compacted_in_a_copy(item, next),
+                UnverifiedReason::LaterWriteMayBeLost => false,
+            });
 
-        if doubt_affects_key {
-            return slot.doubt;
+        if affects_current_key {
+            return item.unverified_reason;
         }
-        self.is_live_but_missing_from_a_copy(slot, next).then_some(RecordDoubt::IntactCopiesDiffer)
+        self.is_live_but_missing_from_a_copy(item, next)
+            .then_some(UnverifiedReason::IntactCopiesDiffer)
     }
 }
 
-fn is_latest_put(slot: &HistorySlot<'_>, next: Option<NextRecordOfKey>) -> bool {
-    next.is_none() && !slot.tombstone
+fn is_latest_put(item: &RecordOrMarker<'_>, next: Option<NextRecordOfKey>) -> bool {
+    next.is_none() && !item.tombstone
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{
     partial_keys::PartialKeySpace,
-    slot::{HistorySlot, NO_GAP, RecordDoubt, SlotContent},
+    slot::{ItemContent, MissingRecords, RecordOrMarker, UnverifiedReason},
 };
 use crate::{
     formats::pb::{
@@ -24,7 +24,7 @@ const MAX_TXNS_PER_REQUEST: usize = 6;
 type WriteSequence<'r> = Vec<KeyWrite<'r>>;
 
 pub(super) struct PredictedRecord<'a> {
-    pub slot: HistorySlot<'a>,
+    pub item: RecordOrMarker<'a>,
     pub is_certainly_written: bool,
 }
 
@@ -32,8 +32,8 @@ pub(super) struct PredictedRecord<'a> {
 #[derive(Default)]
 pub(super) struct RequestEffect<'a> {
     pub records: Vec<PredictedRecord<'a>>,
-    pub may_delete_unknown_keys: bool,
-    pub changes_known_key: bool,
+    pub may_delete_lost_keys: bool,
+    pub puts_or_deletes_live_key: bool,
 }
 
 impl RequestEffect<'_> {
@@ -44,7 +44,7 @@ impl RequestEffect<'_> {
     pub fn are_sub_revisions_known(&self) -> bool {
         let is_order_fixed = self.records.len() <= 1
             || self.records.iter().all(|record| record.is_certainly_written);
-        is_order_fixed && !self.may_delete_unknown_keys
+        is_order_fixed && !self.may_delete_lost_keys
     }
 }
 
@@ -67,7 +67,7 @@ pub(super) fn possible_effects<'a>(
 
     let mut effects = Vec::new();
     for writes in write_sequences {
-        let mut builder = EffectBuilder {
+        let mut builder = RequestEffectBuilder {
             keys,
             entry_data,
             revision,
@@ -168,7 +168,7 @@ fn concat_each_pair<'r>(
     sequences
 }
 
-struct EffectBuilder<'k, 'a> {
+struct RequestEffectBuilder<'k, 'a> {
     keys: &'k PartialKeySpace<'a>,
     entry_data: &'a [u8],
     revision: i64,
@@ -176,9 +176,9 @@ struct EffectBuilder<'k, 'a> {
     written_keys: BTreeSet<&'a [u8]>,
 }
 
-impl<'a> EffectBuilder<'_, 'a> {
+impl<'a> RequestEffectBuilder<'_, 'a> {
     /// The same bytes in the WAL's file, so that the values of a whole WAL need no memory.
-    fn find_same_bytes_in_entry(&self, bytes: &[u8]) -> Option<&'a [u8]> {
+    fn try_borrow_from_wal_entry(&self, bytes: &[u8]) -> Option<&'a [u8]> {
         let offset = memchr::memmem::find(self.entry_data, bytes)?;
         self.entry_data.get(offset..)?.get(..bytes.len())
     }
@@ -186,50 +186,54 @@ impl<'a> EffectBuilder<'_, 'a> {
     fn add_record(
         &mut self,
         kv: KeyValueRef<'a>,
-        doubt: Option<RecordDoubt>,
+        unverified_reason: Option<UnverifiedReason>,
         is_certainly_written: bool,
     ) {
         let tombstone = kv.version == 0;
-        self.effect.changes_known_key |=
+        self.effect.puts_or_deletes_live_key |=
             !tombstone || self.keys.look_up_before(kv.key, self.revision).live_record.is_some();
 
         let is_first_write_of_key = self.written_keys.insert(kv.key);
-        if tombstone && !is_first_write_of_key {
+        let is_repeated_deletion = tombstone && !is_first_write_of_key;
+        if is_repeated_deletion {
             return;
         }
 
         let revision = Revision { main: self.revision, sub: self.effect.records.len() as i64 };
-        let content = SlotContent::FromWal(Box::new(kv));
-        let slot = HistorySlot {
+        let content = ItemContent::FromWal(Box::new(kv));
+        let item = RecordOrMarker {
             tombstone,
             content,
-            doubt,
-            ..HistorySlot::without_record(revision, NO_GAP)
+            unverified_reason,
+            ..RecordOrMarker::without_record(revision, MissingRecords::NONE)
         };
-        self.effect.records.push(PredictedRecord { slot, is_certainly_written });
+        self.effect.records.push(PredictedRecord { item, is_certainly_written });
     }
 
     fn put(&mut self, put: &PutRequest) -> Option<()> {
         let lookup = self.keys.look_up_before(&put.key, self.revision);
-        let old_record = lookup.live_record.and_then(HistorySlot::key_value);
+        let old_record = lookup.live_record.and_then(RecordOrMarker::key_value);
         let new_record = self.record_after_put(put, old_record)?;
 
-        let old_doubt = lookup.live_record.and_then(|slot| slot.doubt);
+        let old_unverified_reason = lookup.live_record.and_then(|item| item.unverified_reason);
         let is_old_value_known = lookup.is_certain
             && old_record.is_some()
-            && matches!(old_doubt, None | Some(RecordDoubt::UnprovenVersion));
-        let is_old_version_known =
-            lookup.is_certain && matches!(old_doubt, None | Some(RecordDoubt::AllCopiesDamaged));
-        let doubt = if keeps_old_value_or_lease(put) && !is_old_value_known {
-            Some(RecordDoubt::Guessed)
+            && matches!(old_unverified_reason, None | Some(UnverifiedReason::KeyVersionUnproven));
+        let is_old_version_known = lookup.is_certain
+            && matches!(
+                old_unverified_reason,
+                None | Some(UnverifiedReason::ValueDamagedInAllCopies)
+            );
+        let unverified_reason = if keeps_old_value_or_lease(put) && !is_old_value_known {
+            Some(UnverifiedReason::WriteIsGuessed)
         } else if is_old_version_known {
             None
         } else {
-            Some(RecordDoubt::UnprovenVersion)
+            Some(UnverifiedReason::KeyVersionUnproven)
         };
 
         let is_certainly_written = true;
-        self.add_record(new_record, doubt, is_certainly_written);
+        self.add_record(new_record, unverified_reason, is_certainly_written);
         Some(())
     }
 
@@ -239,10 +243,10 @@ impl<'a> EffectBuilder<'_, 'a> {
         old_record: Option<KeyValueRef<'a>>,
     ) -> Option<KeyValueRef<'a>> {
         Some(KeyValueRef {
-            key: self.find_same_bytes_in_entry(&put.key)?,
+            key: self.try_borrow_from_wal_entry(&put.key)?,
             value: match old_record {
                 Some(old) if put.ignore_value => old.value,
-                _ => self.find_same_bytes_in_entry(&put.value)?,
+                _ => self.try_borrow_from_wal_entry(&put.value)?,
             },
             lease: match old_record {
                 Some(old) if put.ignore_lease => old.lease,
@@ -256,14 +260,14 @@ impl<'a> EffectBuilder<'_, 'a> {
 
     fn delete_range(&mut self, range: Interval<'_>) -> Option<()> {
         if let Some(key) = range.single() {
-            self.delete_key(self.find_same_bytes_in_entry(key)?);
+            self.delete_key(self.try_borrow_from_wal_entry(key)?);
             return Some(());
         }
 
         let keys = self.keys;
-        self.effect.may_delete_unknown_keys |= keys.may_have_unknown_keys_before(self.revision);
+        self.effect.may_delete_lost_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
-        let first_key = self.find_same_bytes_in_entry(range.from())?;
+        let first_key = self.try_borrow_from_wal_entry(range.from())?;
         for key in keys.keys_from(first_key).take_while(|key| range.contains(key)) {
             self.delete_key(key);
         }
@@ -274,23 +278,26 @@ impl<'a> EffectBuilder<'_, 'a> {
         let lookup = self.keys.look_up_before(key, self.revision);
         let may_exist = lookup.live_record.is_some() || !lookup.is_certain;
         if may_exist {
-            let no_doubt = None;
-            self.add_record(tombstone_for(key), no_doubt, lookup.is_certain);
+            let is_certainly_deleted = lookup.is_certain;
+            let content_unverified_reason = None;
+            self.add_record(tombstone_for(key), content_unverified_reason, is_certainly_deleted);
         }
     }
 
     fn revoke_lease(&mut self, lease: i64) {
         let keys = self.keys;
-        self.effect.may_delete_unknown_keys |= keys.may_have_unknown_keys_before(self.revision);
+        self.effect.may_delete_lost_keys |= keys.may_have_lost_live_keys_before(self.revision);
 
         for key in keys.keys_ever_attached_to(lease) {
             let lookup = keys.look_up_before(key, self.revision);
-            let live_record = lookup.live_record.and_then(HistorySlot::key_value);
+            let live_record = lookup.live_record.and_then(RecordOrMarker::key_value);
             if live_record.is_some_and(|kv| kv.lease == lease) {
                 // A missing record may have given the key another lease.
                 let may_have_changed_lease = !lookup.is_certain;
-                let doubt = may_have_changed_lease.then_some(RecordDoubt::MaybeOutdated);
-                self.add_record(tombstone_for(key), doubt, lookup.is_certain);
+                let unverified_reason =
+                    may_have_changed_lease.then_some(UnverifiedReason::LaterWriteMayBeLost);
+                let is_certainly_deleted = !may_have_changed_lease;
+                self.add_record(tombstone_for(key), unverified_reason, is_certainly_deleted);
             }
         }
     }

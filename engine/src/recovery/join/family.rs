@@ -48,10 +48,9 @@ impl CopySet {
 }
 
 /// The position in a family of the copy whose leaves stay in place in the joined db.
-pub(super) const BASE_COPY: usize = 0;
+pub(super) const COPY_WITH_REUSED_PAGES: usize = 0;
 
-/// It takes two members to outvote an intact copy, even one that belongs to no member.
-pub(super) const MIN_VOTES_OF_INTACT_COPY: usize = 1;
+const MIN_MEMBERS_TO_OUTVOTE_INTACT_COPY: usize = 2;
 
 /// What a copy has in common with its family.
 #[derive(Clone, Copy)]
@@ -79,7 +78,7 @@ impl<'a> RelatedCopy<'a> {
         matches!(self.shared, SharedHistory::RecordsOnly { has_diverged: true, .. })
     }
 
-    pub fn last_shared_revision(&self) -> i64 {
+    pub fn last_revision_of_common_history(&self) -> i64 {
         /// Callers can add to it without an overflow.
         const UNLIMITED: i64 = i64::MAX - 2;
 
@@ -92,7 +91,7 @@ impl<'a> RelatedCopy<'a> {
 
 /// The inputs of one history.
 pub(crate) struct SameHistoryCopies<'a> {
-    /// Those that share the raft log come first, beginning with the [`BASE_COPY`].
+    /// Those that share the raft log come first, beginning with the [`COPY_WITH_REUSED_PAGES`].
     pub(super) copies: Vec<RelatedCopy<'a>>,
 }
 
@@ -119,10 +118,10 @@ impl<'a> SameHistoryCopies<'a> {
                 continue;
             }
 
-            let mut family = Self::collect_related_copies(copy, &newest_first);
-            grouped_positions.extend(family.positions_sharing_raft_log());
-            family.copies.truncate(CopySet::CAPACITY);
-            families.push(family);
+            let mut inputs = Self::collect_related_copies(copy, &newest_first);
+            grouped_positions.extend(inputs.positions_sharing_raft_log());
+            inputs.copies.truncate(CopySet::CAPACITY);
+            families.push(inputs);
         }
         families
     }
@@ -154,7 +153,7 @@ impl<'a> SameHistoryCopies<'a> {
         for FamilyCandidate { copy, relation } in candidates {
             if relation.may_share_records() {
                 let shared = SharedHistory::RecordsOnly {
-                    last_revision: relation.last_shared_revision,
+                    last_revision: relation.last_revision_of_common_history,
                     has_diverged: relation.has_diverged,
                 };
                 copies.push(RelatedCopy::new(copy, shared));
@@ -193,7 +192,14 @@ impl<'a> SameHistoryCopies<'a> {
         count
     }
 
-    pub(super) fn is_single_file_with_bad_checksum(&self, set: CopySet) -> bool {
+    /// It takes two members to outvote an intact copy, even one that belongs to no member.
+    pub(super) fn outvotes(&self, supporters: CopySet, opponents: CopySet) -> bool {
+        let votes = self.count_distinct_members(supporters);
+        votes >= MIN_MEMBERS_TO_OUTVOTE_INTACT_COPY
+            && votes > self.count_distinct_members(opponents)
+    }
+
+    pub(super) fn is_only_source_a_file_with_bad_checksum(&self, set: CopySet) -> bool {
         set.is_single_copy()
             && self.copies_in(set).all(|copy| copy.files.checksum == FileChecksum::Fails)
     }
@@ -202,8 +208,11 @@ impl<'a> SameHistoryCopies<'a> {
 /// The file that is compacted furthest and has the most leaves needs the fewest new pages.
 fn sort_most_reusable_db_first(copies: &mut [RelatedCopy<'_>]) {
     copies.shared_sort_by_key(|related| {
-        let compact_revision =
-            related.copy.db_commits().map(|commit| commit.compaction.finished_revision).max();
+        let compact_revision = related
+            .copy
+            .live_bbolt_commits()
+            .map(|commit| commit.compaction.finished_revision)
+            .max();
         Reverse((compact_revision, related.copy.db.newest_tree_leaves.len()))
     });
 }

@@ -11,10 +11,11 @@ use super::{
     partial_keys::PartialKeySpace,
     requests::decode_request,
     slot::{
-        EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP,
-        RecordDoubt, compact_revision_covering_gap_at, slots_between, sort_and_dedup, start_of_txn,
+        EMPTY_STORE_REVISION, FIRST_WRITE_REVISION, MissingRecords, NEVER_COMPACTED,
+        RecordOrMarker, UnverifiedReason, history_between, records_missing_after, sort_and_dedup,
+        txn_marker_revision,
     },
-    transaction::{RebuiltTxn, RepairScope, TxnReconciler},
+    transaction::{RebuiltTxn, TxnReconciler, WalMayOverrule},
 };
 use crate::base::progress::{Interrupted, Progress};
 
@@ -23,59 +24,59 @@ const SEARCH_STEPS_PER_WRITE: usize = 32;
 const TXNS_COMPARED_PER_STEP: usize = 4;
 
 pub(super) struct FilledHistory<'a> {
-    pub slots: Vec<HistorySlot<'a>>,
+    pub history: Vec<RecordOrMarker<'a>>,
     /// For each contiguous part of the WAL, the last proven position and the last of all.
-    pub reached_positions: Vec<RevisionAtIndex>,
-    pub revisions_with_inexact_deletions: Vec<i64>,
+    pub replay_start_candidates: Vec<RevisionAtIndex>,
+    pub revisions_with_guessed_tombstones: Vec<i64>,
 }
 
-/// Stops at `target`, from where a replay does better.
+/// Stops at `end_of_dbs`, from where a replay does better.
 pub(super) fn fill_history_from_wal<'a>(
-    family: &SameHistoryCopies<'a>,
-    db_slots: &[HistorySlot<'a>],
+    inputs: &SameHistoryCopies<'a>,
+    db_history: &[RecordOrMarker<'a>],
     wal_parts: &[ContiguousEntries<'_, 'a>],
-    db_positions: &[RevisionAtIndex],
-    target: RevisionAtIndex,
+    db_commit_positions: &[RevisionAtIndex],
+    end_of_dbs: RevisionAtIndex,
     progress: &dyn Progress,
 ) -> Result<FilledHistory<'a>, Interrupted> {
-    let mut filler = HistoryFiller::new(family, db_slots, target);
+    let mut filler = WalGapFiller::new(inputs, db_history, end_of_dbs);
 
-    for (part_number, part) in wal_parts.iter().enumerate() {
-        let filled_revision = filler.revision;
-        let mut known_revisions = part
-            .known_revisions
+    for (part_number, wal_part) in wal_parts.iter().enumerate() {
+        let filled_revision = filler.filled_revision;
+        let mut located_revisions = wal_part
+            .located_revisions
             .iter()
             .copied()
-            .skip_while(|known| known.revision < filled_revision);
-        let first_known = known_revisions
+            .skip_while(|located| located.revision < filled_revision);
+        let first_located = located_revisions
             .next()
-            .or_else(|| filler.guess_revision_before_writes(part, db_positions));
-        let Some(mut known) = first_known else { continue };
+            .or_else(|| filler.guess_revision_before_writes(wal_part, db_commit_positions));
+        let Some(mut located) = first_located else { continue };
 
-        filler.copy_db_slots_up_to(known.revision);
-        for next_known in known_revisions {
+        filler.copy_db_history_up_to(located.revision);
+        for next_located in located_revisions {
             progress.go_on()?;
-            if next_known.revision >= known.revision {
-                filler.fill_between_known_revisions(part, known, next_known);
-                known = next_known;
+            if next_located.revision >= located.revision {
+                filler.fill_between_located_revisions(wal_part, located, next_located);
+                located = next_located;
             }
         }
 
         let revision_limit = first_proven_revision(&wal_parts[part_number + 1..]);
-        filler.fill_after_last_known_revision(part, known, revision_limit, progress)?;
+        filler.fill_after_last_located_revision(wal_part, located, revision_limit, progress)?;
     }
-    filler.copy_db_slots_up_to(target.revision);
+    filler.copy_db_history_up_to(end_of_dbs.revision);
 
     Ok(FilledHistory {
-        slots: filler.keys.slots,
-        reached_positions: filler.reached_positions,
-        revisions_with_inexact_deletions: filler.revisions_with_inexact_deletions,
+        history: filler.key_space.history,
+        replay_start_candidates: filler.replay_start_candidates,
+        revisions_with_guessed_tombstones: filler.revisions_with_guessed_tombstones,
     })
 }
 
 fn first_proven_revision(wal_parts: &[ContiguousEntries<'_, '_>]) -> Option<i64> {
-    let mut known_revisions = wal_parts.iter().flat_map(|part| &part.known_revisions);
-    known_revisions.find(|known| !known.is_guess).map(|known| known.revision)
+    let mut located_revisions = wal_parts.iter().flat_map(|wal_part| &wal_part.located_revisions);
+    located_revisions.find(|located| !located.is_revision_guessed).map(|located| located.revision)
 }
 
 enum WriteOutcome<'a> {
@@ -86,7 +87,7 @@ enum WriteOutcome<'a> {
 /// A write to which the search can backtrack.
 struct SearchFrame<'a> {
     before_write: RevisionAfterWrites,
-    slot_count: usize,
+    history_len: usize,
     /// The likeliest is the last.
     untried_outcomes: Vec<WriteOutcome<'a>>,
 }
@@ -117,72 +118,76 @@ impl<'a> SearchResult<'a> {
     }
 }
 
-struct HistoryFiller<'f, 'a> {
-    family: &'f SameHistoryCopies<'a>,
-    db_slots: &'f [HistorySlot<'a>],
-    target: RevisionAtIndex,
-    /// The result so far. It ends with the boundary after `revision`.
-    keys: PartialKeySpace<'a>,
-    revision: i64,
-    reached_positions: Vec<RevisionAtIndex>,
-    revisions_with_inexact_deletions: Vec<i64>,
+struct WalGapFiller<'f, 'a> {
+    inputs: &'f SameHistoryCopies<'a>,
+    db_history: &'f [RecordOrMarker<'a>],
+    end_of_dbs: RevisionAtIndex,
+    /// The result so far. It ends with the marker after `filled_revision`.
+    key_space: PartialKeySpace<'a>,
+    filled_revision: i64,
+    replay_start_candidates: Vec<RevisionAtIndex>,
+    revisions_with_guessed_tombstones: Vec<i64>,
 }
 
-impl<'f, 'a> HistoryFiller<'f, 'a> {
+impl<'f, 'a> WalGapFiller<'f, 'a> {
     fn new(
-        family: &'f SameHistoryCopies<'a>,
-        db_slots: &'f [HistorySlot<'a>],
-        target: RevisionAtIndex,
+        inputs: &'f SameHistoryCopies<'a>,
+        db_history: &'f [RecordOrMarker<'a>],
+        end_of_dbs: RevisionAtIndex,
     ) -> Self {
-        let mut keys = PartialKeySpace::default();
-        keys.push(HistorySlot::without_record(start_of_txn(FIRST_WRITE_REVISION), NO_GAP));
+        let mut key_space = PartialKeySpace::default();
+        key_space.push(RecordOrMarker::marker_before_txn(FIRST_WRITE_REVISION));
 
         Self {
-            family,
-            db_slots,
-            target,
-            keys,
-            revision: EMPTY_STORE_REVISION,
-            reached_positions: Vec::new(),
-            revisions_with_inexact_deletions: Vec::new(),
+            inputs,
+            db_history,
+            end_of_dbs,
+            key_space,
+            filled_revision: EMPTY_STORE_REVISION,
+            replay_start_candidates: Vec::new(),
+            revisions_with_guessed_tombstones: Vec::new(),
         }
     }
 
     /// If no db has a later record, entries without an anchor most likely go on from here.
     fn guess_revision_before_writes(
         &self,
-        part: &ContiguousEntries<'_, 'a>,
-        db_positions: &[RevisionAtIndex],
+        wal_part: &ContiguousEntries<'_, 'a>,
+        db_commit_positions: &[RevisionAtIndex],
     ) -> Option<RevisionAfterWrites> {
-        let has_reached_target_index =
-            self.reached_positions.last().is_some_and(|last| last.index >= self.target.index);
-        if !part.known_revisions.is_empty() || has_reached_target_index {
+        let has_reached_last_db_index = self
+            .replay_start_candidates
+            .last()
+            .is_some_and(|last| last.index >= self.end_of_dbs.index);
+        if !wal_part.located_revisions.is_empty() || has_reached_last_db_index {
             return None;
         }
 
-        let revision = self.revision.max(self.target.revision);
-        let guess = RevisionAfterWrites { applied_writes: 0, revision, is_guess: true };
-        let index_before_writes = part.raft_position(guess).index;
+        let revision = self.filled_revision.max(self.end_of_dbs.revision);
+        let guess =
+            RevisionAfterWrites { applied_write_count: 0, revision, is_revision_guessed: true };
+        let index_before_writes = wal_part.raft_position(guess).index;
 
-        let follows_all_db_records = self.revision >= self.target.revision
-            || db_positions
-                .iter()
-                .any(|db| db.revision >= self.target.revision && db.index <= index_before_writes);
+        let follows_all_db_records = self.filled_revision >= self.end_of_dbs.revision
+            || db_commit_positions.iter().any(|db| {
+                db.revision >= self.end_of_dbs.revision && db.index <= index_before_writes
+            });
         follows_all_db_records.then_some(guess)
     }
 
-    fn fill_between_known_revisions(
+    fn fill_between_located_revisions(
         &mut self,
-        part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousEntries<'_, 'a>,
         from: RevisionAfterWrites,
         to: RevisionAfterWrites,
     ) {
-        let are_both_ends_proven = !from.is_guess && !to.is_guess;
-        let mut search = self.search_outcomes(part, from, to, RepairScope::SuspectRecords);
+        let are_both_ends_proven = !from.is_revision_guessed && !to.is_revision_guessed;
+        let mut search =
+            self.search_outcomes(wal_part, from, to, WalMayOverrule::UnverifiedDbRecords);
         let does_wal_contradict_trusted_records =
             search.likeliest_solution.is_none() && search.is_exhaustive && are_both_ends_proven;
         if does_wal_contradict_trusted_records {
-            search = self.search_outcomes(part, from, to, RepairScope::AllRecords);
+            search = self.search_outcomes(wal_part, from, to, WalMayOverrule::AllDbRecords);
         }
 
         let is_conclusive = search.is_exhaustive && are_both_ends_proven;
@@ -196,70 +201,77 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
                     }
                 }
             }
-            None if is_conclusive => self.copy_contradicted_db_slots_up_to(to.revision),
-            None => self.copy_db_slots_up_to(to.revision),
+            None if is_conclusive => self.copy_db_history_marked_as_contradicting_wal(to.revision),
+            None => self.copy_db_history_up_to(to.revision),
         }
     }
 
-    fn fill_after_last_known_revision(
+    fn fill_after_last_located_revision(
         &mut self,
-        part: &ContiguousEntries<'_, 'a>,
-        last_known: RevisionAfterWrites,
+        wal_part: &ContiguousEntries<'_, 'a>,
+        last_located: RevisionAfterWrites,
         revision_limit: Option<i64>,
         progress: &dyn Progress,
     ) -> Result<(), Interrupted> {
-        let mut current = last_known;
-        let mut last_proven = last_known;
+        let mut current = last_located;
+        let mut last_proven = last_located;
 
-        while !part.raft_position(current).has_reached(self.target)
+        while !wal_part.raft_position(current).has_reached(self.end_of_dbs)
             && revision_limit.is_none_or(|limit| current.revision < limit)
         {
-            let Some(next) = self.apply_next_write(part, current) else { break };
+            let Some(next) = self.apply_next_write(wal_part, current) else { break };
             progress.go_on()?;
 
             current = next;
-            if !current.is_guess {
+            if !current.is_revision_guessed {
                 last_proven = current;
             }
         }
 
-        self.reached_positions.push(part.raft_position(last_proven));
-        self.reached_positions.push(part.raft_position(current));
+        self.replay_start_candidates.push(wal_part.raft_position(last_proven));
+        self.replay_start_candidates.push(wal_part.raft_position(current));
         Ok(())
     }
 
     fn apply_next_write(
         &mut self,
-        part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousEntries<'_, 'a>,
         current: RevisionAfterWrites,
     ) -> Option<RevisionAfterWrites> {
-        let write = part.writes.get(current.applied_writes)?;
-        let mut outcomes =
-            self.possible_outcomes(write, current.revision + 1, RepairScope::SuspectRecords)?;
+        let write = wal_part.writes.get(current.applied_write_count)?;
+        let mut outcomes = self.outcomes_if_enumerable(
+            write,
+            current.revision + 1,
+            WalMayOverrule::UnverifiedDbRecords,
+        )?;
         let is_ambiguous = outcomes.len() > 1;
-        let is_guess = current.is_guess || is_ambiguous;
+        let is_revision_guessed = current.is_revision_guessed || is_ambiguous;
 
         let likeliest = outcomes.pop()?;
         match likeliest {
-            WriteOutcome::NewRevision(txn) if is_guess => self.append_guessed_txn(txn),
+            WriteOutcome::NewRevision(txn) if is_revision_guessed => self.append_guessed_txn(txn),
             WriteOutcome::NewRevision(txn) => self.append_proven_txn(txn),
             WriteOutcome::NoRevision => {}
         }
 
-        let applied_writes = current.applied_writes + 1;
-        Some(RevisionAfterWrites { applied_writes, revision: self.revision, is_guess })
+        let applied_write_count = current.applied_write_count + 1;
+        Some(RevisionAfterWrites {
+            applied_write_count,
+            revision: self.filled_revision,
+            is_revision_guessed,
+        })
     }
 
     /// A depth-first search for the outcomes of the writes that lead from one anchor to the other.
     fn search_outcomes(
         &mut self,
-        part: &ContiguousEntries<'_, 'a>,
+        wal_part: &ContiguousEntries<'_, 'a>,
         from: RevisionAfterWrites,
         to: RevisionAfterWrites,
-        repair_scope: RepairScope,
+        wal_may_overrule: WalMayOverrule,
     ) -> SearchResult<'a> {
-        let initial_slot_count = self.keys.slots.len();
-        let write_count = to.applied_writes - from.applied_writes;
+        let initial_history_len = self.key_space.history.len();
+        let write_count = to.applied_write_count - from.applied_write_count;
         let mut steps_left = MIN_SEARCH_STEPS + SEARCH_STEPS_PER_WRITE * write_count;
 
         let mut result = SearchResult::default();
@@ -267,8 +279,8 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         let mut chosen_txns = Vec::new();
         let mut current = from;
         loop {
-            let is_viable = part.can_lead_to(current, to);
-            if is_viable && current.applied_writes == to.applied_writes {
+            let is_viable = wal_part.can_lead_to(current, to);
+            if is_viable && current.applied_write_count == to.applied_write_count {
                 result.add_solution(&chosen_txns);
                 let comparison_cost = chosen_txns.len() / TXNS_COMPARED_PER_STEP;
                 steps_left = steps_left.saturating_sub(comparison_cost);
@@ -278,11 +290,12 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
                 }
                 steps_left -= 1;
 
-                let write = &part.writes[current.applied_writes];
-                let outcomes = self.possible_outcomes(write, current.revision + 1, repair_scope);
+                let write = &wal_part.writes[current.applied_write_count];
+                let outcomes =
+                    self.outcomes_if_enumerable(write, current.revision + 1, wal_may_overrule);
                 let Some(untried_outcomes) = outcomes else { break };
-                let slot_count = self.keys.slots.len();
-                stack.push(SearchFrame { before_write: current, slot_count, untried_outcomes });
+                let history_len = self.key_space.history.len();
+                stack.push(SearchFrame { before_write: current, history_len, untried_outcomes });
             }
 
             while stack.pop_if(|frame| frame.untried_outcomes.is_empty()).is_some() {}
@@ -291,13 +304,13 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
                 break;
             };
 
-            self.keys.roll_back_to(frame.slot_count);
+            self.key_space.roll_back_to(frame.history_len);
             let txns_before_write = (frame.before_write.revision - from.revision) as usize;
             chosen_txns.truncate(txns_before_write);
             current = self.try_next_outcome(frame, &mut chosen_txns);
         }
 
-        self.keys.roll_back_to(initial_slot_count);
+        self.key_space.roll_back_to(initial_history_len);
         result
     }
 
@@ -307,36 +320,42 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         chosen_txns: &mut Vec<RebuiltTxn<'a>>,
     ) -> RevisionAfterWrites {
         let mut after_write = frame.before_write;
-        after_write.applied_writes += 1;
+        after_write.applied_write_count += 1;
 
-        if let Some(WriteOutcome::NewRevision(txn)) = frame.untried_outcomes.pop() {
-            for record in &txn.records {
-                self.keys.push(record.clone());
+        match frame.untried_outcomes.pop() {
+            Some(WriteOutcome::NewRevision(txn)) => {
+                for record in &txn.records {
+                    self.key_space.push(record.clone());
+                }
+                chosen_txns.push(txn);
+                after_write.revision += 1;
             }
-            chosen_txns.push(txn);
-            after_write.revision += 1;
+            Some(WriteOutcome::NoRevision) | None => {}
         }
         after_write
     }
 
     /// The likeliest outcome is the last. Returns `None` if they cannot be listed.
-    fn possible_outcomes(
+    fn outcomes_if_enumerable(
         &self,
         write: &WriteEntry<'_, 'a>,
         revision: i64,
-        repair_scope: RepairScope,
+        wal_may_overrule: WalMayOverrule,
     ) -> Option<Vec<WriteOutcome<'a>>> {
         let request = decode_request(write.entry)?;
-        let effects = possible_effects(&self.keys, &request, write.entry.data, revision)?;
+        let effects = possible_effects(&self.key_space, &request, write.entry.data, revision)?;
         let may_write_nothing =
             write.prediction.may_fail || effects.iter().any(RequestEffect::may_write_nothing);
-        let mut is_revision_likely = effects.first().is_some_and(|effect| effect.changes_known_key);
+        let mut is_revision_likely =
+            effects.first().is_some_and(|effect| effect.puts_or_deletes_live_key);
 
-        let reconciler = TxnReconciler { db_slots: self.db_slots, revision, repair_scope };
+        let reconciler = TxnReconciler { db_history: self.db_history, revision, wal_may_overrule };
         let mut likeliest_last = Vec::new();
         for effect in effects.into_iter().rev() {
-            if let Some(txn) = reconciler.reconcile_effect_with_dbs(effect, &request, &self.keys) {
-                is_revision_likely |= txn.records.iter().any(HistorySlot::is_in_any_db);
+            if let Some(txn) =
+                reconciler.rebuild_txn_if_consistent_with_dbs(effect, &request, &self.key_space)
+            {
+                is_revision_likely |= txn.records.iter().any(RecordOrMarker::is_in_any_db);
                 likeliest_last.push(WriteOutcome::NewRevision(txn));
             }
         }
@@ -351,11 +370,11 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
     }
 
     fn append_proven_txn(&mut self, txn: RebuiltTxn<'a>) {
-        let revision = self.revision + 1;
-        if txn.has_inexact_deletions {
-            self.revisions_with_inexact_deletions.push(revision);
+        let revision = self.filled_revision + 1;
+        if txn.has_guessed_tombstones {
+            self.revisions_with_guessed_tombstones.push(revision);
         }
-        self.append_slots(txn.records, NO_GAP, revision);
+        self.append_history_up_to(txn.records, MissingRecords::NONE, revision);
     }
 
     fn append_guessed_txn(&mut self, txn: RebuiltTxn<'a>) {
@@ -363,90 +382,91 @@ impl<'f, 'a> HistoryFiller<'f, 'a> {
         guesses.retain(|record| !record.is_in_any_db());
         for guess in &mut guesses {
             // A compacted record only matters if it replaces one that would stay otherwise.
-            let affects_live_keys =
-                guess.compacted_by == NEVER_COMPACTED || self.replaces_surviving_record(guess);
-            guess.doubt = Some(if affects_live_keys {
-                RecordDoubt::Guessed
+            let affects_live_keys = guess.dropped_by_compaction_at == NEVER_COMPACTED
+                || self.replaces_surviving_record(guess);
+            guess.unverified_reason = Some(if affects_live_keys {
+                UnverifiedReason::WriteIsGuessed
             } else {
-                RecordDoubt::MaybeOutdated
+                UnverifiedReason::LaterWriteMayBeLost
             });
-            guess.following_gap_compacted_by = guess.compacted_by;
+            guess.missing_before_next =
+                MissingRecords { dropped_by_compaction_at: guess.dropped_by_compaction_at };
         }
 
-        self.copy_and_edit_db_slots(self.revision + 1, |slots| {
+        self.copy_and_edit_db_history(self.filled_revision + 1, |items| {
             // The WAL's value is likelier than one that is visibly damaged.
-            for slot in slots.iter_mut() {
-                if slot.doubt == Some(RecordDoubt::AllCopiesDamaged)
+            for item in items.iter_mut() {
+                if item.unverified_reason == Some(UnverifiedReason::ValueDamagedInAllCopies)
                     && let Some(guess) =
-                        guesses.iter().find(|guess| guess.revision == slot.revision)
+                        guesses.iter().find(|guess| guess.revision == item.revision)
                 {
-                    slot.content = guess.content.clone();
+                    item.content = guess.content.clone();
                 }
             }
-            slots.extend(guesses);
-            sort_and_dedup(slots);
+            items.extend(guesses);
+            sort_and_dedup(items);
         });
     }
 
-    fn replaces_surviving_record(&self, record: &HistorySlot<'a>) -> bool {
+    fn replaces_surviving_record(&self, record: &RecordOrMarker<'a>) -> bool {
         let Some(kv) = record.key_value() else { return false };
-        let Some(old) = self.keys.latest_record(kv.key) else { return false };
+        let Some(old) = self.key_space.latest_record(kv.key) else { return false };
 
-        let is_uncompacted_put = !old.tombstone && old.compacted_by == NEVER_COMPACTED;
-        is_uncompacted_put || old.doubt == Some(RecordDoubt::Guessed)
+        let is_uncompacted_put = !old.tombstone && old.dropped_by_compaction_at == NEVER_COMPACTED;
+        is_uncompacted_put || old.unverified_reason == Some(UnverifiedReason::WriteIsGuessed)
     }
 
-    fn copy_db_slots_up_to(&mut self, last_revision: i64) {
-        self.copy_and_edit_db_slots(last_revision, |_| {});
+    fn copy_db_history_up_to(&mut self, last_revision: i64) {
+        self.copy_and_edit_db_history(last_revision, |_| {});
     }
 
-    fn copy_contradicted_db_slots_up_to(&mut self, last_revision: i64) {
-        let family = self.family;
-        self.copy_and_edit_db_slots(last_revision, |slots| {
-            for slot in slots.iter_mut().filter(|slot| slot.is_record()) {
+    fn copy_db_history_marked_as_contradicting_wal(&mut self, last_revision: i64) {
+        let inputs = self.inputs;
+        self.copy_and_edit_db_history(last_revision, |items| {
+            for item in items.iter_mut().filter(|item| item.is_record()) {
                 let is_confirmed_by_second_member =
-                    family.count_distinct_members(slot.found_in_dbs) > 1;
+                    inputs.count_distinct_members(item.found_in_dbs) > 1;
                 if !is_confirmed_by_second_member {
-                    slot.doubt = Some(RecordDoubt::ContradictsWal);
+                    item.unverified_reason = Some(UnverifiedReason::ContradictsWal);
                 }
             }
         });
     }
 
-    fn copy_and_edit_db_slots(
+    fn copy_and_edit_db_history(
         &mut self,
         last_revision: i64,
-        edit: impl FnOnce(&mut Vec<HistorySlot<'a>>),
+        edit: impl FnOnce(&mut Vec<RecordOrMarker<'a>>),
     ) {
-        if last_revision <= self.revision {
+        if last_revision <= self.filled_revision {
             return;
         }
 
-        let existing_boundary = start_of_txn(self.revision + 1);
-        let db_slots = slots_between(self.db_slots, self.revision, last_revision).iter();
-        let mut slots =
-            db_slots.filter(|slot| slot.revision != existing_boundary).cloned().collect();
-        edit(&mut slots);
+        let already_appended_marker = txn_marker_revision(self.filled_revision + 1);
+        let db_history =
+            history_between(self.db_history, self.filled_revision, last_revision).iter();
+        let mut items =
+            db_history.filter(|item| item.revision != already_appended_marker).cloned().collect();
+        edit(&mut items);
 
-        let leading_gap_compacted_by =
-            compact_revision_covering_gap_at(self.db_slots, existing_boundary);
-        self.append_slots(slots, leading_gap_compacted_by, last_revision);
+        let missing_before_first = records_missing_after(self.db_history, already_appended_marker);
+        self.append_history_up_to(items, missing_before_first, last_revision);
     }
 
-    fn append_slots(
+    fn append_history_up_to(
         &mut self,
-        slots: Vec<HistorySlot<'a>>,
-        leading_gap_compacted_by: i64,
+        items: Vec<RecordOrMarker<'a>>,
+        missing_before_first: MissingRecords,
         last_revision: i64,
     ) {
-        if let Some(boundary) = self.keys.slots.last_mut() {
-            boundary.following_gap_compacted_by = leading_gap_compacted_by;
+        if let Some(trailing_marker) = self.key_space.history.last_mut() {
+            trailing_marker.missing_before_next = missing_before_first;
         }
-        for slot in slots {
-            self.keys.push(slot);
+        for item in items {
+            self.key_space.push(item);
         }
 
-        self.keys.push(HistorySlot::without_record(start_of_txn(last_revision + 1), NO_GAP));
-        self.revision = last_revision;
+        self.key_space.push(RecordOrMarker::marker_before_txn(last_revision + 1));
+        self.filled_revision = last_revision;
     }
 }

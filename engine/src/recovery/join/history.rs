@@ -4,11 +4,12 @@ use std::{cmp::Reverse, collections::BTreeMap};
 
 use super::{
     copy::FileChecksum,
-    family::{CopySet, MIN_VOTES_OF_INTACT_COPY, RelatedCopy, SameHistoryCopies},
+    family::{CopySet, RelatedCopy, SameHistoryCopies},
     slot::{
-        FIRST_WRITE_REVISION, HistorySlot, NEVER_COMPACTED, NO_GAP, RecordDoubt, SlotContent,
-        are_adjacent, compact_revision_covering_gap_at, is_start_of_txn, last_txn_before,
-        last_txn_up_to, position_of, sort_and_dedup, start_of_txn,
+        FIRST_WRITE_REVISION, ItemContent, MissingRecords, RecordOrMarker, UnverifiedReason,
+        are_consecutive_in_txn, is_on_txn_boundary, is_txn_marker, last_main_revision_before,
+        last_main_revision_up_to, position_of, records_missing_after, sort_and_dedup,
+        txn_marker_revision,
     },
 };
 use crate::{
@@ -17,38 +18,44 @@ use crate::{
     keyspace::schema::Revision,
 };
 
-/// Returns every record that a db has, in order. The first slot marks the beginning.
+const WORST_DAMAGE_SIGN: SectorDamageSign = SectorDamageSign::Torn;
+
+/// Returns every record that a db has, in order. The first item marks the beginning.
 ///
 /// No compaction of the family may have gone further than `max_compact_revision`.
 pub(super) fn merge_db_records<'a>(
-    family: &SameHistoryCopies<'a>,
+    inputs: &SameHistoryCopies<'a>,
     max_compact_revision: i64,
     progress: &dyn Progress,
-) -> Result<Vec<HistorySlot<'a>>, Interrupted> {
-    let mut merger = RecordMerger::with_empty_slots(&slot_revisions(family), max_compact_revision);
+) -> Result<Vec<RecordOrMarker<'a>>, Interrupted> {
+    let mut merger = RecordMerger::with_placeholders_at(
+        &revisions_of_records_and_txn_markers(inputs),
+        max_compact_revision,
+    );
 
-    for (position, source) in family.copies.iter().enumerate() {
+    for (position, source) in inputs.copies.iter().enumerate() {
         for readable_range in &source.copy.db.gapless_ranges {
             progress.go_on()?;
             merger.add_readable_range(readable_range, source, CopySet::only(position));
         }
     }
 
-    Ok(merger.resolve_conflicts(family))
+    Ok(merger.resolve_conflicts(inputs))
 }
 
 /// The revisions of all records, and a boundary where a readable range ends between transactions.
-fn slot_revisions(family: &SameHistoryCopies<'_>) -> Vec<Revision> {
-    let mut revisions = vec![start_of_txn(FIRST_WRITE_REVISION)];
+fn revisions_of_records_and_txn_markers(inputs: &SameHistoryCopies<'_>) -> Vec<Revision> {
+    let mut revisions = vec![txn_marker_revision(FIRST_WRITE_REVISION)];
 
-    for source in &family.copies {
+    for source in &inputs.copies {
         let record_revisions = source.copy.db.records.iter().map(SalvagedRecord::revision);
         let range_ends = source.copy.db.gapless_ranges.iter().map(|range| range.revisions.end);
-        let txn_boundaries =
-            range_ends.filter(|end| end.sub <= 0).map(|end| start_of_txn(end.main));
+        let txn_boundaries = range_ends
+            .filter(|end| is_on_txn_boundary(*end))
+            .map(|end| txn_marker_revision(end.main));
         let is_shared = |revision: &Revision| {
             revision.main >= FIRST_WRITE_REVISION
-                && last_txn_up_to(*revision) <= source.last_shared_revision()
+                && last_main_revision_up_to(*revision) <= source.last_revision_of_common_history()
         };
 
         revisions.extend(record_revisions.chain(txn_boundaries).filter(is_shared));
@@ -60,56 +67,61 @@ fn slot_revisions(family: &SameHistoryCopies<'_>) -> Vec<Revision> {
 
 /// The content on which some copies of a record agree.
 #[derive(Clone, Copy)]
-struct RecordVariant<'a> {
+struct IdenticalRecordCopies<'a> {
     encoded: &'a [u8],
     tombstone: bool,
-    /// The mildest among these copies.
-    flaw: SectorDamageSign,
+    mildest_damage_sign: SectorDamageSign,
     found_in: CopySet,
 }
 
-impl RecordVariant<'_> {
-    fn member_votes(&self, family: &SameHistoryCopies<'_>) -> usize {
-        family.count_distinct_members(self.found_in)
+impl IdenticalRecordCopies<'_> {
+    fn member_votes(&self, inputs: &SameHistoryCopies<'_>) -> usize {
+        inputs.count_distinct_members(self.found_in)
     }
 
-    fn doubt(&self, family: &SameHistoryCopies<'_>) -> Option<RecordDoubt> {
-        if family.is_single_file_with_bad_checksum(self.found_in) {
-            return Some(RecordDoubt::ChecksumFailed);
+    fn unverified_reason(&self, inputs: &SameHistoryCopies<'_>) -> Option<UnverifiedReason> {
+        if inputs.is_only_source_a_file_with_bad_checksum(self.found_in) {
+            return Some(UnverifiedReason::OnlyInFileWithBadChecksum);
         }
 
-        let do_two_members_agree = || self.member_votes(family) > 1;
-        match self.flaw {
+        let is_odd_content_confirmed_by_second_member = || self.member_votes(inputs) > 1;
+        match self.mildest_damage_sign {
             SectorDamageSign::None => None,
-            SectorDamageSign::Zeros | SectorDamageSign::Noise if do_two_members_agree() => None,
+            SectorDamageSign::Zeros | SectorDamageSign::Noise
+                if is_odd_content_confirmed_by_second_member() =>
+            {
+                None
+            }
             SectorDamageSign::Zeros | SectorDamageSign::Noise | SectorDamageSign::Torn => {
-                Some(RecordDoubt::AllCopiesDamaged)
+                Some(UnverifiedReason::ValueDamagedInAllCopies)
             }
         }
     }
 }
 
 struct RecordMerger<'a> {
-    slots: Vec<HistorySlot<'a>>,
-    mildest_flaw_by_slot: Vec<SectorDamageSign>,
-    conflicts_by_slot: BTreeMap<usize, Vec<RecordVariant<'a>>>,
+    history: Vec<RecordOrMarker<'a>>,
+    mildest_damage_sign_by_position: Vec<SectorDamageSign>,
+    conflicts_by_position: BTreeMap<usize, Vec<IdenticalRecordCopies<'a>>>,
     max_compact_revision: i64,
 }
 
 impl<'a> RecordMerger<'a> {
-    fn with_empty_slots(revisions: &[Revision], max_compact_revision: i64) -> Self {
-        let mut slots = Vec::with_capacity(revisions.len());
+    fn with_placeholders_at(revisions: &[Revision], max_compact_revision: i64) -> Self {
+        let mut history = Vec::with_capacity(revisions.len());
         for (position, &revision) in revisions.iter().enumerate() {
-            let is_next_adjacent =
-                revisions.get(position + 1).is_some_and(|next| are_adjacent(revision, *next));
-            let gap_compacted_by = if is_next_adjacent { NO_GAP } else { NEVER_COMPACTED };
-            slots.push(HistorySlot::without_record(revision, gap_compacted_by));
+            let is_next_adjacent = revisions
+                .get(position + 1)
+                .is_some_and(|next| are_consecutive_in_txn(revision, *next));
+            let missing_before_next =
+                if is_next_adjacent { MissingRecords::NONE } else { MissingRecords::POSSIBLY_LOST };
+            history.push(RecordOrMarker::without_record(revision, missing_before_next));
         }
 
         Self {
-            slots,
-            mildest_flaw_by_slot: vec![SectorDamageSign::Torn; revisions.len()],
-            conflicts_by_slot: BTreeMap::new(),
+            history,
+            mildest_damage_sign_by_position: vec![WORST_DAMAGE_SIGN; revisions.len()],
+            conflicts_by_position: BTreeMap::new(),
             max_compact_revision,
         }
     }
@@ -121,35 +133,36 @@ impl<'a> RecordMerger<'a> {
         source: &RelatedCopy<'a>,
         found_in: CopySet,
     ) {
-        let last_shared_revision = source.last_shared_revision();
-        let range_end = range.revisions.end.min(start_of_txn(last_shared_revision + 1));
-        let compact_revision = self.highest_possible_compaction(range, source);
-        let key_complete_until =
-            last_compaction_applied_to_range(range, range_end).min(last_shared_revision);
+        let last_revision_of_common_history = source.last_revision_of_common_history();
+        let range_end =
+            range.revisions.end.min(txn_marker_revision(last_revision_of_common_history + 1));
+        let compact_revision = self.known_upper_bound_of_compact_revision(range, source);
+        let superseded_records_removed_up_to =
+            last_compaction_applied_to_range(range, range_end).min(last_revision_of_common_history);
         let has_valid_checksum = source.copy.files.checksum == FileChecksum::Matches;
 
         let records = source.copy.db.records_of(range).iter();
         let mut records =
             records.skip_while(|record| record.revision().main < FIRST_WRITE_REVISION).peekable();
-        let count_slots_before =
-            |revision| self.slots.partition_point(|slot| slot.revision < revision);
+        let count_items_before =
+            |revision| self.history.partition_point(|item| item.revision < revision);
 
-        for position in count_slots_before(range.revisions.start)..count_slots_before(range_end) {
-            let next_revision = self.slots.get(position + 1).map(|next| next.revision);
-            let slot = &mut self.slots[position];
+        for position in count_items_before(range.revisions.start)..count_items_before(range_end) {
+            let next_revision = self.history.get(position + 1).map(|next| next.revision);
+            let item = &mut self.history[position];
             if let Some(next_revision) = next_revision
                 && next_revision <= range_end
             {
-                mark_gap_as_compacted_or_empty(slot, next_revision, compact_revision);
+                mark_gap_as_compacted_or_empty(item, next_revision, compact_revision);
             }
 
-            if let Some(record) = records.next_if(|record| record.revision() == slot.revision) {
-                slot.key_history_complete_until =
-                    slot.key_history_complete_until.max(key_complete_until);
-                let variant = RecordVariant {
+            if let Some(record) = records.next_if(|record| record.revision() == item.revision) {
+                item.no_update_missing_until =
+                    item.no_update_missing_until.max(superseded_records_removed_up_to);
+                let variant = IdenticalRecordCopies {
                     encoded: record.encoded_key_value,
                     tombstone: record.tombstone,
-                    flaw: if has_valid_checksum {
+                    mildest_damage_sign: if has_valid_checksum {
                         SectorDamageSign::None
                     } else {
                         record.damage_sign
@@ -158,15 +171,15 @@ impl<'a> RecordMerger<'a> {
                 };
                 self.add_record(position, variant);
             } else if let Some(compact_revision) = compact_revision
-                && slot.revision.main <= compact_revision
+                && item.revision.main <= compact_revision
             {
-                slot.compacted_by = slot.compacted_by.min(compact_revision);
+                item.dropped_by_compaction_at = item.dropped_by_compaction_at.min(compact_revision);
             }
         }
     }
 
     /// Returns `None` if it may be a compaction of another history, which removes other records.
-    fn highest_possible_compaction(
+    fn known_upper_bound_of_compact_revision(
         &self,
         range: &GaplessRange,
         source: &RelatedCopy<'_>,
@@ -176,158 +189,177 @@ impl<'a> RecordMerger<'a> {
             None if source.shares_raft_log() => self.max_compact_revision,
             None => return None,
         };
-        (compact_revision <= source.last_shared_revision()).then_some(compact_revision)
+        let is_compaction_of_common_history =
+            compact_revision <= source.last_revision_of_common_history();
+        is_compaction_of_common_history.then_some(compact_revision)
     }
 
-    fn add_record(&mut self, position: usize, record: RecordVariant<'a>) {
-        let slot = &mut self.slots[position];
-        if !slot.is_record() {
-            slot.content = SlotContent::FromDb(record.encoded);
-            slot.tombstone = record.tombstone;
-        } else if *slot.encoded_record() != *record.encoded {
+    fn add_record(&mut self, position: usize, record: IdenticalRecordCopies<'a>) {
+        let item = &mut self.history[position];
+        if !item.is_record() {
+            item.content = ItemContent::FromDb(record.encoded);
+            item.tombstone = record.tombstone;
+        } else if *item.encoded_record() != *record.encoded {
             self.add_conflicting_record(position, record);
             return;
         }
 
-        slot.found_in_dbs.insert_all(record.found_in);
-        let mildest_flaw = &mut self.mildest_flaw_by_slot[position];
-        *mildest_flaw = record.flaw.min(*mildest_flaw);
+        item.found_in_dbs.insert_all(record.found_in);
+        let mildest_damage_sign = &mut self.mildest_damage_sign_by_position[position];
+        *mildest_damage_sign = record.mildest_damage_sign.min(*mildest_damage_sign);
     }
 
-    fn add_conflicting_record(&mut self, position: usize, record: RecordVariant<'a>) {
-        let variants = self.conflicts_by_slot.entry(position).or_default();
+    fn add_conflicting_record(&mut self, position: usize, record: IdenticalRecordCopies<'a>) {
+        let variants = self.conflicts_by_position.entry(position).or_default();
         match variants.iter_mut().find(|variant| variant.encoded == record.encoded) {
             Some(equal) => {
                 equal.found_in.insert_all(record.found_in);
-                equal.flaw = equal.flaw.min(record.flaw);
+                equal.mildest_damage_sign =
+                    equal.mildest_damage_sign.min(record.mildest_damage_sign);
             }
             None => variants.push(record),
         }
     }
 
-    fn resolve_conflicts(mut self, family: &SameHistoryCopies<'a>) -> Vec<HistorySlot<'a>> {
-        for (position, slot) in self.slots.iter_mut().enumerate() {
-            let SlotContent::FromDb(encoded) = slot.content else { continue };
-            let first_seen = RecordVariant {
+    fn resolve_conflicts(mut self, inputs: &SameHistoryCopies<'a>) -> Vec<RecordOrMarker<'a>> {
+        for (position, item) in self.history.iter_mut().enumerate() {
+            let ItemContent::FromDb(encoded) = item.content else { continue };
+            let first_seen = IdenticalRecordCopies {
                 encoded,
-                tombstone: slot.tombstone,
-                flaw: self.mildest_flaw_by_slot[position],
-                found_in: slot.found_in_dbs,
+                tombstone: item.tombstone,
+                mildest_damage_sign: self.mildest_damage_sign_by_position[position],
+                found_in: item.found_in_dbs,
             };
-            slot.doubt = first_seen.doubt(family);
+            item.unverified_reason = first_seen.unverified_reason(inputs);
 
-            if let Some(mut variants) = self.conflicts_by_slot.remove(&position) {
+            if let Some(mut variants) = self.conflicts_by_position.remove(&position) {
                 variants.insert(0, first_seen);
-                store_best_variant(slot, variants, family);
+                store_best_variant(item, variants, inputs);
             }
         }
-        self.slots
+        self.history
     }
 }
 
 /// A compaction works in the order of revisions, so a record goes before the one that replaces it.
 fn last_compaction_applied_to_range(range: &GaplessRange, range_end: Revision) -> i64 {
-    let started_compaction = range.compaction.min_scheduled_revision;
-    let finished_compaction = range.compaction.finished_revision;
+    let scheduled_compact_revision = range.compaction.min_scheduled_revision;
+    let finished_compact_revision = range.compaction.finished_revision;
 
-    let range_reaches_compaction = last_txn_before(range_end) >= started_compaction;
-    if range_reaches_compaction { started_compaction } else { finished_compaction }
+    let range_reaches_compaction =
+        last_main_revision_before(range_end) >= scheduled_compact_revision;
+    if range_reaches_compaction { scheduled_compact_revision } else { finished_compact_revision }
 }
 
-/// A db has nothing between `slot` and `next_revision`: that was compacted, or never existed.
+/// A db has nothing between `item` and `next_revision`: that was compacted, or never existed.
 fn mark_gap_as_compacted_or_empty(
-    slot: &mut HistorySlot<'_>,
+    item: &mut RecordOrMarker<'_>,
     next_revision: Revision,
     compact_revision: Option<i64>,
 ) {
     let Some(compact_revision) = compact_revision else { return };
-    let may_be_compacted = last_txn_before(next_revision) <= compact_revision;
-    let next_txn_follows = next_revision.sub <= 0 && next_revision.main - 1 == slot.revision.main;
+    let may_be_compacted = last_main_revision_before(next_revision) <= compact_revision;
+    let next_txn_follows =
+        is_on_txn_boundary(next_revision) && next_revision.main - 1 == item.revision.main;
+    let is_whole_txn_absent = is_txn_marker(item.revision);
 
     if may_be_compacted {
-        slot.following_gap_compacted_by = slot.following_gap_compacted_by.min(compact_revision);
-    } else if next_txn_follows && !is_start_of_txn(slot.revision) {
-        slot.following_gap_compacted_by = NO_GAP;
+        item.missing_before_next =
+            item.missing_before_next.min(MissingRecords::only_compacted_at(compact_revision));
+    } else if next_txn_follows && !is_whole_txn_absent {
+        item.missing_before_next = MissingRecords::NONE;
     }
 }
 
 fn store_best_variant<'a>(
-    slot: &mut HistorySlot<'a>,
-    mut variants: Vec<RecordVariant<'a>>,
-    family: &SameHistoryCopies<'_>,
+    item: &mut RecordOrMarker<'a>,
+    mut variants: Vec<IdenticalRecordCopies<'a>>,
+    inputs: &SameHistoryCopies<'_>,
 ) {
     variants.sort_by_key(|variant| {
-        let flaw_if_suspect = variant.doubt(family).is_some().then_some(variant.flaw);
-        (flaw_if_suspect, Reverse(variant.member_votes(family)), variant.flaw)
+        let damage_sign_if_unverified =
+            variant.unverified_reason(inputs).is_some().then_some(variant.mildest_damage_sign);
+        (
+            damage_sign_if_unverified,
+            Reverse(variant.member_votes(inputs)),
+            variant.mildest_damage_sign,
+        )
     });
     let [best, runner_up, ..] = variants.as_slice() else { return };
 
-    let is_runner_up_intact = runner_up.doubt(family).is_none();
-    let is_tie = is_runner_up_intact
-        && best.member_votes(family)
-            <= runner_up.member_votes(family).max(MIN_VOTES_OF_INTACT_COPY);
+    let is_runner_up_intact = runner_up.unverified_reason(inputs).is_none();
+    let is_tie = is_runner_up_intact && !inputs.outvotes(best.found_in, runner_up.found_in);
 
-    slot.differs_in_another_intact_db = is_runner_up_intact;
-    slot.doubt = if is_tie { Some(RecordDoubt::IntactCopiesDiffer) } else { best.doubt(family) };
-    slot.content = SlotContent::FromDb(best.encoded);
-    slot.tombstone = best.tombstone;
-    slot.found_in_dbs = best.found_in;
+    item.differs_in_another_intact_db = is_runner_up_intact;
+    item.unverified_reason = if is_tie {
+        Some(UnverifiedReason::IntactCopiesDiffer)
+    } else {
+        best.unverified_reason(inputs)
+    };
+    item.content = ItemContent::FromDb(best.encoded);
+    item.tombstone = best.tombstone;
+    item.found_in_dbs = best.found_in;
 }
 
 /// Puts the records that prove nothing into the gaps that are left, and in place of damaged ones.
-/// The doubts stay.
-pub(super) fn add_unproven_records<'a>(
-    slots: &mut Vec<HistorySlot<'a>>,
-    family: &SameHistoryCopies<'a>,
+/// They all remain unverified.
+pub(super) fn guess_lost_records_from_untrusted_sources<'a>(
+    history: &mut Vec<RecordOrMarker<'a>>,
+    inputs: &SameHistoryCopies<'a>,
 ) {
     let mut guesses = Vec::new();
 
-    for (position, source) in family.copies.iter().enumerate() {
+    for (position, source) in inputs.copies.iter().enumerate() {
         if source.has_diverged() {
             continue;
         }
         let db = &source.copy.db;
-        let beyond_shared_history = db
+        let possibly_of_other_history = db
             .records
             .iter()
-            .filter(|record| record.revision().main > source.last_shared_revision());
+            .filter(|record| record.revision().main > source.last_revision_of_common_history());
 
-        for record in beyond_shared_history
+        for record in possibly_of_other_history
             .clone()
             .filter(|record| record.damage_sign == SectorDamageSign::None)
         {
-            replace_if_damaged(slots, record);
+            guess_content_if_damaged(history, record);
         }
 
-        for record in beyond_shared_history.chain(&db.fragments) {
+        for record in possibly_of_other_history.chain(&db.fragments) {
             let revision = record.revision();
             let fills_gap = revision.main >= FIRST_WRITE_REVISION
-                && compact_revision_covering_gap_at(slots, revision) == NEVER_COMPACTED;
+                && records_missing_after(history, revision) == MissingRecords::POSSIBLY_LOST;
             if fills_gap {
-                guesses.push(HistorySlot {
+                guesses.push(RecordOrMarker {
                     tombstone: record.tombstone,
-                    content: SlotContent::FromDb(record.encoded_key_value),
+                    content: ItemContent::FromDb(record.encoded_key_value),
                     found_in_dbs: CopySet::only(position),
-                    doubt: Some(RecordDoubt::Guessed),
-                    ..HistorySlot::without_record(revision, NEVER_COMPACTED)
+                    unverified_reason: Some(UnverifiedReason::WriteIsGuessed),
+                    ..RecordOrMarker::without_record(revision, MissingRecords::POSSIBLY_LOST)
                 });
             }
         }
     }
 
     if !guesses.is_empty() {
-        slots.reserve_exact(guesses.len());
-        slots.append(&mut guesses);
-        sort_and_dedup(slots);
+        history.reserve_exact(guesses.len());
+        history.append(&mut guesses);
+        sort_and_dedup(history);
     }
 }
 
-fn replace_if_damaged<'a>(slots: &mut [HistorySlot<'a>], replacement: &SalvagedRecord<'a>) {
-    let Some(position) = position_of(slots, replacement.revision()) else { return };
-    let slot = &mut slots[position];
+fn guess_content_if_damaged<'a>(
+    history: &mut [RecordOrMarker<'a>],
+    replacement: &SalvagedRecord<'a>,
+) {
+    let Some(position) = position_of(history, replacement.revision()) else { return };
+    let item = &mut history[position];
 
-    let is_damaged = slot.doubt == Some(RecordDoubt::AllCopiesDamaged);
-    if is_damaged && slot.encoded_record().len() == replacement.encoded_key_value.len() {
-        slot.content = SlotContent::FromDb(replacement.encoded_key_value);
+    let can_be_same_record_damaged_in_place = item.unverified_reason
+        == Some(UnverifiedReason::ValueDamagedInAllCopies)
+        && item.encoded_record().len() == replacement.encoded_key_value.len();
+    if can_be_same_record_damaged_in_place {
+        item.content = ItemContent::FromDb(replacement.encoded_key_value);
     }
 }

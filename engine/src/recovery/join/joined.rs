@@ -38,21 +38,27 @@ impl<'a> SameHistoryCopies<'a> {
         }
 
         let newest_index = newest_plan.last_index;
-        let is_newest_verified = newest_plan.is_verified_with_history();
+        let is_newest_verified = newest_plan.is_verified_and_has_full_history();
         let newest_db = build_and_verify(&merged, newest_plan, progress)?;
-        if is_newest_verified && newest_db.as_ref().is_some_and(|db| db.join_report.is_complete()) {
+        if is_newest_verified
+            && newest_db.as_ref().is_some_and(|db| db.join_report.found_no_loss_or_contradiction())
+        {
             return Ok(Vec::from_iter(newest_db));
         }
 
-        // An earlier start can avoid a doubt, because the replay creates the later records anew.
-        let mut plans = merged.complete_plans();
+        // An earlier start can avoid unverified records, because the replay creates them anew.
+        let mut plans = merged.plans_with_all_current_data();
         plans.shared_sort_by_key(|plan| {
-            Reverse((plan.last_index, plan.is_verified(), plan.records.has_full_history))
+            Reverse((
+                plan.last_index,
+                plan.is_current_data_verified(),
+                plan.records.has_full_history,
+            ))
         });
         for plan in plans {
             let lacks_newest_entries = plan.last_index < newest_index;
             let Some(db) = build_and_verify(&merged, plan, progress)? else { continue };
-            if db.join_report.is_complete() {
+            if db.join_report.found_no_loss_or_contradiction() {
                 let mut dbs = vec![db];
                 if lacks_newest_entries {
                     dbs.extend(newest_db);
@@ -72,7 +78,7 @@ fn build_and_verify<'a>(
     progress: &dyn Progress,
 ) -> Result<Option<JoinedDb<'a>>, Error> {
     let mut report = JoinReport::for_plan(merged, &plan);
-    let start = plan.replay_start;
+    let start = plan.wal_replay_start;
 
     loop {
         let start_db = build_db_at_replay_start(merged, &plan)?;
@@ -85,7 +91,7 @@ fn build_and_verify<'a>(
             start_db.overlaid(replay.patch.offset, &replay.patch.writes()).map_err(Error::Apply)?;
         let verification =
             verify(&Image::without_trailer(db.bytes()), Limits::default(), progress)?;
-        if report.is_complete()
+        if report.found_no_loss_or_contradiction()
             && let Some(reason) = find_contradiction(&verification, &replay)
         {
             report
@@ -104,13 +110,13 @@ fn build_and_verify<'a>(
         }
 
         // One record for each key cannot contradict another.
-        let can_retry_fully_compacted =
-            plan.records.compact_revision < start.revision && !report.is_complete();
+        let can_retry_fully_compacted = plan.records.compact_revision < start.revision
+            && !report.found_no_loss_or_contradiction();
         if !can_retry_fully_compacted {
             return Ok(None);
         }
         let min_compact_revision = start.revision;
-        plan.records = merged.select_records_at(start, min_compact_revision, &plan.bucket_groups);
+        plan.records = merged.select_records_at(start, min_compact_revision, &plan.non_key_buckets);
     }
 }
 
@@ -121,7 +127,7 @@ fn find_contradiction<'v>(
     let damage = verification.findings.iter().find(|finding| finding.hinders(Purpose::Serving));
     if let Some(damage) = damage {
         Some(&damage.message)
-    } else if replay.keys_changed_before_start {
+    } else if replay.did_lease_catch_up_delete_keys {
         Some("some keys are attached to a lease that is revoked in the WAL")
     } else {
         None

@@ -2,7 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::slot::{FIRST_WRITE_REVISION, HistorySlot, RecordDoubt, last_txn_before, slots_of_txn};
+use super::slot::{
+    FIRST_WRITE_REVISION, MissingRecords, RecordOrMarker, UnverifiedReason, history_of_txn,
+    last_main_revision_before,
+};
 use crate::{
     formats::pb::{
         kvpb::{Compare, CompareTarget},
@@ -12,7 +15,7 @@ use crate::{
 };
 
 pub(super) struct KeyLookup<'k, 'a> {
-    pub live_record: Option<&'k HistorySlot<'a>>,
+    pub live_record: Option<&'k RecordOrMarker<'a>>,
     pub is_certain: bool,
 }
 
@@ -24,29 +27,27 @@ pub(super) struct CompareOutcome {
 /// The history up to some revision.
 #[derive(Default)]
 pub(super) struct PartialKeySpace<'a> {
-    pub slots: Vec<HistorySlot<'a>>,
-    /// For each slot, the position of the one that its key had before.
+    pub history: Vec<RecordOrMarker<'a>>,
+    /// For each item, the position of the one that its key had before.
     previous_positions: Vec<Option<usize>>,
     latest_position_by_key: BTreeMap<&'a [u8], usize>,
     all_keys_by_lease: BTreeMap<i64, BTreeSet<&'a [u8]>>,
-    last_gap_revision: i64,
-    /// From this revision on, no missing record is live.
-    all_gaps_compacted_by: i64,
+    last_incomplete_revision: i64,
+    missing_in_all_gaps: MissingRecords,
 }
 
 impl<'a> PartialKeySpace<'a> {
-    pub fn push(&mut self, slot: HistorySlot<'a>) {
-        if let Some(last) = self.slots.last()
-            && last.is_followed_by_gap()
+    pub fn push(&mut self, item: RecordOrMarker<'a>) {
+        if let Some(last) = self.history.last()
+            && last.may_precede_missing_records()
         {
-            self.last_gap_revision = last_txn_before(slot.revision);
-            self.all_gaps_compacted_by =
-                self.all_gaps_compacted_by.max(last.following_gap_compacted_by);
+            self.last_incomplete_revision = last_main_revision_before(item.revision);
+            self.missing_in_all_gaps = self.missing_in_all_gaps.max(last.missing_before_next);
         }
 
         let mut previous_position = None;
-        if let Some(kv) = slot.key_value() {
-            previous_position = self.latest_position_by_key.insert(kv.key, self.slots.len());
+        if let Some(kv) = item.key_value() {
+            previous_position = self.latest_position_by_key.insert(kv.key, self.history.len());
             let has_lease = kv.lease != 0;
             if has_lease {
                 self.all_keys_by_lease.entry(kv.lease).or_default().insert(kv.key);
@@ -54,16 +55,16 @@ impl<'a> PartialKeySpace<'a> {
         }
 
         self.previous_positions.push(previous_position);
-        self.slots.push(slot);
+        self.history.push(item);
     }
 
-    /// Nothing may be missing before or between the slots that are removed.
-    pub fn roll_back_to(&mut self, slot_count: usize) {
+    /// Nothing may be missing before or between the items that are removed.
+    pub fn roll_back_to(&mut self, history_len: usize) {
         let removed =
-            self.slots.drain(slot_count..).zip(self.previous_positions.drain(slot_count..));
+            self.history.drain(history_len..).zip(self.previous_positions.drain(history_len..));
 
-        for (slot, previous_position) in removed.rev() {
-            let Some(kv) = slot.key_value() else { continue };
+        for (item, previous_position) in removed.rev() {
+            let Some(kv) = item.key_value() else { continue };
             match previous_position {
                 Some(position) => self.latest_position_by_key.insert(kv.key, position),
                 None => self.latest_position_by_key.remove(kv.key),
@@ -71,8 +72,8 @@ impl<'a> PartialKeySpace<'a> {
         }
     }
 
-    pub fn latest_record(&self, key: &[u8]) -> Option<&HistorySlot<'a>> {
-        self.slots.get(*self.latest_position_by_key.get(key)?)
+    pub fn latest_record(&self, key: &[u8]) -> Option<&RecordOrMarker<'a>> {
+        self.history.get(*self.latest_position_by_key.get(key)?)
     }
 
     /// Includes deleted keys.
@@ -84,26 +85,27 @@ impl<'a> PartialKeySpace<'a> {
         self.all_keys_by_lease.get(&lease).into_iter().flatten().copied()
     }
 
-    pub fn may_have_unknown_keys_before(&self, revision: i64) -> bool {
-        let are_missing_records_obsolete = self.all_gaps_compacted_by < revision;
+    pub fn may_have_lost_live_keys_before(&self, revision: i64) -> bool {
+        let are_missing_records_obsolete =
+            self.missing_in_all_gaps.dropped_by_compaction_at < revision;
         !are_missing_records_obsolete
     }
 
     pub fn look_up_before(&self, key: &[u8], revision: i64) -> KeyLookup<'_, 'a> {
-        let are_all_keys_known = !self.may_have_unknown_keys_before(revision);
+        let are_all_keys_known = !self.may_have_lost_live_keys_before(revision);
         let Some(latest) = self.latest_record(key) else {
             return KeyLookup { live_record: None, is_certain: are_all_keys_known };
         };
 
-        let is_compacted = latest.compacted_by < revision;
-        let is_live = !latest.tombstone && !is_compacted;
-        let is_certain = if latest.is_write_certain() {
-            let is_up_to_date = latest.key_history_complete_until >= self.last_gap_revision;
+        let was_superseded_and_compacted = latest.dropped_by_compaction_at < revision;
+        let is_live = !latest.tombstone && !was_superseded_and_compacted;
+        let is_certain = if latest.are_key_and_revision_certain() {
+            let is_up_to_date = latest.no_update_missing_until >= self.last_incomplete_revision;
             is_up_to_date || (!is_live && are_all_keys_known)
         } else {
-            let is_doubt_irrelevant =
-                is_compacted && latest.doubt == Some(RecordDoubt::MaybeOutdated);
-            is_doubt_irrelevant && are_all_keys_known
+            let is_certainly_superseded = was_superseded_and_compacted
+                && latest.unverified_reason == Some(UnverifiedReason::LaterWriteMayBeLost);
+            is_certainly_superseded && are_all_keys_known
         };
 
         KeyLookup { live_record: is_live.then_some(latest), is_certain }
@@ -117,17 +119,18 @@ impl<'a> PartialKeySpace<'a> {
 
         let condition = Condition::new(compare);
         let lookup = self.look_up_before(key, txn_revision);
-        let likely_holds = match lookup.live_record.and_then(HistorySlot::key_value) {
+        let likely_holds = match lookup.live_record.and_then(RecordOrMarker::key_value) {
             Some(kv) => condition.holds_for(&kv),
             None => condition.holds_for_nothing(),
         };
 
         if lookup.is_certain {
             let compares_mod_revision = compare.target == CompareTarget::Mod as i32;
-            let is_content_certain = lookup.live_record.is_none_or(|slot| slot.doubt.is_none());
+            let are_value_and_version_certain =
+                lookup.live_record.is_none_or(|item| item.unverified_reason.is_none());
             return CompareOutcome {
                 likely_holds,
-                is_certain: compares_mod_revision || is_content_certain,
+                is_certain: compares_mod_revision || are_value_and_version_certain,
             };
         }
 
@@ -143,10 +146,16 @@ impl<'a> PartialKeySpace<'a> {
         if let Some(latest) = self.latest_record(key)
             && latest.revision.main > expected_revision
         {
-            return CompareOutcome { likely_holds, is_certain: latest.is_write_certain() };
+            return CompareOutcome {
+                likely_holds,
+                is_certain: latest.are_key_and_revision_certain(),
+            };
         }
-        let is_expected_record_lost =
-            !slots_of_txn(&self.slots, expected_revision).iter().any(HistorySlot::is_record);
-        CompareOutcome { likely_holds: likely_holds || is_expected_record_lost, is_certain: false }
+        let may_client_have_read_lost_record =
+            !history_of_txn(&self.history, expected_revision).iter().any(RecordOrMarker::is_record);
+        CompareOutcome {
+            likely_holds: likely_holds || may_client_have_read_lost_record,
+            is_certain: false,
+        }
     }
 }

@@ -5,14 +5,14 @@ use std::{cmp::Reverse, ops::RangeInclusive};
 use super::{
     anchors::{RevisionAtIndex, split_wal_and_locate_revisions},
     chain::JoinedWal,
-    copy::{intact_bucket, started_compaction},
+    copy::{intact_bucket, scheduled_compact_revision},
     cut::{RecordSelection, gaps_up_to},
     family::SameHistoryCopies,
     fill::fill_history_from_wal,
-    history::{add_unproven_records, merge_db_records},
+    history::{guess_lost_records_from_untrusted_sources, merge_db_records},
     requests::decode_request,
-    slot::{EMPTY_STORE_REVISION, HistorySlot, last_txn_up_to},
-    tables::{BucketGroup, DbCommits, EMPTY_STORE_INDEX, JoinedBuckets},
+    slot::{EMPTY_STORE_REVISION, RecordOrMarker, last_main_revision_up_to},
+    tables::{BboltCommits, EMPTY_STORE_INDEX, MergedBucketCopies, NonKeyBucketGroup},
 };
 use crate::{
     base::collections::{SharedSort, set_of},
@@ -25,38 +25,38 @@ use crate::{
 /// Each start that is tried takes a pass over all records.
 const MAX_TRIED_STARTS: usize = 8;
 
-/// A db at `replay_start`, to which the entries up to `last_index` are applied.
+/// A db at `wal_replay_start`, to which the entries up to `last_index` are applied.
 pub(super) struct JoinPlan<'a> {
-    pub replay_start: RevisionAtIndex,
+    pub wal_replay_start: RevisionAtIndex,
     pub last_index: u64,
     pub records: RecordSelection<'a>,
-    /// In the order of [`BucketGroup::ALL`].
-    pub bucket_groups: [JoinedBuckets; 3],
+    /// In the order of [`NonKeyBucketGroup::ALL`].
+    pub non_key_buckets: [MergedBucketCopies; 3],
     /// The entries that it needs, and no WAL has.
     pub missing_indexes: Vec<RangeInclusive<u64>>,
 }
 
 impl JoinPlan<'_> {
     /// Whether the cluster had these keys and values.
-    pub fn is_complete(&self) -> bool {
-        !self.replay_start.is_guess
+    pub fn has_all_current_data(&self) -> bool {
+        !self.wal_replay_start.is_revision_guessed
             && self.missing_indexes.is_empty()
             && self.records.has_all_live_keys()
-            && self.bucket_groups.iter().all(|buckets| buckets.is_complete)
+            && self.non_key_buckets.iter().all(|buckets| buckets.is_complete)
     }
 
-    pub fn is_verified(&self) -> bool {
-        self.is_complete()
-            && self.records.keys_by_doubt.is_empty()
-            && !self.bucket_groups.iter().any(|buckets| buckets.copies_differ)
+    pub fn is_current_data_verified(&self) -> bool {
+        self.has_all_current_data()
+            && self.records.unverified_keys_by_reason.is_empty()
+            && !self.non_key_buckets.iter().any(|buckets| buckets.copies_differ)
     }
 
-    pub fn is_verified_with_history(&self) -> bool {
-        self.is_verified() && self.records.has_full_history
+    pub fn is_verified_and_has_full_history(&self) -> bool {
+        self.is_current_data_verified() && self.records.has_full_history
     }
 }
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy)]
 struct ReplayRange {
     last_index: u64,
     start: RevisionAtIndex,
@@ -64,109 +64,116 @@ struct ReplayRange {
 
 /// All that the copies of a family have together.
 pub(super) struct MergedCopies<'f, 'a> {
-    pub family: &'f SameHistoryCopies<'a>,
+    pub inputs: &'f SameHistoryCopies<'a>,
     pub wal: JoinedWal<'a>,
-    pub db_commits: DbCommits<'f, 'a>,
-    slots: Vec<HistorySlot<'a>>,
+    pub bbolt_commits: BboltCommits<'f, 'a>,
+    history: Vec<RecordOrMarker<'a>>,
     /// Ascending.
-    known_positions: Vec<RevisionAtIndex>,
+    replay_start_candidates: Vec<RevisionAtIndex>,
     /// The index and the revision can come from different dbs.
-    highest_in_dbs: RevisionAtIndex,
-    revisions_with_inexact_deletions: Vec<i64>,
+    end_of_dbs: RevisionAtIndex,
+    revisions_with_guessed_tombstones: Vec<i64>,
 }
 
 impl<'f, 'a> MergedCopies<'f, 'a> {
     pub fn new(
-        family: &'f SameHistoryCopies<'a>,
+        inputs: &'f SameHistoryCopies<'a>,
         progress: &dyn Progress,
     ) -> Result<Self, Interrupted> {
-        let wal = JoinedWal::new(family);
-        let db_commits = DbCommits::collect(family, &wal);
-        let known_positions = drop_contradicted_positions(&db_positions(&db_commits));
-        let applied_index = db_commits.iter().map(|commit| commit.index).max().unwrap_or_default();
+        let wal = JoinedWal::new(inputs);
+        let bbolt_commits = BboltCommits::collect(inputs, &wal);
+        let replay_start_candidates =
+            drop_contradicted_positions(&db_commit_positions(&bbolt_commits));
+        let applied_index =
+            bbolt_commits.iter().map(|commit| commit.index).max().unwrap_or_default();
 
-        let db_compact_revision = db_commits.iter().map(started_compaction).fold(0, i64::max);
+        let db_compact_revision =
+            bbolt_commits.iter().map(scheduled_compact_revision).fold(0, i64::max);
         let max_compact_revision = wal
             .entries_between(applied_index, u64::MAX)
             .iter()
             .filter_map(|entry| Some(decode_request(entry)?.compaction?.revision))
             .fold(db_compact_revision, i64::max);
-        let slots = merge_db_records(family, max_compact_revision, progress)?;
+        let history = merge_db_records(inputs, max_compact_revision, progress)?;
 
-        let last_revision =
-            slots.last().map_or(EMPTY_STORE_REVISION, |last| last_txn_up_to(last.revision));
-        let highest_in_dbs = RevisionAtIndex {
+        let last_revision = history
+            .last()
+            .map_or(EMPTY_STORE_REVISION, |last| last_main_revision_up_to(last.revision));
+        let end_of_dbs = RevisionAtIndex {
             index: applied_index,
             revision: last_revision.max(db_compact_revision),
-            is_guess: true,
+            is_revision_guessed: true,
         };
 
         Ok(Self {
-            family,
+            inputs,
             wal,
-            db_commits,
-            slots,
-            known_positions,
-            highest_in_dbs,
-            revisions_with_inexact_deletions: Vec::new(),
+            bbolt_commits,
+            history,
+            replay_start_candidates,
+            end_of_dbs,
+            revisions_with_guessed_tombstones: Vec::new(),
         })
     }
 
-    pub fn selected_slots(&self, plan: &JoinPlan<'_>) -> impl Iterator<Item = &HistorySlot<'a>> {
-        plan.records.slot_positions.iter().map(|position| &self.slots[*position])
+    pub fn selected_records(
+        &self,
+        plan: &JoinPlan<'_>,
+    ) -> impl Iterator<Item = &RecordOrMarker<'a>> {
+        plan.records.history_positions.iter().map(|position| &self.history[*position])
     }
 
     /// If so, the WAL has nothing to add to the records of `plan`.
     pub fn is_confirmed_by_two_members(&self, plan: &JoinPlan<'_>) -> bool {
-        let is_confirmed = |slot: &HistorySlot<'_>| {
-            !slot.differs_in_another_intact_db
-                && self.family.count_distinct_members(slot.found_in_dbs) > 1
+        let is_confirmed = |item: &RecordOrMarker<'_>| {
+            !item.differs_in_another_intact_db
+                && self.inputs.count_distinct_members(item.found_in_dbs) > 1
         };
-        plan.is_verified_with_history() && self.selected_slots(plan).all(is_confirmed)
+        plan.is_verified_and_has_full_history() && self.selected_records(plan).all(is_confirmed)
     }
 
     /// Adds what the WAL proves, and then what is only likely.
     pub fn fill_gaps(&mut self, progress: &dyn Progress) -> Result<(), Interrupted> {
         let wal_parts = split_wal_and_locate_revisions(
             &self.wal,
-            &self.slots,
-            &self.known_positions,
-            self.first_index_with_possible_auth_or_alarm(),
+            &self.history,
+            &self.replay_start_candidates,
+            self.first_index_where_writes_may_be_refused(),
         );
         let filled = fill_history_from_wal(
-            self.family,
-            &self.slots,
+            self.inputs,
+            &self.history,
             &wal_parts,
-            &self.known_positions,
-            self.highest_in_dbs,
+            &self.replay_start_candidates,
+            self.end_of_dbs,
             progress,
         )?;
 
-        self.slots = filled.slots;
-        self.revisions_with_inexact_deletions = filled.revisions_with_inexact_deletions;
-        self.known_positions.extend(filled.reached_positions);
-        self.known_positions.sort_unstable();
-        self.known_positions.dedup();
+        self.history = filled.history;
+        self.revisions_with_guessed_tombstones = filled.revisions_with_guessed_tombstones;
+        self.replay_start_candidates.extend(filled.replay_start_candidates);
+        self.replay_start_candidates.sort_unstable();
+        self.replay_start_candidates.dedup();
 
-        add_unproven_records(&mut self.slots, self.family);
+        guess_lost_records_from_untrusted_sources(&mut self.history, self.inputs);
         Ok(())
     }
 
     /// The first entry that servers may have refused, because of authentication or an alarm.
-    fn first_index_with_possible_auth_or_alarm(&self) -> u64 {
+    fn first_index_where_writes_may_be_refused(&self) -> u64 {
         const FROM_THE_START: u64 = 0;
         const NEVER: u64 = u64::MAX;
 
         let mut restricted_indexes = Vec::new();
         let mut unrestricted_indexes = Vec::new();
-        for commit in self.db_commits.iter() {
+        for commit in self.bbolt_commits.iter() {
             match has_auth_or_alarm(commit) {
                 Some(true) => restricted_indexes.push(commit.index),
                 Some(false) => unrestricted_indexes.push(commit.index),
                 None => {}
             }
         }
-        if self.db_commits.cluster_began_empty {
+        if self.bbolt_commits.cluster_began_empty {
             unrestricted_indexes.push(EMPTY_STORE_INDEX);
         }
         if let Some(entry) = self.wal.entries.iter().find(|entry| switches_auth_or_alarm(entry)) {
@@ -188,9 +195,12 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
     /// The plan that has the most, whatever it lacks.
     pub fn newest_plan(&self) -> JoinPlan<'a> {
-        let after_all_dbs =
-            self.known_positions.iter().filter(|known| known.has_reached(self.highest_in_dbs));
-        let preferably_proven = after_all_dbs.min_by_key(|known| known.is_guess).copied();
+        let after_all_dbs = self
+            .replay_start_candidates
+            .iter()
+            .filter(|candidate| candidate.has_reached(self.end_of_dbs));
+        let preferably_proven =
+            after_all_dbs.min_by_key(|candidate| candidate.is_revision_guessed).copied();
         let start = preferably_proven.unwrap_or_else(|| self.guess_position_after_all_dbs());
 
         let last_wal_index = self.wal.entries.last().map_or(0, |last| last.index);
@@ -198,33 +208,36 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
     }
 
     fn guess_position_after_all_dbs(&self) -> RevisionAtIndex {
-        let last_known = self.known_positions.last().copied().unwrap_or(self.highest_in_dbs);
-        let revision = self.highest_in_dbs.revision.max(last_known.revision);
+        let last_candidate =
+            self.replay_start_candidates.last().copied().unwrap_or(self.end_of_dbs);
+        let revision = self.end_of_dbs.revision.max(last_candidate.revision);
 
         // Each later revision took an entry.
-        let min_later_entries = revision.abs_diff(last_known.revision);
+        let min_later_entries = revision.abs_diff(last_candidate.revision);
         let index =
-            last_known.index.saturating_add(min_later_entries).max(self.highest_in_dbs.index);
-        RevisionAtIndex { index, revision, is_guess: true }
+            last_candidate.index.saturating_add(min_later_entries).max(self.end_of_dbs.index);
+        RevisionAtIndex { index, revision, is_revision_guessed: true }
     }
 
     /// Those that reach furthest come first.
-    pub fn complete_plans(&self) -> Vec<JoinPlan<'a>> {
+    pub fn plans_with_all_current_data(&self) -> Vec<JoinPlan<'a>> {
         let mut ranges = Vec::new();
-        for &start in self.known_positions.iter().filter(|known| !known.is_guess) {
-            if self.are_all_gaps_compacted_at(start.revision) {
+        for &start in
+            self.replay_start_candidates.iter().filter(|candidate| !candidate.is_revision_guessed)
+        {
+            if self.are_all_missing_records_compacted_at(start.revision) {
                 let last_index = self.wal.last_index_reachable_from(start.index);
                 ranges.push(ReplayRange { last_index, start });
             }
         }
-        ranges.shared_sort_by_key(|range| Reverse(*range));
+        ranges.shared_sort_by_key(|range| Reverse((range.last_index, range.start)));
 
         let mut plans = Vec::new();
         for (rank, range) in ranges.into_iter().enumerate() {
             let replays_from_empty_store = range.start.index == EMPTY_STORE_INDEX;
             if rank < MAX_TRIED_STARTS || replays_from_empty_store {
                 let plan = self.plan_replay(range);
-                if plan.is_complete() {
+                if plan.has_all_current_data() {
                     plans.push(plan);
                 }
             }
@@ -232,17 +245,18 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
         plans
     }
 
-    fn are_all_gaps_compacted_at(&self, revision: i64) -> bool {
-        gaps_up_to(&self.slots, revision).all(|gap| gap.compacted_by <= revision)
+    fn are_all_missing_records_compacted_at(&self, revision: i64) -> bool {
+        gaps_up_to(&self.history, revision)
+            .all(|gap| gap.missing_records.are_all_compacted_at(revision))
     }
 
     pub fn select_records_at(
         &self,
         position: RevisionAtIndex,
         min_compact_revision: i64,
-        bucket_groups: &[JoinedBuckets; 3],
+        non_key_buckets: &[MergedBucketCopies; 3],
     ) -> RecordSelection<'a> {
-        let [leases, ..] = bucket_groups;
+        let [leases, ..] = non_key_buckets;
         let are_leases_known = leases.is_complete
             && !leases.copies_differ
             && self.wal.last_index_reachable_from(leases.applied_index) >= position.index;
@@ -259,7 +273,7 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
                     .is_some_and(|stored| !stored.contains_key(id.to_be_bytes().as_slice()))
         };
         RecordSelection::at_revision(
-            &self.slots,
+            &self.history,
             position.revision,
             min_compact_revision,
             &is_lease_revoked,
@@ -268,45 +282,49 @@ impl<'f, 'a> MergedCopies<'f, 'a> {
 
     fn plan_replay(&self, range: ReplayRange) -> JoinPlan<'a> {
         let ReplayRange { start, last_index } = range;
-        let bucket_groups = BucketGroup::ALL
-            .map(|group| self.db_commits.choose_buckets(group, start.index, &self.wal));
+        let non_key_buckets = NonKeyBucketGroup::ALL
+            .map(|group| self.bbolt_commits.choose_buckets(group, start.index, &self.wal));
 
         let min_compact_revision = self
-            .db_commits
+            .bbolt_commits
             .up_to_index(start.index)
-            .map(|commit| started_compaction(commit).min(start.revision))
+            .map(|commit| scheduled_compact_revision(commit).min(start.revision))
             .fold(0, i64::max);
-        let mut records = self.select_records_at(start, min_compact_revision, &bucket_groups);
+        let mut records = self.select_records_at(start, min_compact_revision, &non_key_buckets);
         let is_in_uncompacted_history =
             |&revision: &i64| revision > records.compact_revision && revision <= start.revision;
-        if self.revisions_with_inexact_deletions.iter().any(is_in_uncompacted_history) {
+        if self.revisions_with_guessed_tombstones.iter().any(is_in_uncompacted_history) {
             records.has_full_history = false;
         }
 
-        let oldest_applied_index = bucket_groups
+        let oldest_applied_index = non_key_buckets
             .iter()
             .filter(|buckets| buckets.is_complete)
             .map(|buckets| buckets.applied_index)
             .fold(start.index, u64::min);
         let missing_indexes = self.wal.missing_indexes(oldest_applied_index, last_index).collect();
 
-        JoinPlan { replay_start: start, last_index, records, bucket_groups, missing_indexes }
+        JoinPlan { wal_replay_start: start, last_index, records, non_key_buckets, missing_indexes }
     }
 }
 
-fn db_positions(db_commits: &DbCommits<'_, '_>) -> Vec<RevisionAtIndex> {
+fn db_commit_positions(bbolt_commits: &BboltCommits<'_, '_>) -> Vec<RevisionAtIndex> {
     let mut positions = Vec::new();
-    if db_commits.cluster_began_empty {
+    if bbolt_commits.cluster_began_empty {
         positions.push(RevisionAtIndex {
             index: EMPTY_STORE_INDEX,
             revision: EMPTY_STORE_REVISION,
-            is_guess: false,
+            is_revision_guessed: false,
         });
     }
 
-    for commit in db_commits.iter() {
+    for commit in bbolt_commits.iter() {
         if let Some(revision) = commit.revision {
-            positions.push(RevisionAtIndex { index: commit.index, revision, is_guess: false });
+            positions.push(RevisionAtIndex {
+                index: commit.index,
+                revision,
+                is_revision_guessed: false,
+            });
         }
     }
     positions

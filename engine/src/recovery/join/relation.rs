@@ -48,7 +48,7 @@ impl<'a> ComparableCopy<'a> {
     }
 
     fn has_applied_wal_of(&self, other: &ReadableCopy<'_>) -> bool {
-        self.copy.db_commits().any(|commit| self.last_puts_match_wal(commit, other))
+        self.copy.live_bbolt_commits().any(|commit| self.last_puts_match_wal(commit, other))
     }
 
     /// Whether `other` has logged the last writes of `commit` in their order, with at least one
@@ -97,7 +97,7 @@ pub(super) struct CopyRelation {
     agrees_at_some_raft_index: bool,
     has_same_members: bool,
     pub has_diverged: bool,
-    pub last_shared_revision: i64,
+    pub last_revision_of_common_history: i64,
 }
 
 impl CopyRelation {
@@ -106,13 +106,14 @@ impl CopyRelation {
     }
 
     pub fn may_share_records(&self) -> bool {
-        let has_common_put = self.last_shared_revision > 0;
+        let has_common_put = self.last_revision_of_common_history > 0;
         has_common_put || (self.has_same_members && !self.has_diverged)
     }
 
     pub fn add_comparison(&mut self, left: &ComparableCopy<'_>, right: &ComparableCopy<'_>) {
         let records = compare_records(left, right);
-        self.last_shared_revision = self.last_shared_revision.max(records.last_equal_put_revision);
+        self.last_revision_of_common_history =
+            self.last_revision_of_common_history.max(records.last_equal_put_revision);
         self.has_diverged |= records.has_diverged
             || cluster_ids_differ(left.copy, right.copy)
             || has_removed_wal_owner_of(left.copy, right.copy)
@@ -121,8 +122,8 @@ impl CopyRelation {
             left.has_applied_wal_of(right.copy) || right.has_applied_wal_of(left.copy);
 
         let has_equal_put = records.last_equal_put_revision > 0;
-        for left_commit in left.copy.db_commits() {
-            for right_commit in right.copy.db_commits() {
+        for left_commit in left.copy.live_bbolt_commits() {
+            for right_commit in right.copy.live_bbolt_commits() {
                 self.has_same_members |= have_same_member_ids(left_commit, right_commit);
                 self.agrees_at_some_raft_index |=
                     has_equal_put && are_at_same_entry(left_commit, right_commit);
@@ -232,7 +233,7 @@ fn has_removed_wal_owner_of(copy: &ReadableCopy<'_>, other: &ReadableCopy<'_>) -
     let member = MemberId(owner.node_id());
 
     let is_removed_in_db = copy
-        .db_commits()
+        .live_bbolt_commits()
         .filter_map(|commit| commit.small_bucket(bucket::MEMBERS_REMOVED))
         .any(|removed| removed.records.contains_key(member.to_string().as_bytes()));
     is_removed_in_db

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use super::{
     plan::{JoinPlan, MergedCopies},
-    slot::RecordDoubt,
+    slot::UnverifiedReason,
 };
 use crate::{
     base::collections::set_of,
@@ -54,20 +54,20 @@ pub(crate) struct JoinReport {
 impl JoinReport {
     pub(super) fn for_plan(merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) -> Self {
         let mut report =
-            Self { replay_start_revision: plan.replay_start.revision, ..Self::default() };
+            Self { replay_start_revision: plan.wal_replay_start.revision, ..Self::default() };
         report.count_contributions(merged, plan);
         report.report_missing_writes(plan);
         report.report_damaged_buckets(plan);
 
-        for (doubt, keys) in &plan.records.keys_by_doubt {
-            report.report_unverified_keys(*doubt, keys);
+        for (reason, keys) in &plan.records.unverified_keys_by_reason {
+            report.report_unverified_keys(*reason, keys);
         }
-        let keys = set_of(plan.records.keys_by_doubt.values().flatten());
+        let keys = set_of(plan.records.unverified_keys_by_reason.values().flatten());
         report.unverified_keys = keys.into_iter().map(|key| KeyName::from(*key)).collect();
         report
     }
 
-    pub(super) fn is_complete(&self) -> bool {
+    pub(super) fn found_no_loss_or_contradiction(&self) -> bool {
         self.missing_data.is_empty()
     }
 
@@ -80,31 +80,31 @@ impl JoinReport {
     }
 
     fn count_contributions(&mut self, merged: &MergedCopies<'_, '_>, plan: &JoinPlan<'_>) {
-        for (position, source) in merged.family.copies.iter().enumerate() {
-            let bucket_groups = plan
-                .bucket_groups
+        for (position, source) in merged.inputs.copies.iter().enumerate() {
+            let supplied_groups = plan
+                .non_key_buckets
                 .iter()
                 .filter(|buckets| buckets.source_copies.contains(position));
             self.contributions.push(Taken {
                 path: source.copy.files.path.display().to_string(),
-                others: bucket_groups.map(|buckets| buckets.group.name()).collect(),
+                others: supplied_groups.map(|buckets| buckets.group.name()).collect(),
                 ..Taken::default()
             });
         }
 
-        for slot in merged.selected_slots(plan) {
-            if let Some(source_copy) = slot.found_in_dbs.first() {
+        for item in merged.selected_records(plan) {
+            if let Some(source_copy) = item.found_in_dbs.first() {
                 self.contributions[source_copy].records += 1;
                 continue;
             }
             self.records_only_in_wal += 1;
-            if slot.doubt.is_some() {
-                self.guessed_records.insert(slot.revision);
+            if item.unverified_reason.is_some() {
+                self.guessed_records.insert(item.revision);
             }
         }
 
         for source_copy in
-            merged.wal.source_copies_between(plan.replay_start.index, plan.last_index)
+            merged.wal.source_copies_between(plan.wal_replay_start.index, plan.last_index)
         {
             self.contributions[usize::from(*source_copy)].entries += 1;
         }
@@ -130,17 +130,17 @@ impl JoinReport {
             ));
         }
 
-        if plan.replay_start.is_guess {
+        if plan.wal_replay_start.is_revision_guessed {
             self.add_missing_data(format!(
                 "cannot determine which WAL entry follows revision {}, so later writes may be \
                  missing or applied twice",
-                plan.replay_start.revision
+                plan.wal_replay_start.revision
             ));
         }
     }
 
     fn report_damaged_buckets(&mut self, plan: &JoinPlan<'_>) {
-        for buckets in &plan.bucket_groups {
+        for buckets in &plan.non_key_buckets {
             let name = buckets.group.name();
             if !buckets.is_complete {
                 self.add_missing_data(format!("no input contains an intact copy of the {name}"));
@@ -151,49 +151,51 @@ impl JoinReport {
         }
     }
 
-    fn report_unverified_keys(&mut self, doubt: RecordDoubt, keys: &BTreeSet<&[u8]>) {
-        let reason = describe_doubt(doubt);
+    fn report_unverified_keys(&mut self, reason: UnverifiedReason, keys: &BTreeSet<&[u8]>) {
+        let explanation = describe_unverified_reason(reason);
         let count = keys.len() as u64;
         let first_keys =
             Vec::from_iter(keys.iter().take(MAX_LISTED).map(|key| key.escape_ascii().to_string()));
         let message = format!(
-            "{reason}: {} ({})",
+            "{explanation}: {} ({})",
             counted(count, "key", "keys"),
             join_first_of_total(count, &first_keys)
         );
 
-        match doubt {
-            RecordDoubt::UnprovenVersion | RecordDoubt::IntactCopiesDiffer => {
+        match reason {
+            UnverifiedReason::KeyVersionUnproven | UnverifiedReason::IntactCopiesDiffer => {
                 self.add_unverified_data(message)
             }
-            RecordDoubt::AllCopiesDamaged
-            | RecordDoubt::ChecksumFailed
-            | RecordDoubt::ContradictsWal
-            | RecordDoubt::Guessed
-            | RecordDoubt::MaybeOutdated => self.add_missing_data(message),
+            UnverifiedReason::ValueDamagedInAllCopies
+            | UnverifiedReason::OnlyInFileWithBadChecksum
+            | UnverifiedReason::ContradictsWal
+            | UnverifiedReason::WriteIsGuessed
+            | UnverifiedReason::LaterWriteMayBeLost => self.add_missing_data(message),
         }
     }
 }
 
-fn describe_doubt(doubt: RecordDoubt) -> &'static str {
-    match doubt {
-        RecordDoubt::UnprovenVersion => {
+fn describe_unverified_reason(reason: UnverifiedReason) -> &'static str {
+    match reason {
+        UnverifiedReason::KeyVersionUnproven => {
             "the WAL confirms the value, but not the version or the create revision"
         }
-        RecordDoubt::IntactCopiesDiffer => {
+        UnverifiedReason::IntactCopiesDiffer => {
             "intact copies differ, and neither a WAL nor a quorum of members shows which is correct"
         }
-        RecordDoubt::AllCopiesDamaged => "every copy of the value appears to be damaged",
-        RecordDoubt::ChecksumFailed => {
+        UnverifiedReason::ValueDamagedInAllCopies => {
+            "every copy of the value appears to be damaged"
+        }
+        UnverifiedReason::OnlyInFileWithBadChecksum => {
             "the record exists only in a file whose checksum does not match"
         }
-        RecordDoubt::ContradictsWal => {
+        UnverifiedReason::ContradictsWal => {
             "the record stored for the key is inconsistent with the writes in the WAL"
         }
-        RecordDoubt::Guessed => {
+        UnverifiedReason::WriteIsGuessed => {
             "etcdsnap inferred the last change to the key but could not confirm it"
         }
-        RecordDoubt::MaybeOutdated => "a later change or deletion may be lost",
+        UnverifiedReason::LaterWriteMayBeLost => "a later change or deletion may be lost",
     }
 }
 

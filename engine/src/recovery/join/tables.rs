@@ -7,7 +7,7 @@ use prost::Message as _;
 
 use super::{
     chain::JoinedWal,
-    family::{CopySet, MIN_VOTES_OF_INTACT_COPY, SameHistoryCopies},
+    family::{CopySet, SameHistoryCopies},
     relation::count_differing_bytes,
 };
 use crate::{
@@ -23,29 +23,29 @@ const INITIAL_AUTH_REVISION: u64 = 1;
 
 /// Buckets that change together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BucketGroup {
-    Leases,
-    Users,
-    Members,
+pub(super) enum NonKeyBucketGroup {
+    LeasesAndAlarms,
+    Auth,
+    MembershipAndMeta,
 }
 
-impl BucketGroup {
-    pub const ALL: [Self; 3] = [Self::Leases, Self::Users, Self::Members];
+impl NonKeyBucketGroup {
+    pub const ALL: [Self; 3] = [Self::LeasesAndAlarms, Self::Auth, Self::MembershipAndMeta];
 
     pub fn name(self) -> &'static str {
         match self {
-            Self::Leases => "leases",
-            Self::Users => "users",
-            Self::Members => "members",
+            Self::LeasesAndAlarms => "leases",
+            Self::Auth => "users",
+            Self::MembershipAndMeta => "members",
         }
     }
 
     fn bucket_names(self) -> &'static [&'static str] {
         match self {
             // An alarm refuses a grant.
-            Self::Leases => &[bucket::ALARM, bucket::LEASE],
-            Self::Users => &[bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS],
-            Self::Members => {
+            Self::LeasesAndAlarms => &[bucket::ALARM, bucket::LEASE],
+            Self::Auth => &[bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS],
+            Self::MembershipAndMeta => {
                 &[bucket::CLUSTER, bucket::MEMBERS, bucket::MEMBERS_REMOVED, bucket::META]
             }
         }
@@ -53,7 +53,7 @@ impl BucketGroup {
 
     /// Returns `None` if `entry` is only about keys.
     pub fn changed_by(entry: &Decoded) -> Option<Self> {
-        let Decoded::Request(request) = entry else { return Some(Self::Members) };
+        let Decoded::Request(request) = entry else { return Some(Self::MembershipAndMeta) };
         let is_about_keys = request.put.is_some()
             || request.delete_range.is_some()
             || request.txn.is_some()
@@ -68,11 +68,11 @@ impl BucketGroup {
         if is_about_keys {
             None
         } else if is_about_leases || request.alarm.is_some() {
-            Some(Self::Leases)
+            Some(Self::LeasesAndAlarms)
         } else if is_about_cluster || request.compaction.is_some() {
-            Some(Self::Members)
+            Some(Self::MembershipAndMeta)
         } else {
-            Some(Self::Users)
+            Some(Self::Auth)
         }
     }
 }
@@ -83,19 +83,19 @@ struct SourcedCommit<'a> {
 }
 
 /// The bbolt commits in all dbs that share the raft log of a family.
-pub(super) struct DbCommits<'f, 'a> {
-    family: &'f SameHistoryCopies<'a>,
+pub(super) struct BboltCommits<'f, 'a> {
+    inputs: &'f SameHistoryCopies<'a>,
     commits: Vec<SourcedCommit<'a>>,
     pub cluster_began_empty: bool,
 }
 
-impl<'f, 'a> DbCommits<'f, 'a> {
-    pub fn collect(family: &'f SameHistoryCopies<'a>, wal: &JoinedWal<'a>) -> Self {
+impl<'f, 'a> BboltCommits<'f, 'a> {
+    pub fn collect(inputs: &'f SameHistoryCopies<'a>, wal: &JoinedWal<'a>) -> Self {
         let cluster_began_empty =
-            family.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
+            inputs.copies_sharing_raft_log().any(|copy| copy.cluster_began_empty);
 
         let mut commits = Vec::new();
-        for (source_copy, copy) in family.copies_sharing_raft_log().enumerate() {
+        for (source_copy, copy) in inputs.copies_sharing_raft_log().enumerate() {
             for commit in &copy.db.commits {
                 let is_on_free_pages = commit.has_freed_root;
                 let may_predate_restore = is_on_free_pages && !cluster_began_empty;
@@ -104,7 +104,7 @@ impl<'f, 'a> DbCommits<'f, 'a> {
                 }
             }
         }
-        Self { family, commits, cluster_began_empty }
+        Self { inputs, commits, cluster_began_empty }
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &'a SalvagedCommit> {
@@ -118,10 +118,10 @@ impl<'f, 'a> DbCommits<'f, 'a> {
     /// The newest intact copy of `group`, or else what is left of the newest.
     pub fn choose_buckets(
         &self,
-        group: BucketGroup,
+        group: NonKeyBucketGroup,
         max_index: u64,
         wal: &JoinedWal<'_>,
-    ) -> JoinedBuckets {
+    ) -> MergedBucketCopies {
         let indexes = set_of(self.up_to_index(max_index).map(|commit| commit.index));
         let newest_index = indexes.last().copied().unwrap_or_default();
         let can_catch_up_from = |index| wal.last_index_reachable_from(index) >= newest_index;
@@ -143,15 +143,15 @@ impl<'f, 'a> DbCommits<'f, 'a> {
         fallback.unwrap_or_else(|| self.join_buckets_at(group, newest_index))
     }
 
-    fn join_buckets_at(&self, group: BucketGroup, applied_index: u64) -> JoinedBuckets {
+    fn join_buckets_at(&self, group: NonKeyBucketGroup, applied_index: u64) -> MergedBucketCopies {
         let commits = Vec::from_iter(
             self.commits.iter().filter(|sourced| sourced.commit.index == applied_index),
         );
         let is_etcd_3_4 = commits.iter().all(|sourced| sourced.commit.term.is_none());
-        // etcd 3.4 changes its leases without a new index.
-        let can_keys_change_at_same_index = group == BucketGroup::Leases && is_etcd_3_4;
+        let can_leases_change_without_new_index =
+            group == NonKeyBucketGroup::LeasesAndAlarms && is_etcd_3_4;
 
-        let mut joined = JoinedBuckets::empty(group, applied_index);
+        let mut joined = MergedBucketCopies::before_merging_any_bucket(group, applied_index);
         for name in group.bucket_names() {
             let copies = Vec::from_iter(commits.iter().filter_map(|sourced| {
                 Some(BucketCopy {
@@ -159,15 +159,16 @@ impl<'f, 'a> DbCommits<'f, 'a> {
                     table: sourced.commit.small_bucket(name)?,
                 })
             }));
-            let versions = distinct_intact_versions(name, &copies, can_keys_change_at_same_index);
-            let records = match joined.choose_by_vote(versions, self.family) {
+            let versions =
+                distinct_intact_versions(name, &copies, can_leases_change_without_new_index);
+            let records = match joined.choose_by_vote(versions, self.inputs) {
                 Some(records) => records,
-                None => joined.merge_damaged_copies(name, &copies, self.family),
+                None => joined.merge_damaged_copies(name, &copies, self.inputs),
             };
             joined.buckets.insert(name.as_bytes().to_vec(), records);
         }
 
-        if group == BucketGroup::Members
+        if group == NonKeyBucketGroup::MembershipAndMeta
             && let Some(first) = commits.first()
         {
             joined.add_unknown_buckets(first.commit);
@@ -188,8 +189,8 @@ fn has_matching_wal_entry(commit: &SalvagedCommit, wal: &JoinedWal<'_>) -> bool 
     applied_or_next.first().is_some_and(|entry| commit.term.is_none_or(|term| term == entry.term))
 }
 
-pub(super) struct JoinedBuckets {
-    pub group: BucketGroup,
+pub(super) struct MergedBucketCopies {
+    pub group: NonKeyBucketGroup,
     pub applied_index: u64,
     pub buckets: BTreeMap<Vec<u8>, Records>,
     pub source_copies: CopySet,
@@ -197,8 +198,8 @@ pub(super) struct JoinedBuckets {
     pub copies_differ: bool,
 }
 
-impl JoinedBuckets {
-    fn empty(group: BucketGroup, applied_index: u64) -> Self {
+impl MergedBucketCopies {
+    fn before_merging_any_bucket(group: NonKeyBucketGroup, applied_index: u64) -> Self {
         Self {
             group,
             applied_index,
@@ -212,19 +213,19 @@ impl JoinedBuckets {
     fn choose_by_vote(
         &mut self,
         mut versions: Vec<BucketVersion<'_>>,
-        family: &SameHistoryCopies<'_>,
+        inputs: &SameHistoryCopies<'_>,
     ) -> Option<Records> {
-        let votes = |version: &BucketVersion<'_>| family.count_distinct_members(version.found_in);
-        versions.retain(|version| !family.is_single_file_with_bad_checksum(version.found_in));
+        let votes = |version: &BucketVersion<'_>| inputs.count_distinct_members(version.found_in);
+        versions
+            .retain(|version| !inputs.is_only_source_a_file_with_bad_checksum(version.found_in));
         versions.shared_sort_by_key(|version| Reverse(votes(version)));
         let (winner, losers) = versions.split_first()?;
 
         // Releases store members differently, and a new cluster gets its own.
-        let must_copies_agree = self.group != BucketGroup::Members;
+        let must_copies_agree = self.group != NonKeyBucketGroup::MembershipAndMeta;
         if must_copies_agree {
-            let is_tie = losers
-                .iter()
-                .any(|loser| votes(loser).max(MIN_VOTES_OF_INTACT_COPY) >= votes(winner));
+            let is_tie =
+                losers.iter().any(|loser| !inputs.outvotes(winner.found_in, loser.found_in));
             self.copies_differ |= is_tie;
         }
 
@@ -236,11 +237,11 @@ impl JoinedBuckets {
         &mut self,
         bucket_name: &str,
         copies: &[BucketCopy<'_>],
-        family: &SameHistoryCopies<'_>,
+        inputs: &SameHistoryCopies<'_>,
     ) -> Records {
         let mut trusted = copies.to_vec();
         trusted.retain(|copy| {
-            !family.is_single_file_with_bad_checksum(CopySet::only(copy.source_copy))
+            !inputs.is_only_source_a_file_with_bad_checksum(CopySet::only(copy.source_copy))
         });
         self.is_complete &= !trusted.is_empty() && !is_some_key_range_lost_in_all(&trusted);
         let sources = if self.is_complete { trusted.as_slice() } else { copies };
@@ -249,7 +250,7 @@ impl JoinedBuckets {
         for copy in sources {
             self.source_copies.insert(copy.source_copy);
             for (key, value) in &copy.table.records {
-                let has_better_source = self.is_complete && copy.is_unreadable_at(key);
+                let has_better_source = self.is_complete && copy.is_in_damaged_key_range(key);
                 if has_better_source {
                     continue;
                 }
@@ -280,7 +281,7 @@ struct BucketCopy<'a> {
 }
 
 impl BucketCopy<'_> {
-    fn is_unreadable_at(&self, key: &[u8]) -> bool {
+    fn is_in_damaged_key_range(&self, key: &[u8]) -> bool {
         let mut gaps = self.table.lost_key_ranges.iter();
         gaps.any(|(start, end)| {
             start.as_slice() <= key && end.as_deref().is_none_or(|end| key < end)
@@ -292,7 +293,7 @@ impl BucketCopy<'_> {
 fn is_some_key_range_lost_in_all(copies: &[BucketCopy<'_>]) -> bool {
     let mut gap_starts =
         copies.iter().flat_map(|copy| &copy.table.lost_key_ranges).map(|(start, _)| start);
-    gap_starts.any(|key| copies.iter().all(|copy| copy.is_unreadable_at(key)))
+    gap_starts.any(|key| copies.iter().all(|copy| copy.is_in_damaged_key_range(key)))
 }
 
 /// The content on which some copies of a bucket agree.
@@ -349,8 +350,8 @@ fn are_values_equivalent(bucket_name: &str, left: &[u8], right: &[u8]) -> bool {
             let without_password = |value: &[u8]| {
                 User::decode(value).map(|user| User { password: Vec::new(), ..user })
             };
-            let may_be_other_salt = count_differing_bytes(left, right) > 1;
-            may_be_other_salt && without_password(left) == without_password(right)
+            let may_be_bit_flip = count_differing_bytes(left, right) <= 1;
+            !may_be_bit_flip && without_password(left) == without_password(right)
         }
         _ => false,
     }

@@ -12,7 +12,7 @@ use super::{
     history::merge_db_records,
     partial_keys::PartialKeySpace,
     requests::{always_creates_revision, request_may_fail},
-    slot::{HistorySlot, RecordDoubt},
+    slot::{RecordOrMarker, UnverifiedReason},
 };
 use crate::{
     base::{progress::Silent, source::Source},
@@ -62,10 +62,10 @@ fn family_of<'a>(copies: &'a [ReadableCopy<'a>]) -> SameHistoryCopies<'a> {
     SameHistoryCopies { copies: related }
 }
 
-fn format_records<'s>(slots: impl IntoIterator<Item = &'s HistorySlot<'s>>) -> String {
-    sketch::words(slots.into_iter().filter_map(|slot| {
-        let kv = slot.key_value()?;
-        Some(if slot.tombstone {
+fn format_records<'s>(history: impl IntoIterator<Item = &'s RecordOrMarker<'s>>) -> String {
+    sketch::words(history.into_iter().filter_map(|item| {
+        let kv = item.key_value()?;
+        Some(if item.tombstone {
             [b"-", kv.key].concat()
         } else {
             [kv.key, b"=", kv.value].concat()
@@ -137,10 +137,12 @@ fn only_distinct_members_outvote_a_value() {
             copy_of_member(member_ids[2], "a=2 index:5", NO_WAL),
         ];
 
-        let slots = merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap();
+        let history = merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap();
 
-        let is_tie = slots.iter().any(|slot| slot.doubt == Some(RecordDoubt::IntactCopiesDiffer));
-        let winner = if is_tie { None } else { Some(format_records(&slots)) };
+        let is_tie = history
+            .iter()
+            .any(|item| item.unverified_reason == Some(UnverifiedReason::IntactCopiesDiffer));
+        let winner = if is_tie { None } else { Some(format_records(&history)) };
         assert_eq!(winner.as_deref(), expected_winner, "{member_ids:?}");
     }
 }
@@ -161,15 +163,15 @@ fn an_older_copy_fills_a_hole_but_brings_no_deleted_key_back() {
         let older = copy_of_member(2, "a=1 b=1 index:6", NO_WAL);
         let copies = [newer, older];
 
-        let slots = merge_db_records(&family_of(&copies), compact_revision, &Silent).unwrap();
+        let history = merge_db_records(&family_of(&copies), compact_revision, &Silent).unwrap();
         let selection = RecordSelection::at_revision(
-            &slots,
+            &history,
             last_revision,
             compact_revision,
             &is_lease_revoked,
         );
 
-        let selected = selection.slot_positions.iter().map(|position| &slots[*position]);
+        let selected = selection.history_positions.iter().map(|position| &history[*position]);
         assert_eq!(format_records(selected), expected_records, "{newer_db}");
         assert_eq!(selection.has_all_live_keys(), has_all_live_keys, "{newer_db}");
     }
@@ -197,8 +199,8 @@ fn a_transaction_has_two_outcomes_if_a_record_before_it_is_lost() {
     ] {
         let copies = [copy_of_member(1, &format!("{db} index:7"), NO_WAL)];
         let mut keys = PartialKeySpace::default();
-        for slot in merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap() {
-            keys.push(slot);
+        for item in merge_db_records(&family_of(&copies), NOT_COMPACTED, &Silent).unwrap() {
+            keys.push(item);
         }
         let entry = sketch::entries(next_index, &request)[0];
 
@@ -207,7 +209,7 @@ fn a_transaction_has_two_outcomes_if_a_record_before_it_is_lost() {
 
         let outcomes = effects
             .iter()
-            .map(|effect| format_records(effect.records.iter().map(|record| &record.slot)));
+            .map(|effect| format_records(effect.records.iter().map(|record| &record.item)));
         assert_eq!(Vec::from_iter(outcomes), expected_outcomes, "{db} | {request}");
     }
 }
